@@ -395,7 +395,7 @@ fn unknown_codes_are_refused() {
     let b = &mut FlatBufferBuilder::new();
 
     let text = Some(b.create_string("text"));
-    let root = transport::Refused::create(b, &transport::RefusedArgs { refusal: 200, text });
+    let root = link::Refused::create(b, &link::RefusedArgs { refusal: 200, text });
     check(b, root, FrameKind::LinkRefused, "refusal has the unknown code 200");
 
     b.reset();

@@ -268,7 +268,7 @@ pub struct BodyMismatch {
 
 /// The beginning of a body that was cut off. The other end may omit it from the next body of this length and checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Wire)]
-#[wire(table = transport::Kept, kind = 0x0305)]
+#[wire(table = link::Kept, kind = 0x0305)]
 pub struct BodyPrefix {
     /// Bytes of the whole body.
     pub length: u32,

@@ -50,6 +50,7 @@ pub mod seals;
 pub mod search;
 pub mod snapshot;
 pub mod text_matching;
+pub mod time;
 pub mod timelines;
 pub mod tls;
 pub mod tracks;

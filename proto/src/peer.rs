@@ -53,7 +53,7 @@ impl Lane {
 
 /// First frame of a link, by the dialler.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
-#[wire(table = transport::Hello, kind = 0x0301)]
+#[wire(table = link::Hello, kind = 0x0301)]
 pub struct PeerHello {
     /// Oldest version it speaks.
     pub version_min: u16,
@@ -769,7 +769,7 @@ pub struct RaftEntry {
 
 /// Body bytes the listener of a link has permitted since the link began. The only frame from listener to dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
-#[wire(table = transport::Credit, kind = 0x0304)]
+#[wire(table = link::Credit, kind = 0x0304)]
 pub struct CreditUpdate {
     /// Never falls.
     pub credit: u64,

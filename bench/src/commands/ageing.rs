@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ::node::units;
 use clap::{Args, value_parser};
 use heliograph::{Client, ClientError, Retention};
 use serde_json::json;

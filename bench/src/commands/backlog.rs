@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ::node::units;
 use clap::Args;
 use hdrhistogram::Histogram;
 use heliograph::{ProbeLoad, ProbePlan};

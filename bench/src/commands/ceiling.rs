@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::node::units;
 use clap::Args;
 
 use crate::failure::failed;

@@ -15,7 +15,6 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::node::units;
 use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use cluster::Shape;

@@ -13,7 +13,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ::disk::baseline::durable_bandwidths;
-use ::node::units;
 use clap::Args;
 use cluster::ledger::bytes_of;
 use cluster::wait::poll;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use ::node::{cpus, units};
+use ::node::cpus;
 use clap::Args;
 use cluster::Shape;
 use hdrhistogram::Histogram;

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use ::disk::FlushMethod;
 use ::disk::baseline::{self, Bandwidth, FlushRun, Samples};
-use ::node::units;
 use clap::Args;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ::node::units;
 use clap::Args;
 use cluster::Shape;
 use serde_json::json;

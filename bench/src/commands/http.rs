@@ -9,7 +9,6 @@ mod waiting;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::node::units;
 use clap::{Args, ValueEnum};
 use cluster::Shape;
 use cluster::ledger::bytes_of;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::disk::baseline::{BaselineFile, flush_baseline};
-use ::node::units;
 use clap::{ArgGroup, Args};
 use cluster::Shape;
 use hdrhistogram::Histogram;

@@ -8,7 +8,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::node::units;
 use clap::Args;
 use heliograph::find_link;
 use proto::links::LinkAction;

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ::node::units;
 use clap::Args;
 use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, Shape, problem};

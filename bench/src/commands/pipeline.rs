@@ -7,7 +7,6 @@ mod trials;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::node::units;
 use clap::Args;
 use cluster::ledger::bytes_of;
 use serde_json::json;

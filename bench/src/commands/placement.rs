@@ -205,4 +205,4 @@ impl PlacementCore {
     }
 }
 
-const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
+const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };

@@ -17,7 +17,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::node::units;
 use clap::builder::ArgPredicate::IsPresent;
 use clap::{Args, value_parser};
 use cluster::ledger::bytes_of;

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::node::units;
 use clap::{Args, value_parser};
 use cluster::Shape;
 use serde_json::json;

@@ -66,7 +66,7 @@ use crate::group::state::State;
 use crate::io::bookmark::ScrubProgress;
 use crate::io::context::Context;
 use crate::io::events::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
-use crate::io::limits::{BOOTSTRAP_RETRY_US, EXPIRY_CONTINUE_US, EXPIRY_INTERVAL_US, SHUTDOWN_TRANSFER_TIMEOUT_US};
+use crate::io::limits::{BOOTSTRAP_RETRY, EXPIRY_CONTINUE, EXPIRY_INTERVAL, SHUTDOWN_TRANSFER_TIMEOUT};
 use crate::io::mutant::Mutant;
 use crate::io::requests::RequestOutcome;
 use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
@@ -154,7 +154,7 @@ impl Group {
             last_heard: LastHeard::new(now),
             faults: MachineFaults::default(),
             handshake_due_us: 0,
-            session_expiry_due_us: now.mono_us + EXPIRY_INTERVAL_US,
+            session_expiry_due_us: now.mono.as_micros() + proto::time::micros(EXPIRY_INTERVAL),
             shutdown_deadline_us: None,
         })
     }
@@ -502,10 +502,11 @@ impl Group {
 
     /// The operator wants this node to end.
     pub fn on_shutdown(&mut self, cx: &mut Context<'_>) {
-        let shutdown_deadline_us =
-            *self.shutdown_deadline_us.get_or_insert(cx.now.mono_us + SHUTDOWN_TRANSFER_TIMEOUT_US);
+        let shutdown_deadline_us = *self
+            .shutdown_deadline_us
+            .get_or_insert(cx.now.mono.as_micros() + proto::time::micros(SHUTDOWN_TRANSFER_TIMEOUT));
         let leads = if let GroupPhase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
-        if !leads || cx.now.mono_us >= shutdown_deadline_us {
+        if !leads || cx.now.mono.as_micros() >= shutdown_deadline_us {
             cx.out.push(Effect::End { is_removed: false, text: "this node ends, as it was asked to".to_owned() });
         }
     }
@@ -517,9 +518,9 @@ impl Group {
         }
         self.last_heard.on_tick(cx.now);
         self.path_monitor.on_tick(cx);
-        let is_due = cx.now.mono_us >= self.handshake_due_us;
+        let is_due = cx.now.mono.as_micros() >= self.handshake_due_us;
         if is_due {
-            self.handshake_due_us = cx.now.mono_us + BOOTSTRAP_RETRY_US;
+            self.handshake_due_us = cx.now.mono.as_micros() + proto::time::micros(BOOTSTRAP_RETRY);
         }
         match &mut self.phase {
             GroupPhase::Bootstrapping(bootstrap) if is_due => {
@@ -545,12 +546,12 @@ impl Group {
                 if is_due {
                     running.request_return(cx, &self.config);
                 }
-                if cx.now.mono_us >= self.session_expiry_due_us {
-                    self.session_expiry_due_us = cx.now.mono_us + EXPIRY_INTERVAL_US;
+                if cx.now.mono.as_micros() >= self.session_expiry_due_us {
+                    self.session_expiry_due_us = cx.now.mono.as_micros() + proto::time::micros(EXPIRY_INTERVAL);
                     if leader::may_propose(&running.state, &running.manager)
                         && running.duties.expire_sessions(&running.state, cx.now, self.config.session_idle_ms)
                     {
-                        self.session_expiry_due_us = cx.now.mono_us + EXPIRY_CONTINUE_US;
+                        self.session_expiry_due_us = cx.now.mono.as_micros() + proto::time::micros(EXPIRY_CONTINUE);
                     }
                 }
                 let min_version = running.gate.due_min_version(&running.state);

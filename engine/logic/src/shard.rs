@@ -30,7 +30,7 @@ use crate::io::events::{
 };
 use crate::io::lag::LagMeter;
 use crate::io::lanes::{Lanes, Suspicion};
-use crate::io::limits::REPORT_INTERVAL_US;
+use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::Mutant;
 use crate::io::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
 use crate::io::start::{
@@ -327,7 +327,7 @@ impl ShardStages {
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
             Input::Overwritten { file, result } => {
-                self.holder.chunks.drives.on_overwritten(file, result.is_ok(), cx.now.mono_us);
+                self.holder.chunks.drives.on_overwritten(file, result.is_ok(), cx.now.mono.as_micros());
             }
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
             Input::FileCreated { file, result } => self.holder.chunks.drives.on_file_created(file, result),
@@ -362,7 +362,7 @@ impl ShardStages {
             }
             Input::RemoteInboxesFull { .. } => {}
             Input::Discarded(discards) => self.shell_discards = discards,
-            Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono_us, refusal, times),
+            Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono.as_micros(), refusal, times),
             Input::MachineFaults(faults) => self.group.as_mut().expect("only core 0 is told").faults = faults,
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_shutdown(cx),
             Input::Tick => self.on_tick(cx),
@@ -413,7 +413,7 @@ impl ShardStages {
                 body.into_iter().for_each(|body| cx.release(body.buf));
                 self.clients.refuse(cx, conn, &message, (refusal, &why));
                 let quota_owner = self.clients.quota_owner(conn);
-                if self.clients.quotas.on_refused(quota_owner, cx.now.mono_us) {
+                if self.clients.quotas.on_refused(quota_owner, cx.now.mono.as_micros()) {
                     cx.out.push(Effect::ThrottleClient { conn });
                 }
             }
@@ -465,7 +465,7 @@ impl ShardStages {
                 }
             }
             ClientRequest::CountRefusals { refusal, times } => {
-                self.clients.refusals.add(cx.now.mono_us, refusal, times.into())
+                self.clients.refusals.add(cx.now.mono.as_micros(), refusal, times.into())
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Locate { name } => self.clients.on_find(cx, conn, name),
@@ -628,9 +628,9 @@ impl ShardStages {
         let Some((purpose, asked, opened_us)) = cx.requests.take(request) else {
             return cx.discard(DiscardReason::Outdated);
         };
-        count_reply(cx.counts, (&asked, &body), cx.now.mono_us - opened_us);
+        count_reply(cx.counts, (&asked, &body), cx.now.mono.as_micros() - opened_us);
         if let (LeaderRequest::OpenSession { .. }, LeaderReply::Refused { refusal, .. }) = (&asked, &body) {
-            clients.refusals.on_answer(cx.now.mono_us, *refusal);
+            clients.refusals.on_answer(cx.now.mono.as_micros(), *refusal);
         }
         match (purpose, RequestOutcome::new(purpose, &asked, body)) {
             (LeaderCallPurpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
@@ -826,11 +826,15 @@ impl ShardStages {
         if let Some(group) = &mut self.group {
             group.on_tick(cx);
         }
-        if cx.now.mono_us >= self.next_report_us {
-            self.next_report_us = cx.now.mono_us + REPORT_INTERVAL_US;
+        if cx.now.mono.as_micros() >= self.next_report_us {
+            self.next_report_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
             self.relays.reconcile(cx);
             self.clients.recheck_grants(cx);
-            self.clients.quotas.on_tick(cx.now.mono_us, REPORT_INTERVAL_US, &self.ingest.bytes_in_flight());
+            self.clients.quotas.on_tick(
+                cx.now.mono.as_micros(),
+                proto::time::micros(REPORT_INTERVAL),
+                &self.ingest.bytes_in_flight(),
+            );
             cx.notify(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
             cx.notify(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
             self.ingest.check_stalls(cx);
@@ -891,8 +895,8 @@ impl ShardStages {
         let idle = relays.iter().filter(|relay| relay.text.is_empty() && !self.delivery.is_busy(&relay.outbox));
         let mut discards = self.shell_discards;
         discards.merge(cx.discards);
-        let mut recent_refusals = self.clients.refusals.recent(cx.now.mono_us);
-        recent_refusals.extend(self.ingest.refusals.recent(cx.now.mono_us));
+        let mut recent_refusals = self.clients.refusals.recent(cx.now.mono.as_micros());
+        recent_refusals.extend(self.ingest.refusals.recent(cx.now.mono.as_micros()));
         let report = CoreReport {
             status,
             store: self.holder.store_status(),

@@ -41,7 +41,6 @@ mod storage;
 pub use clients::handover::Handover;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
 pub use error::{NodeError, NodeErrorKind};
-pub use proto::units;
 pub use recovery::forecast::{DirForecast, forecast};
 pub use recovery::repair;
 pub use run::{Listeners, run, run_with, run_with_handover};

@@ -89,7 +89,8 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the thread that started the cores checks whether one of them has ended.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest time for each step of connecting to another cluster. The relay usually gives up sooner.
-pub const RELAY_CONNECT_TIMEOUT: Duration = Duration::from_micros(heliograph::limits::CONNECT_SLOW_US_MAX);
+pub const RELAY_CONNECT_TIMEOUT: Duration =
+    Duration::from_micros(proto::time::micros(heliograph::limits::CONNECT_SLOW_MAX));
 /// Shortest and longest time between two looks of a relay.
 pub const RELAY_WAIT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
 /// A relay reports at most this often.

@@ -59,7 +59,7 @@ pub(crate) fn close(core: &Core, conn: ConnId) {
 }
 
 async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) {
-    let seed = getrandom::u64().unwrap_or_else(|_| core.clock.now().mono_us);
+    let seed = getrandom::u64().unwrap_or_else(|_| core.clock.now().mono.as_micros());
     let access: Arc<str> = relay.link.access.as_str().into();
     let session = RelaySession::new(relay, seed);
     let (reported, report_us) = (session.status(), u64::MAX);
@@ -76,7 +76,7 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
     };
     relay.step(RelayInput::Tick, None);
     while !mailbox.is_stopped.get() {
-        let now_us = relay.core.clock.now().mono_us;
+        let now_us = relay.core.clock.now().mono.as_micros();
         relay.report(now_us);
         let wait_us = relay.session.wake_at().min(relay.report_us).saturating_sub(now_us);
         let wait = Duration::from_micros(wait_us).clamp(RELAY_WAIT.0, RELAY_WAIT.1);
@@ -102,7 +102,7 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
 impl RunningRelay {
     /// `body` are the bytes of `ClientReply::Chunk`.
     fn step(&mut self, input: RelayInput, body: Option<OutBody>) {
-        let now_us = self.core.clock.now().mono_us;
+        let now_us = self.core.clock.now().mono.as_micros();
         let mut actions = Vec::new();
         self.session.step(now_us, input, &mut actions);
         self.report_us = self.report_us.min(now_us + RELAY_REPORT_US);

@@ -274,8 +274,8 @@ pub(crate) async fn write_bookmarks(core: Rc<Core>) {
 pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
     let mut next = FileId::default();
     while !core.writes.is_retired(drive) {
-        let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
-        core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
+        let due_us = core.clock.now().mono.as_micros() + SPACE_INTERVAL_US;
+        core.ticked.until(|| (core.clock.now().mono.as_micros() >= due_us).then_some(())).await;
         if let Some(path) = core.chunks.missing(drive, &mut next).await {
             return drives::fail(&core, drive, &format!("{} was deleted, moved or unmounted", path.display()));
         }

@@ -1,5 +1,6 @@
 //! Bounds of the client: how long it waits, how often it tries, how much it keeps.
 
+use proto::time::micros;
 use std::time::Duration;
 
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVED_WAIT_MS_MAX};
@@ -32,34 +33,34 @@ pub(crate) const SYNC_TOGETHER_DIRTY_BYTES_MAX: u64 = 3 * BATCH_BYTES_MAX;
 /// Files that are synced at the same time.
 pub(crate) const SYNC_THREADS_MAX: usize = 8;
 /// Acknowledgements leave at most this often; those between are covered by the next one.
-pub const ACK_GAP_US: u64 = 2_000;
+pub const ACK_GAP: Duration = Duration::from_millis(2);
 /// First wait after a failure; it doubles with each further one.
-pub const BACKOFF_FIRST_US: u64 = 20_000;
+pub const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest wait after a failure.
-pub const BACKOFF_MAX_US: u64 = 1_000_000;
+pub const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A quiet connection is pinged after this time.
-pub const PING_AFTER_US: u64 = 1_500_000;
+pub const PING_AFTER: Duration = Duration::from_millis(1_500);
 /// A connection that stays silent for this long after a ping is given up: its machine may have lost power.
-pub const SILENCE_FIRST_US: u64 = 1_250_000;
+pub const SILENCE_FIRST: Duration = Duration::from_millis(1_250);
 /// The line may just be slow, so the client waits twice as long the next time, and at most this long.
-pub const SILENCE_MAX_US: u64 = 6_000_000;
+pub const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// After so long without such a silence, the first one counts as such again.
-pub const SILENCE_FORGOTTEN_US: u64 = 600_000_000;
+pub const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
 pub const TIMEOUT_ROUND_TRIPS: u64 = 12;
 /// It is longer by at most this.
-pub const TIMEOUT_ADDED_US_MAX: u64 = 20_000_000;
+pub const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
 /// An upload counts as slow if the node's last pulse came at most so long before its last message.
-pub const KEEPALIVE_RECENT_US: u64 = 3_000_000;
+pub const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
 /// A shell reports at most this often that bytes move.
-pub const PROGRESS_GAP_US: u64 = 50_000;
+pub const PROGRESS_GAP: Duration = Duration::from_millis(50);
 /// A step of an attempt to connect is given up after this time.
-pub const CONNECT_US_MAX: u64 = 3_000_000;
+pub const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// The same while there is another node that was not tried yet.
-pub const CONNECT_FIRST_US_MAX: u64 = 1_000_000;
+pub const CONNECT_FIRST_MAX: Duration = Duration::from_secs(1);
 /// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the line may be crowded. No step takes longer.
-pub const CONNECT_SLOW_US_MAX: u64 = 12_000_000;
-/// See `CONNECT_SLOW_US_MAX`.
+pub const CONNECT_SLOW_MAX: Duration = Duration::from_secs(12);
+/// See `CONNECT_SLOW_MAX`.
 pub const CONNECT_SLOW_EVERY: u32 = 5;
 /// The next address of a name is tried after this time, beside those that have not answered yet.
 pub(crate) const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
@@ -74,43 +75,43 @@ pub(crate) const CHOOSE_AGAIN: Duration = Duration::from_secs(2);
 /// A process warns of the same stranger again after this time.
 pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// A sender repeats the `Begin` of an image that had no news for this long.
-pub const ASK_AFTER_US: u64 = 6_000_000;
+pub const ASK_AFTER: Duration = Duration::from_secs(6);
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
 /// Sessions for keys that it opens at a time, unless its window is wider.
 pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.
-pub(crate) const QUEUED_US: u64 = 1_000_000;
+pub(crate) const QUEUED_TIME: Duration = Duration::from_secs(1);
 /// The quickest one counts with at most this.
-pub(crate) const UNQUEUED_US_MAX: u64 = 3_000_000;
+pub(crate) const UNQUEUED_MAX: Duration = Duration::from_secs(3);
 /// How often a sender checks its waits while something is to be tried again.
-pub const SENDER_TICK_US: u64 = 10_000;
+pub const SENDER_TICK: Duration = Duration::from_millis(10);
 /// How often it checks for silence and deadlines while something is unfinished.
-pub(crate) const SENDER_QUIET_TICK_US: u64 = 250_000;
+pub(crate) const SENDER_QUIET_TICK: Duration = Duration::from_millis(250);
 /// A request without answer for this long is asked again, at another node. A node answers "no leader" sooner.
-pub const REQUEST_AGAIN_US: u64 = 7_000_000;
+pub const REQUEST_RETRY: Duration = Duration::from_secs(7);
 /// After this many transient refusals in a row, without a success between, another node is tried.
 pub const REFUSALS_PER_NODE_MAX: u32 = 3;
 /// A receiver whose home does not answer asks another node at least this often which node is the home now.
-pub const HOME_POLL_US_MAX: u64 = 100_000;
+pub const HOME_POLL_MAX: Duration = Duration::from_millis(100);
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
-pub const GUIDE_UNCONFIRMED_US_MAX: u64 = 2_000_000;
+pub const GUIDE_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
 /// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes smaller ones.
 pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;
 /// A busy sender pauses to move to a better node only when it has had its connection and its receiver for this long.
-pub(crate) const MOVE_AFTER_US: u64 = 2_000_000;
+pub(crate) const MOVE_AFTER: Duration = Duration::from_secs(2);
 /// A sender or worker that has left its first address tries it again after this time.
-pub(crate) const FAILBACK_FIRST_US: u64 = 3_000_000;
+pub(crate) const FAILBACK_FIRST: Duration = Duration::from_secs(3);
 /// The longest such wait. An attempt holds it up for a second if the address swallows packets.
-pub(crate) const FAILBACK_US_MAX: u64 = 120_000_000;
+pub(crate) const FAILBACK_MAX: Duration = Duration::from_secs(120);
 /// A sender avoids a home that failed this often in a row.
 pub const HOME_FAILURES_MAX: u32 = 3;
 /// It tries such a home again after this time.
-pub const HOME_AGAIN_US: u64 = 30_000_000;
+pub const HOME_RETRY: Duration = Duration::from_secs(30);
 /// A receiver that asked for the end of its inbox while its home had no leader asks again after this time.
-pub const END_AGAIN_US: u64 = 200_000;
+pub const END_RETRY: Duration = Duration::from_millis(200);
 /// A receiver's name may be unknown at its home for this long after another node registered it.
-pub const UNKNOWN_RECEIVER_GRACE_US: u64 = 2_000_000;
+pub const UNKNOWN_RECEIVER_GRACE: Duration = Duration::from_secs(2);
 /// Images given to a session and not finished. Beyond it a submission is refused as busy.
 pub const IMAGES_SUBMITTED_MAX: usize = 65_536;
 /// Requests given to a request session and not answered.
@@ -121,9 +122,9 @@ pub const PENDING_IMAGES_MAX: usize = 4_096;
 /// disappears, the other one keeps them.
 pub const RELAY_UNACCEPTED_BYTES_MAX: u64 = 64 << 20;
 /// Longest wait of a relay after refusals.
-pub const RELAY_WAIT_US_MAX: u64 = 30_000_000;
+pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A relay that cannot reach the other cluster asks for help each time this passes.
-pub const RELAY_STUCK_US: u64 = 10_000_000;
+pub const RELAY_STUCK_AFTER: Duration = Duration::from_secs(10);
 /// Requests and replies that a shared connection handles before it sends what they caused.
 pub const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
@@ -133,9 +134,9 @@ pub const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
 pub const STASH_FRAMES_MAX: usize = 4_096;
 /// A write that moves nothing for this long ends the connection: nodes always read what they gave credit for.
-pub const WRITE_STALL_US_MAX: u64 = 10_000_000;
+pub const WRITE_STALL_MAX: Duration = Duration::from_secs(10);
 /// A session waits this long for a write. Then it keeps the rest in memory, at most its credit, and listens again.
-pub const WRITE_WAIT_US_MAX: u64 = 100_000;
+pub const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// A chunk up to this size is copied and leaves with others: a copy costs less than a system call.
 pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.
@@ -162,19 +163,19 @@ pub const SEALED_CACHE_TTL: Duration = Duration::from_secs(30 * 86_400);
 /// Addresses whose last problem an error reports.
 pub const ADDRESS_ERRORS_MAX: usize = 16;
 /// Default time without progress after which an image or a request is given up.
-pub const DEADLINE_DEFAULT_US: u64 = 60_000_000;
+pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(60);
 /// A probe without answer for this long ends its load.
-pub const PROBE_ANSWER_US_MAX: u64 = 20_000_000;
+pub const PROBE_ANSWER_MAX: Duration = Duration::from_secs(20);
 /// After a probe was refused for now, a load sends no new one for this long.
-pub const PROBE_REFUSED_WAIT_US: u64 = 10_000;
+pub const PROBE_REFUSED_WAIT: Duration = Duration::from_millis(10);
 /// Probes a load keeps in flight at most.
 pub const PROBES_IN_FLIGHT_MAX: usize = 16_384;
 
 const _: () = assert!(INBOX_CREDIT_BYTES >= 2 * CHUNK_BYTES_MAX as u64);
 const _: () = assert!(INBOX_CREDIT_STEP_BYTES + CHUNK_BYTES_MAX as u64 <= INBOX_CREDIT_BYTES);
-const _: () = assert!(BACKOFF_FIRST_US <= BACKOFF_MAX_US && PING_AFTER_US < SILENCE_MAX_US);
+const _: () = assert!(micros(BACKOFF_FIRST) <= micros(BACKOFF_MAX) && micros(PING_AFTER) < micros(SILENCE_MAX));
 /// A node answers `ClientRequest::Received` before it counts as silent.
-const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < REQUEST_AGAIN_US);
+const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < micros(REQUEST_RETRY));
 
 /// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
 pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -46,7 +46,7 @@ use heliograph::connecting::actions::{
 };
 use heliograph::connecting::connector::{ConnectorEvent, NodeConnector};
 use heliograph::error::describe_refusal;
-use heliograph::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
+use heliograph::limits::{RELAY_STUCK_AFTER, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_MAX, REQUEST_RETRY};
 use heliograph::replies_of;
 use heliograph::sending::window::SendWindow;
 
@@ -204,7 +204,9 @@ impl RelaySession {
             self.home = HomeConnection::Opening;
             actions.push(SessionAction::Event(RelayEvent::Open));
         }
-        if self.awaits_reply() && now_us >= self.connector.due_at(self.last_activity, REQUEST_AGAIN_US) {
+        if self.awaits_reply()
+            && now_us >= self.connector.due_at(self.last_activity, proto::time::micros(REQUEST_RETRY))
+        {
             self.start_over(now_us, "the other cluster does not answer", actions);
         }
         self.connect_if_needed(now_us, actions);
@@ -218,8 +220,11 @@ impl RelaySession {
         let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { u64::MAX };
         let is_idle = self.images.is_empty() && self.connector.up().is_none();
         let connector = if is_idle { u64::MAX } else { self.connector.wake_at() };
-        let answer =
-            if self.awaits_reply() { self.connector.due_at(self.last_activity, REQUEST_AGAIN_US) } else { u64::MAX };
+        let answer = if self.awaits_reply() {
+            self.connector.due_at(self.last_activity, proto::time::micros(REQUEST_RETRY))
+        } else {
+            u64::MAX
+        };
         home.min(connector).min(answer)
     }
 
@@ -554,7 +559,7 @@ impl RelaySession {
         self.on_connector_event(now_us, event, actions);
         if self.connector.up().is_none() && self.is_busy() {
             let since = self.unreached_at.get_or_insert(now_us);
-            if now_us.saturating_sub(*since) >= RELAY_STUCK_US {
+            if now_us.saturating_sub(*since) >= proto::time::micros(RELAY_STUCK_AFTER) {
                 *since = now_us;
                 actions.push(SessionAction::Event(RelayEvent::Stuck));
             }
@@ -612,7 +617,7 @@ impl RelaySession {
         {
             // An attempt costs both clusters more than a usual retry, so the waits grow further.
             let wait_us = self.connector.wait_us(self.failures) * u64::from(self.failures);
-            *open_at = (*open_at).max(now_us + wait_us.min(RELAY_WAIT_US_MAX));
+            *open_at = (*open_at).max(now_us + wait_us.min(proto::time::micros(RELAY_WAIT_MAX)));
         }
         if self.connector.up().is_some() {
             if why.is_empty() {

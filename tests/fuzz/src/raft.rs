@@ -169,7 +169,7 @@ impl Node {
     }
 
     fn turn(&mut self) {
-        self.now.mono_us += 1000;
+        self.now.mono += std::time::Duration::from_micros(1000);
         let mut effects = Vec::new();
         self.manager.turn(self.now, &mut Nobody, &mut effects);
         self.manager.announce(&Audience::All, &mut effects);

@@ -22,7 +22,10 @@ impl SimClock {
     /// The time that a process of this node reads.
     pub fn now(&self, now_us: u64) -> Now {
         let wall_ms = (now_us / 1000).cast_signed() + self.wall_ms;
-        Now { mono_us: self.mono_us(now_us), wall_ms: wall_ms.max(0).cast_unsigned() }
+        Now {
+            mono: proto::time::Timestamp::from_micros(self.mono_us(now_us)),
+            wall: proto::time::WallTime::from_millis(wall_ms.max(0).cast_unsigned()),
+        }
     }
 
     fn mono_us(&self, now_us: u64) -> u64 {
@@ -54,11 +57,17 @@ mod tests {
     fn a_fast_clock_gains_and_never_goes_back() {
         let mut clock = SimClock::new(1000);
         clock.skew(1_000_000, 50_000);
-        assert_eq!(clock.now(2_000_000).mono_us, 2_050_000);
+        assert_eq!(clock.now(2_000_000).mono.as_micros(), 2_050_000);
         clock.skew(2_000_000, -50_000);
-        assert_eq!(clock.now(3_000_000).mono_us, 3_000_000);
+        assert_eq!(clock.now(3_000_000).mono.as_micros(), 3_000_000);
         clock.jump(-10);
-        assert_eq!(clock.now(3_000_000), Now { mono_us: 3_000_000, wall_ms: 2990 });
+        assert_eq!(
+            clock.now(3_000_000),
+            Now {
+                mono: proto::time::Timestamp::from_micros(3_000_000),
+                wall: proto::time::WallTime::from_millis(2990)
+            }
+        );
         assert_eq!(clock.real_us(50_000), 52_631);
     }
 }

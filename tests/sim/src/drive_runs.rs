@@ -1,7 +1,7 @@
 //! Drives that fail, by schedule: no image is lost to an error, and the status says what is wrong for as long as it is.
 
 use logic::io::events::DriveId;
-use logic::io::limits::CACHE_TTL_US;
+use logic::io::limits::CACHE_TTL;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::cluster_change::ClusterChange;
 use proto::condition::NodeCondition;
@@ -192,7 +192,7 @@ impl Run {
         self.pass(3 * SECOND_US); // Every drive has its first file.
         (0..count).for_each(|_| self.submit_one(3 << 20));
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
-        self.pass(CACHE_TTL_US + SECOND_US);
+        self.pass(proto::time::micros(CACHE_TTL) + SECOND_US);
         self.world.checks.fullest().0
     }
 

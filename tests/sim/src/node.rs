@@ -9,7 +9,7 @@ use logic::io::events::{
     BufId, DiskError, DriveId, Effect, Extent, FileId, FilesystemSpace, Input, LogWrite, Now, SegmentId, SnapshotFile,
     Ticket,
 };
-use logic::io::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::io::limits::{DISK_HANG_TIMEOUT, TICK};
 use logic::io::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
 use proto::ids::{CoreAddress, CoreId, NodeId};
@@ -332,7 +332,7 @@ impl World {
         for (at, out) in effects {
             self.carry_out(at, out);
         }
-        self.after(TICK_US, WorldEvent::Tick { node: id, start });
+        self.after(proto::time::micros(TICK), WorldEvent::Tick { node: id, start });
     }
 
     fn is_damaged(&self, id: NodeId) -> bool {
@@ -598,7 +598,7 @@ impl World {
         let (since_us, until_us) = node.hangs_us;
         if until_us > self.now_us {
             let start = node.start;
-            if self.now_us >= since_us + DISK_HANG_TIMEOUT_US {
+            if self.now_us >= since_us + proto::time::micros(DISK_HANG_TIMEOUT) {
                 self.pause_process(at.node, until_us - self.now_us); // As `engine/node` does.
             }
             return self.after(HUNG_LOOK_US, WorldEvent::Done { at, start, done });

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::io::limits::CACHE_TTL_US;
+use logic::io::limits::CACHE_TTL;
 use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode};
 use proto::ids::{LogIndex, NodeId};
 
@@ -41,7 +41,7 @@ impl Run {
             self.submit(8);
             self.eventually("the images are accepted", |run| run.oracle.open() == 0);
             let pause_us = self.fault_random.within(0, 10 * SECOND_US)
-                + if self.fault_random.chance(50) { CACHE_TTL_US } else { 0 };
+                + if self.fault_random.chance(50) { proto::time::micros(CACHE_TTL) } else { 0 };
             self.pass(pause_us);
             self.lose_volumes(meanwhile);
             self.set_receivers_away(false);

@@ -6,7 +6,7 @@ use logic::group::consensus::RaftManager;
 use logic::group::membership::identity::NodeIdentity;
 use logic::image::store::slot::Slot;
 use logic::io::events::{Body, BufId, ConnId, CoreNote, DriveId, Effect, FilesystemSpace, Input};
-use logic::io::limits::TICK_US;
+use logic::io::limits::TICK;
 use logic::io::mutant::sized;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
@@ -432,7 +432,7 @@ impl World {
                         self.input(CoreAddress { node, core: CoreId(core) }, Input::Tick);
                     }
                 }
-                let wait = self.nodes[&node].clock.real_us(TICK_US);
+                let wait = self.nodes[&node].clock.real_us(proto::time::micros(TICK));
                 self.after(wait, WorldEvent::Tick { node, start });
             }
             WorldEvent::Input { to, input, start } => self.on_arrival(to, start, *input),

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use hdrhistogram::Histogram;
-use heliograph::limits::{PROBE_ANSWER_US_MAX, PROBE_REFUSED_WAIT_US};
+use heliograph::limits::{PROBE_ANSWER_MAX, PROBE_REFUSED_WAIT};
 
 use super::intervals::{Latencies, Recorder};
 use crate::report::numbers::{histogram, record};
 
 /// A run fails if requests wait for so long, and none is committed.
-const STALL_MAX: Duration = Duration::from_micros(PROBE_ANSWER_US_MAX);
-const REFUSED_PAUSE: Duration = Duration::from_micros(PROBE_REFUSED_WAIT_US);
+const STALL_MAX: Duration = Duration::from_micros(proto::time::micros(PROBE_ANSWER_MAX));
+const REFUSED_PAUSE: Duration = Duration::from_micros(proto::time::micros(PROBE_REFUSED_WAIT));
 /// Overdue requests are still sent for as long again as the run took, and at least for this time.
 const OVERTIME_MIN: Duration = Duration::from_secs(1);
 

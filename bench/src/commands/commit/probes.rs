@@ -7,7 +7,7 @@ use std::time::Duration;
 use heliograph::Options;
 use heliograph::connecting::actions::ConnectFailure;
 use heliograph::connecting::connection::Connection;
-use heliograph::limits::CONNECT_US_MAX;
+use heliograph::limits::CONNECT_MAX;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{NodeId, RequestId};
 
@@ -25,7 +25,7 @@ pub struct ProbeClient {
 
 impl ProbeClient {
     pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, String> {
-        let timeout = Duration::from_micros(CONNECT_US_MAX);
+        let timeout = Duration::from_micros(proto::time::micros(CONNECT_MAX));
         match Connection::open(address, options.key.as_ref(), CoreSelector::Any, options.cluster, timeout) {
             Ok((connection, welcome)) => {
                 Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use ::node::units;
 use clap::ValueEnum;
 use cluster::drive::Volume;
 use cluster::nodes::NodeLocation;

@@ -15,7 +15,7 @@ use proto::record::RecordBody;
 use crate::group::state::{ApplyOutcome, ImageTable, State};
 use crate::io::context::Context;
 use crate::io::events::{Claim, ClaimChange, CoreNote, Effect, RepairPriority};
-use crate::io::limits::{CLAIMS_MAX, REPORT_INTERVAL_US};
+use crate::io::limits::{CLAIMS_MAX, REPORT_INTERVAL};
 use crate::io::mutant::{Mutant, sized};
 use crate::io::small_map::SmallMap;
 
@@ -155,8 +155,8 @@ impl ClaimNotifier {
 
     /// Also cores that no record concerns hear how far the log is. A new leader needs that in their reports of copies.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us >= self.broadcast_due_us {
-            self.broadcast_due_us = cx.now.mono_us + REPORT_INTERVAL_US;
+        if cx.now.mono.as_micros() >= self.broadcast_due_us {
+            self.broadcast_due_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
             for core in 0..self.cores {
                 self.unsent.entry(CoreId(core)).or_default();
             }

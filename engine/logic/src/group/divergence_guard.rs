@@ -76,7 +76,7 @@ impl DivergenceGuard {
         if state.checksum_chain().last().is_none() || !leads && cx.view.leader == cx.me.node {
             return Some(message);
         }
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         let peer = self.peers.entry(from.address.node).or_default();
         let left_us = if from.connection <= peer.connection { peer.trusted_until_us.saturating_sub(now_us) } else { 0 };
         if left_us <= VALIDITY_US - RENEW_INTERVAL_US && now_us >= peer.next_query_us {
@@ -131,7 +131,7 @@ impl DivergenceGuard {
         let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.connection <= from.connection) else {
             return Vec::new();
         };
-        peer.trusted_until_us = cx.now.mono_us + VALIDITY_US;
+        peer.trusted_until_us = cx.now.mono.as_micros() + VALIDITY_US;
         peer.connection = from.connection;
         let (mut released, others): (Vec<_>, Vec<_>) =
             self.held.drain(..).partition(|(source, _)| source.address.node == node);
@@ -144,7 +144,7 @@ impl DivergenceGuard {
 
     /// Time passes. While somebody contradicts this node, it asks the voters who is right.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         self.peers.retain(|_, peer| now_us < peer.trusted_until_us.max(peer.next_query_us + HOLD_TIMEOUT_US));
         self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
         self.diverged_peers.retain(|node, incarnation| {

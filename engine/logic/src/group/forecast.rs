@@ -10,7 +10,7 @@ use crate::group::consensus::RecoveryPlan;
 use crate::group::log::SEGMENT_BYTES_DEFAULT;
 use crate::group::membership::identity::{IdentityError, IdentityState, NodeIdentity};
 use crate::io::events::{Now, Ticket};
-use crate::io::limits::TICK_US;
+use crate::io::limits::TICK;
 use crate::io::start::{GroupOnDisk, ShardConfig, StartMode};
 
 /// What the next start will do with the files of the group.
@@ -114,7 +114,7 @@ pub(crate) fn offline_config(node: NodeId, cores: u16) -> ShardConfig {
         segment_bytes: SEGMENT_BYTES_DEFAULT,
         cache_bytes: 1 << 20,
         reserve_bytes: 0,
-        upload_idle_us: TICK_US,
+        upload_idle_us: proto::time::micros(TICK),
         session_idle_ms: 1,
         drives_only: false,
         scrub_stretches: false,

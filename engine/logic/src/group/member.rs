@@ -48,7 +48,7 @@ use crate::group::snapshot::{LoadedSnapshot, SnapshotManager};
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::context::Context;
 use crate::io::events::{CoreNote, DiskError, Effect, Input, Now};
-use crate::io::limits::{BOOTSTRAP_RETRY_US, DOWN_AFTER_US, ISOLATED_AFTER_US, REQUEST_HOPS};
+use crate::io::limits::{BOOTSTRAP_RETRY, DOWN_AFTER, ISOLATED_AFTER, REQUEST_HOPS};
 use crate::io::mutant::Mutant;
 use crate::io::requests::LeaderCallPurpose;
 use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError};
@@ -214,7 +214,9 @@ impl GroupMember {
                     duties.proposer.propose(None, RecordBody::Capacity(capacity));
                 }
             }
-            PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono_us),
+            PeerMessage::Listening { inbox } => {
+                self.queries.listeners.on_listening(inbox, from.node, cx.now.mono.as_micros())
+            }
             PeerMessage::CopiesQuery { applied, asked_us } => {
                 self.copy_sampler.on_query(CopiesQuery { from, applied, asked_us })
             }
@@ -307,13 +309,14 @@ impl GroupMember {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
         self.gate.on_tick(cx, &self.state);
-        self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono_us);
+        self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono.as_micros());
         self.reachability.on_tick(cx, &self.state);
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
-        self.leader_contact_us = self.leader_contact_us.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono_us));
+        self.leader_contact_us =
+            self.leader_contact_us.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono.as_micros()));
         self.update_own_health(cx, last_heard);
         self.log_exhausted_since_us =
-            self.manager.is_log_exhausted().then(|| self.log_exhausted_since_us.unwrap_or(cx.now.mono_us));
+            self.manager.is_log_exhausted().then(|| self.log_exhausted_since_us.unwrap_or(cx.now.mono.as_micros()));
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
@@ -328,9 +331,9 @@ impl GroupMember {
 
     /// Whether this node has caught up, and how often it was down.
     fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
-        let is_leaderless = self
-            .leader_contact_us
-            .is_some_and(|leader_contact_us| cx.now.mono_us >= leader_contact_us + ISOLATED_AFTER_US);
+        let is_leaderless = self.leader_contact_us.is_some_and(|leader_contact_us| {
+            cx.now.mono.as_micros() >= leader_contact_us + proto::time::micros(ISOLATED_AFTER)
+        });
         self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
         match self.state.ring().member(cx.me.node) {
             Some(member) if !member.up => {
@@ -558,7 +561,7 @@ impl GroupMember {
         self.claims.on_record(&self.state, index, (record, outcome));
         self.queries.on_applied(cx, &self.state, outcome);
         if outcome.accepted().is_some() {
-            self.last_accepted_us = Some(cx.now.mono_us);
+            self.last_accepted_us = Some(cx.now.mono.as_micros());
         }
         if matches!(record, RecordBody::Timeline { id, .. } if *id == self.state.timelines().restored()) {
             tracing::warn!(
@@ -623,7 +626,8 @@ impl GroupMember {
         // Any node passes the request on. Those that voted last are asked, and one other after the other.
         let (origin, request, hops) = (cx.me, cx.requests.next_id(), REQUEST_HOPS);
         let members = self.state.ring().members();
-        let other = members[(cx.now.mono_us / BOOTSTRAP_RETRY_US) as usize % members.len()].node;
+        let other =
+            members[(cx.now.mono.as_micros() / proto::time::micros(BOOTSTRAP_RETRY)) as usize % members.len()].node;
         let asked: BTreeSet<NodeId> = self.manager.voters().iter().copied().chain([other]).collect();
         for node in asked.into_iter().filter(|node| *node != origin.node) {
             cx.send(
@@ -714,18 +718,20 @@ impl GroupMember {
     ) -> Option<View> {
         let raft_status = self.manager.status();
         let leader = raft_status.leader.unwrap_or_default();
-        let until_us = last_heard.last_us(leader) + DOWN_AFTER_US + self.manager.slack_us(leader);
-        let is_heard = raft_status.leader.is_some() && cx.now.mono_us < until_us;
+        let until_us = last_heard.last_us(leader) + proto::time::micros(DOWN_AFTER) + self.manager.slack_us(leader);
+        let is_heard = raft_status.leader.is_some() && cx.now.mono.as_micros() < until_us;
         let has_leader = raft_status.role == RaftRole::Leader || is_heard;
         let unreached = self.reachability.unreached();
         let is_leaderless = !has_leader
-            && self
-                .leader_contact_us
-                .is_some_and(|leader_contact_us| cx.now.mono_us >= leader_contact_us + ISOLATED_AFTER_US);
+            && self.leader_contact_us.is_some_and(|leader_contact_us| {
+                cx.now.mono.as_micros() >= leader_contact_us + proto::time::micros(ISOLATED_AFTER)
+            });
         // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that
         // often lasts only until a snapshot has freed a segment.
         let is_left_behind = raft_status.role != RaftRole::Leader
-            && self.log_exhausted_since_us.is_some_and(|since_us| cx.now.mono_us >= since_us + ISOLATED_AFTER_US);
+            && self
+                .log_exhausted_since_us
+                .is_some_and(|since_us| cx.now.mono.as_micros() >= since_us + proto::time::micros(ISOLATED_AFTER));
         let is_isolated = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()

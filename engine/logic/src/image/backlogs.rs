@@ -28,7 +28,7 @@ impl HolderBacklogs {
     /// `waits`: each holder that has not yet stored an image that was sent whole, and since when.
     pub fn on_tick(&mut self, now: Now, data_cores: u16, waits: impl Iterator<Item = (NodeId, u64)>) {
         let mut queued: SmallMap<NodeId, usize> = SmallMap::new();
-        for (holder, _) in waits.filter(|(_, since_us)| now.mono_us >= since_us + QUEUED_US) {
+        for (holder, _) in waits.filter(|(_, since_us)| now.mono.as_micros() >= since_us + QUEUED_US) {
             *queued.entry(holder).or_default() += 1;
         }
         let count_min = QUEUED_MIN.div_ceil(data_cores.into()).max(QUEUED_HERE_MIN);
@@ -36,8 +36,8 @@ impl HolderBacklogs {
         self.ticks =
             queued.into_keys().map(|holder| (holder, self.ticks.get(&holder).map_or(1, |ticks| ticks + 1))).collect();
         let behind = self.ticks.iter().filter(|(_, ticks)| **ticks >= TICKS_MIN);
-        self.until_us.extend(behind.map(|(holder, _)| (*holder, now.mono_us + SPREAD_US)));
-        self.until_us.retain(|_, until_us| now.mono_us < *until_us);
+        self.until_us.extend(behind.map(|(holder, _)| (*holder, now.mono.as_micros() + SPREAD_US)));
+        self.until_us.retain(|_, until_us| now.mono.as_micros() < *until_us);
     }
 
     pub fn is_behind(&self, holder: NodeId) -> bool {
@@ -53,7 +53,10 @@ mod tests {
     fn queue_that_is_spread_over_the_cores_counts_as_one() {
         for (data_cores, images, expected) in [(7, 3, true), (7, 2, false), (1, 3, false), (31, 1, false)] {
             let mut crowding = HolderBacklogs::default();
-            let now = Now { mono_us: 1_000_000, wall_ms: 0 };
+            let now = Now {
+                mono: proto::time::Timestamp::from_micros(1_000_000),
+                wall: proto::time::WallTime::from_millis(0),
+            };
             (0..TICKS_MIN).for_each(|_| crowding.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), 0), images)));
             assert_eq!(crowding.is_behind(NodeId(1)), expected, "{images} at each of {data_cores}");
         }
@@ -62,11 +65,16 @@ mod tests {
     #[test]
     fn only_a_long_queue_that_lasts_counts_and_not_for_ever() {
         let mut crowding = HolderBacklogs::default();
-        let mut now = Now { mono_us: 1_000_000, wall_ms: 0 };
+        let mut now =
+            Now { mono: proto::time::Timestamp::from_micros(1_000_000), wall: proto::time::WallTime::from_millis(0) };
         let mut is_behind_after = |ticks, images, waited_ms: u64| {
             for _ in 0..ticks {
                 now = now.after(50_000);
-                crowding.on_tick(now, 1, std::iter::repeat_n((NodeId(1), now.mono_us - waited_ms * 1000), images));
+                crowding.on_tick(
+                    now,
+                    1,
+                    std::iter::repeat_n((NodeId(1), now.mono.as_micros() - waited_ms * 1000), images),
+                );
             }
             crowding.is_behind(NodeId(1))
         };

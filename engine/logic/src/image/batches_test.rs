@@ -15,7 +15,7 @@ use proto::peer::{Intent, LeaderRequest, PeerMessage};
 use super::IntentBatcher;
 use crate::io::context::Context;
 use crate::io::events::{Effect, Now};
-use crate::io::limits::REQUEST_RETRY_US;
+use crate::io::limits::REQUEST_RETRY;
 use crate::io::requests::LeaderCallPurpose;
 
 const ME: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
@@ -116,7 +116,7 @@ fn images_leave_in_the_order_of_their_session_and_again_for_a_new_leader() {
 fn image_that_has_asked_alone_holds_up_no_batch() {
     with_ingest(|batching, cx| {
         begin(batching, cx, intent(1));
-        cx.now.mono_us = REQUEST_RETRY_US;
+        cx.now.mono = proto::time::Timestamp::from_micros(proto::time::micros(REQUEST_RETRY));
         begin(batching, cx, intent(2));
         (1..=2).for_each(|node| report(batching, node, &[2]));
         assert_eq!(turn(batching, cx), []);

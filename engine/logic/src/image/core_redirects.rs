@@ -4,7 +4,7 @@
 use proto::ids::{CoreAddress, CoreId};
 
 use crate::io::events::Now;
-use crate::io::limits::REDIRECT_TTL_US;
+use crate::io::limits::REDIRECT_TTL;
 use crate::io::small_map::SmallMap;
 
 /// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the cluster.
@@ -15,7 +15,7 @@ pub(super) struct CoreRedirects {
 
 impl CoreRedirects {
     pub fn add(&mut self, planned: CoreAddress, other: CoreId, now: Now) {
-        self.by_planned.insert(planned, (other, now.mono_us + REDIRECT_TTL_US));
+        self.by_planned.insert(planned, (other, now.mono.as_micros() + proto::time::micros(REDIRECT_TTL)));
     }
 
     /// Where images for that core go now.
@@ -24,6 +24,6 @@ impl CoreRedirects {
     }
 
     pub fn on_tick(&mut self, now: Now) {
-        self.by_planned.retain(|_, (_, until_us)| now.mono_us < *until_us);
+        self.by_planned.retain(|_, (_, until_us)| now.mono.as_micros() < *until_us);
     }
 }

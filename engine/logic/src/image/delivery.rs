@@ -33,9 +33,9 @@ use crate::image::store::layout::chunk_length;
 use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
 use crate::io::limits::{
-    ACK_BATCH_IMAGES, ACK_INTERVAL_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_RETRY_US,
-    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, NOTICE_RETRY_US, PEEKS_MAX,
-    PEEKS_PER_CLIENT_MAX, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
+    ACK_BATCH_IMAGES, ACK_INTERVAL, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_RETRY,
+    FETCH_TIMEOUT, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, NOTICE_RETRY, PEEKS_MAX, PEEKS_PER_CLIENT_MAX,
+    READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
 };
 use crate::io::mutant::Mutant;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
@@ -251,7 +251,7 @@ impl DeliveryStage {
         self.is_ack_pending = false;
         let RequestOutcome::Other(LeaderReply::Acked { upto }) = answer else {
             // Refused for now: asked again with the next ones, after a while.
-            self.next_ack_us = cx.now.mono_us + NOTICE_RETRY_US;
+            self.next_ack_us = cx.now.mono.as_micros() + proto::time::micros(NOTICE_RETRY);
             if let LeaderRequest::Ack { upto } = asked {
                 for (inbox, seq) in upto {
                     let ack = self.acks.entry(inbox).or_default();
@@ -408,7 +408,7 @@ impl DeliveryStage {
             .filter_map(|pending| Some(pending.holders.get(pending.tried.checked_sub(1)?)?.node))
     }
 
-    /// Notes what receivers wait for. Called every `REPORT_INTERVAL_US`.
+    /// Notes what receivers wait for. Called every `REPORT_INTERVAL`.
     pub fn check_stalls(&mut self, cx: &Context<'_>) {
         self.stalls.begin_check();
         for ((object, _), pending) in &self.pending.chunks {
@@ -482,9 +482,11 @@ impl DeliveryStage {
 
     /// Fetches without an answer go to the next holder; receivers that had to wait are served again.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage) {
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         self.pending.ahead_max = FETCHES_AHEAD_MAX.min(self.pending.ahead_max + 1);
-        let is_late = |at, requested_us| cx.lanes.waited_us(at, Lane::Fetch, requested_us, cx.now) >= FETCH_TIMEOUT_US;
+        let is_late = |at, requested_us| {
+            cx.lanes.waited_us(at, Lane::Fetch, requested_us, cx.now) >= proto::time::micros(FETCH_TIMEOUT)
+        };
         for request in self.pending.expired_fetches(is_late) {
             self.on_fetch_failed(cx, request);
         }
@@ -530,14 +532,14 @@ impl DeliveryStage {
     /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a stream share
     /// a record.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        if cx.now.mono_us < self.next_ack_us
+        if cx.now.mono.as_micros() < self.next_ack_us
             || self.is_ack_pending
             || self.acks.is_empty()
             || !cx.requests.has_capacity()
         {
             return;
         }
-        (self.is_ack_pending, self.next_ack_us) = (true, cx.now.mono_us + ACK_INTERVAL_US);
+        (self.is_ack_pending, self.next_ack_us) = (true, cx.now.mono.as_micros() + proto::time::micros(ACK_INTERVAL));
         let upto: Vec<(InboxId, InboxSeq)> =
             self.acks.iter().take(ACKS_MAX).map(|(&inbox, &seq)| (inbox, seq)).collect();
         self.acks.retain(|inbox, _| upto.last().is_some_and(|(last, _)| inbox > last));
@@ -687,10 +689,10 @@ impl DeliveryStage {
                     Some(seq) if seq <= session.acked => {
                         // Acknowledged meanwhile on another connection, and freed: the next tick continues after it.
                         session.next_entry();
-                        session.pause_until_us = cx.now.mono_us;
+                        session.pause_until_us = cx.now.mono.as_micros();
                     }
-                    Some(_) if pending.was_busy => session.pause_until_us = cx.now.mono_us,
-                    Some(_) => session.pause_until_us = cx.now.mono_us + FETCH_RETRY_US,
+                    Some(_) if pending.was_busy => session.pause_until_us = cx.now.mono.as_micros(),
+                    Some(_) => session.pause_until_us = cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY),
                     None => {}
                 }
             }
@@ -783,7 +785,7 @@ impl PendingChunks {
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
-            let (index, requested_us) = (entry.owner, cx.now.mono_us);
+            let (index, requested_us) = (entry.owner, cx.now.mono.as_micros());
             PendingChunk {
                 conns: Vec::new(),
                 peeks: Vec::new(),
@@ -808,7 +810,7 @@ impl PendingChunks {
         let Some(known) = self.chunks.get_mut(&chunk) else { return };
         known.tried += 1;
         let Some(&address) = known.holders.get(known.tried - 1) else { return };
-        known.requested_us = cx.now.mono_us;
+        known.requested_us = cx.now.mono.as_micros();
         self.last_fetch += 1;
         let request = RequestId(self.last_fetch);
         self.fetches.insert(request, chunk);

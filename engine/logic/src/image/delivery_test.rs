@@ -23,16 +23,14 @@ use crate::io::events::{
     Body, BufId, Caller, ConnId, CoreNote, Effect, FilesystemSpace, InboxEntry, Input, Now, PeekedChunk, View,
 };
 use crate::io::events::{Claim, Extent, FileId};
-use crate::io::limits::{
-    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, HOME_CHECKS_MAX, PEEKS_PER_CLIENT_MAX, QUERIES_PER_SECOND,
-};
+use crate::io::limits::{FETCH_TIMEOUT, FETCHES_AHEAD_MAX, HOME_CHECKS_MAX, PEEKS_PER_CLIENT_MAX, QUERIES_PER_SECOND};
 use crate::io::start::{ChunkFileIndex, ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
 const CONN: ConnId = ConnId(1);
 /// Another core of the node.
 const OTHER: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
-const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
+const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
 
 /// The second core of the only node.
 struct Home {
@@ -208,7 +206,7 @@ fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_i
         assert_eq!(first, OTHER);
         if hangs {
             home.effects.clear();
-            home.shard.step(NOW.after(FETCH_TIMEOUT_US), Input::Tick, &mut home.effects);
+            home.shard.step(NOW.after(proto::time::micros(FETCH_TIMEOUT)), Input::Tick, &mut home.effects);
         } else {
             home.refuse_fetch(request, Refusal::Damaged);
         }

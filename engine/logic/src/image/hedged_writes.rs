@@ -8,7 +8,7 @@ use proto::ids::NodeId;
 
 use crate::io::context::Context;
 use crate::io::events::Now;
-use crate::io::limits::{HEDGE_AFTER_US, HEDGE_FACTOR, TICK_US};
+use crate::io::limits::{HEDGE_AFTER, HEDGE_FACTOR, TICK};
 use crate::io::small_map::SmallMap;
 
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
@@ -22,10 +22,10 @@ pub(super) struct HedgePolicy {
 impl HedgePolicy {
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
-        if now.mono_us > self.tick_us + TICK_US + TICK_US / 2 {
-            self.awake_us = now.mono_us;
+        if now.mono.as_micros() > self.tick_us + proto::time::micros(TICK) + proto::time::micros(TICK) / 2 {
+            self.awake_us = now.mono.as_micros();
         }
-        self.tick_us = now.mono_us;
+        self.tick_us = now.mono.as_micros();
     }
 
     /// From when a wait for a holder counts that began at `since_us`. A pause of this core says nothing about others.
@@ -45,6 +45,6 @@ impl HedgePolicy {
         let usual_us = *self.usual_us.get(&node)?;
         // Images that it holds up at the same time must not excuse each other.
         let usual_us = if cx.lanes.is_hedged(node, cx.now) { 0 } else { usual_us };
-        Some(HEDGE_AFTER_US.max(HEDGE_FACTOR * usual_us).max(upload_us))
+        Some(proto::time::micros(HEDGE_AFTER).max(HEDGE_FACTOR * usual_us).max(upload_us))
     }
 }

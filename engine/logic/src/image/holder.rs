@@ -75,7 +75,7 @@ use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::io::context::Context;
 use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
-use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL_US};
+use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL};
 use crate::io::mutant::Mutant;
 use crate::io::requests::LeaderCallPurpose;
 use crate::io::start::ShardConfig;
@@ -149,7 +149,7 @@ impl HolderStage {
     pub fn on_file_found(&mut self, found: ChunkFileIndex, now: Now) {
         let slots = self.chunks.drives.load_file(found);
         self.load_slots(slots, now);
-        self.erase_schedule.on_file_found(&mut self.chunks, now.mono_us);
+        self.erase_schedule.on_file_found(&mut self.chunks, now.mono.as_micros());
     }
 
     /// Core 0 tells what all cores store.
@@ -179,7 +179,7 @@ impl HolderStage {
             return self.refuse(cx, from, object, (refusal, text), is_outbound);
         }
         let known = self.objects.get_mut(&object).expect("begun above");
-        (known.touched_us, known.ingest, known.is_batched) = (cx.now.mono_us, Some(from), is_batched);
+        (known.touched_us, known.ingest, known.is_batched) = (cx.now.mono.as_micros(), Some(from), is_batched);
         if known.chunks.len() > 1 {
             known.first_ingest.get_or_insert(from.node);
         }
@@ -204,7 +204,7 @@ impl HolderStage {
     pub fn on_store_query(&mut self, cx: &mut Context<'_>, from: CoreAddress, object: ObjectId) {
         self.unpack(object.image, cx.now);
         if let Some(known) = self.objects.get_mut(&object) {
-            (known.touched_us, known.ingest, known.is_queried) = (cx.now.mono_us, Some(from), true);
+            (known.touched_us, known.ingest, known.is_queried) = (cx.now.mono.as_micros(), Some(from), true);
             self.verify(cx, object);
             if self.objects.get(&object).is_some_and(StoredObject::is_verifying) {
                 return; // Answered when that is known.
@@ -253,7 +253,7 @@ impl HolderStage {
         // A drive may take writes and read nothing. There a repair counts only when it was read back.
         if self.chunks.drives.fails_reads(&slot) && self.repairs.corrupt.contains(&object) {
             self.chunks.drives.mark_unreadable(&slot);
-            self.repairs.pause(object, cx.now.mono_us);
+            self.repairs.pause(object, cx.now.mono.as_micros());
         }
         self.spares.free(&mut self.chunks, ChunkId { object, number });
         self.on_durable(cx, object);
@@ -333,7 +333,7 @@ impl HolderStage {
     pub fn on_claim(&mut self, cx: &mut Context<'_>, claim: Claim) {
         if !self.claim_packed(claim) {
             self.unpack(claim.image, cx.now);
-            self.claim_object(claim, cx.now.mono_us);
+            self.claim_object(claim, cx.now.mono.as_micros());
         }
     }
 
@@ -366,7 +366,7 @@ impl HolderStage {
         self.undecided.remove(&object);
         if !is_whole {
             // Right after a start, later records may free what is missing.
-            self.repairs.enqueue(object, if is_new_copy { now_us } else { now_us + REPAIR_AFTER_US });
+            self.repairs.enqueue(object, if is_new_copy { now_us } else { now_us + proto::time::micros(REPAIR_AFTER) });
             self.repairs.set_priority(object, priority);
             if is_new_copy && !was_corrupt {
                 self.repairs.new_copies.insert(object);
@@ -397,7 +397,7 @@ impl HolderStage {
 
     /// Something was erased, at the latest by this record.
     pub fn on_erasure(&mut self, index: LogIndex, now: Now) {
-        self.erase_schedule.on_erasure(&mut self.chunks, index, now.mono_us);
+        self.erase_schedule.on_erasure(&mut self.chunks, index, now.mono.as_micros());
     }
 
     /// All claims of the records applied at start were told.
@@ -433,7 +433,7 @@ impl HolderStage {
             let objects_of = self.objects_of(image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in objects_of.map(|(object, _)| object).collect::<Vec<_>>() {
                 if self.objects[&object].ingest.is_none() {
-                    self.startup_cleanup.prolong(cx.now.mono_us);
+                    self.startup_cleanup.prolong(cx.now.mono.as_micros());
                 }
                 self.drop_object(cx, object);
             }
@@ -487,11 +487,11 @@ impl HolderStage {
         self.repair(cx);
         let is_up = cx.view.has_leader && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
         if !is_up || !self.claims_complete {
-            self.startup_cleanup.prolong(cx.now.mono_us);
+            self.startup_cleanup.prolong(cx.now.mono.as_micros());
         }
-        self.startup_cleanup.on_tick(cx.now.mono_us);
+        self.startup_cleanup.on_tick(cx.now.mono.as_micros());
         let lacks_nothing = is_up && self.claims_complete && self.sweep.is_none() && self.repairs() == 0;
-        self.chunks.drives.forget_absent_files(lacks_nothing, cx.now.mono_us);
+        self.chunks.drives.forget_absent_files(lacks_nothing, cx.now.mono.as_micros());
         self.chunks.drives.rescan(cx);
         if !self.repairs.is_backlogged() {
             self.chunks.probe(cx);
@@ -506,18 +506,18 @@ impl HolderStage {
             self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
         }
         let is_sorted_out = self.is_settled() && self.sweep.is_none() && !self.chunks.drives.is_loading();
-        if self.erase_schedule.is_due(cx.now.mono_us) {
+        if self.erase_schedule.is_due(cx.now.mono.as_micros()) {
             self.verify_spares(cx);
         }
-        self.erase_schedule.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono_us);
+        self.erase_schedule.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono.as_micros());
         self.chunks.expire_cached(cx);
         let unplaceable = self.chunks.take_unplaceable(cx, |id| self.moves.contains(id));
         self.refuse_for_space(cx, unplaceable);
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         if now_us < self.next_scan_us || !self.claims_complete || !cx.view.has_leader {
             return;
         }
-        self.next_scan_us = now_us + UNDECIDED_SCAN_INTERVAL_US;
+        self.next_scan_us = now_us + proto::time::micros(UNDECIDED_SCAN_INTERVAL);
         let idle_us = self.upload_idle_us;
         let is_idle = |object: &&ObjectId| now_us >= self.objects[object].touched_us + idle_us;
         let idle: Vec<ObjectId> = self.undecided.iter().filter(is_idle).copied().collect();
@@ -644,8 +644,10 @@ impl HolderStage {
         self.chunks.drives.reserve(blocks);
         self.partial_images += 1;
         self.undecided.insert(object);
-        self.objects
-            .insert(object, StoredObject { reserved_blocks: blocks, ..StoredObject::new(object, cx.now.mono_us) });
+        self.objects.insert(
+            object,
+            StoredObject { reserved_blocks: blocks, ..StoredObject::new(object, cx.now.mono.as_micros()) },
+        );
         Ok(())
     }
 
@@ -701,7 +703,7 @@ impl HolderStage {
     fn drop_object(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         self.release_reservation(object);
         if self.undecided.remove(&object) {
-            self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono_us);
+            self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono.as_micros());
         }
         self.spares.free_all(&mut self.chunks, object);
         self.abandon_repair(cx, object);
@@ -740,7 +742,7 @@ impl HolderStage {
                 }
             } else if !self.objects[&object].is_new_copy {
                 self.repairs.unplaced.insert(object);
-                self.repairs.pause(object, cx.now.mono_us);
+                self.repairs.pause(object, cx.now.mono.as_micros());
             }
         }
     }

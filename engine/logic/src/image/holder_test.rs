@@ -18,7 +18,7 @@ use crate::io::events::{
     Body, BufId, ChunkFileIndex, Claim, ClaimChange, CoreNote, CoreSpace, DiskError, DriveId, DriveScanResult, Effect,
     Extent, FileId, FilesystemSpace, Input, Now, View,
 };
-use crate::io::limits::{PROBE_READS, REPAIR_QUEUE_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
+use crate::io::limits::{PROBE_READS, REPAIR_QUEUE_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK};
 use crate::io::start::{ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
@@ -100,7 +100,7 @@ impl Core {
 
     fn ticks(&mut self, count: u32) {
         for _ in 0..count {
-            self.now = self.now.after(TICK_US);
+            self.now = self.now.after(proto::time::micros(TICK));
             self.step(Input::Tick);
         }
     }

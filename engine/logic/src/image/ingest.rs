@@ -44,8 +44,8 @@ use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, Effect, Now};
 use crate::io::lanes::Suspicion;
 use crate::io::limits::{
-    BATCH_CONCURRENT_UPLOADS_MIN, IDLE_TIMEOUT_UNDER_LOAD_US, INGEST_UPLOADS_MAX, REPORT_INTERVAL_US, STALL_TIMEOUT_US,
-    TICK_US, UPLOADS_PER_CLIENT_MAX,
+    BATCH_CONCURRENT_UPLOADS_MIN, IDLE_TIMEOUT_UNDER_LOAD, INGEST_UPLOADS_MAX, REPORT_INTERVAL, STALL_TIMEOUT, TICK,
+    UPLOADS_PER_CLIENT_MAX,
 };
 use crate::io::mutant::sized;
 use crate::io::requests::RequestOutcome;
@@ -81,7 +81,9 @@ impl IngestStage {
         let image = begin.image;
         let invalid = validate(cx, &begin);
         // Neither begins an upload, so the bounds on those would not slow a client that does nothing else.
-        if (invalid.is_some() || self.uploads.contains_key(&image)) && quotas.on_repeated(quota_owner, cx.now.mono_us) {
+        if (invalid.is_some() || self.uploads.contains_key(&image))
+            && quotas.on_repeated(quota_owner, cx.now.mono.as_micros())
+        {
             cx.out.push(Effect::ThrottleClient { conn });
         }
         if let Some((refusal, text)) = invalid {
@@ -106,7 +108,7 @@ impl IngestStage {
                 >= UPLOADS_PER_CLIENT_MAX;
         let busy = match is_over {
             true => Some(format!("more than {UPLOADS_PER_CLIENT_MAX} uploads from one client; wait for some")),
-            false => quotas.begin(quota_owner, cx.now.mono_us),
+            false => quotas.begin(quota_owner, cx.now.mono.as_micros()),
         };
         if let Some(text) = busy {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
@@ -145,7 +147,7 @@ impl IngestStage {
 
     /// Bytes of a client are arriving slowly: it is not idle.
     pub fn on_keepalive(&mut self, conn: ConnId, now: Now) {
-        self.keepalives_us.insert(conn, now.mono_us);
+        self.keepalives_us.insert(conn, now.mono.as_micros());
     }
 
     /// A holder has all bytes of these.
@@ -231,7 +233,7 @@ impl IngestStage {
                 if refusal.is_transient() {
                     quotas.refund_refusal(quota_owner);
                 } else {
-                    quotas.charge_refusal(quota_owner, cx.now.mono_us);
+                    quotas.charge_refusal(quota_owner, cx.now.mono.as_micros());
                 }
                 let text = redacted(quota_owner.grant(&cx.view.grants), text);
                 self.refuse(cx, image, refusal, text);
@@ -250,10 +252,13 @@ impl IngestStage {
         bytes
     }
 
-    /// Notes the uploads that wait for the cluster. Called every `REPORT_INTERVAL_US`.
+    /// Notes the uploads that wait for the cluster. Called every `REPORT_INTERVAL`.
     pub fn check_stalls(&mut self, cx: &Context<'_>) {
         self.stalls.begin_check();
-        let older = self.uploads.iter().filter(|(_, upload)| cx.now.mono_us >= upload.started_us + REPORT_INTERVAL_US);
+        let older = self
+            .uploads
+            .iter()
+            .filter(|(_, upload)| cx.now.mono.as_micros() >= upload.started_us + proto::time::micros(REPORT_INTERVAL));
         for (image, upload) in older {
             if upload.holders().any(|holder| cx.lanes.is_moving(holder, Lane::Store, cx.now)) {
                 self.stalls.clear(image);
@@ -328,7 +333,10 @@ impl IngestStage {
             upload.hedge_if_late(cx, &self.hedging);
             upload.query_local_replica(cx);
             // A slow sender should hear of a refusal before it has sent everything.
-            if !upload.is_sent() && !upload.is_quiet(cx.now) && cx.now.mono_us >= upload.started_us + TICK_US {
+            if !upload.is_sent()
+                && !upload.is_quiet(cx.now)
+                && cx.now.mono.as_micros() >= upload.started_us + proto::time::micros(TICK)
+            {
                 upload.send_intent(cx);
             }
         }
@@ -337,14 +345,14 @@ impl IngestStage {
 
     /// Ends all uploads if there is no leader, and those whose senders are silent.
     fn abort_timed_out(&mut self, cx: &mut Context<'_>, idle_us: u64) {
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         if cx.view.has_leader || self.leader_seen_us == 0 {
             self.leader_seen_us = now_us;
         }
-        let is_leaderless = now_us >= self.leader_seen_us + STALL_TIMEOUT_US;
+        let is_leaderless = now_us >= self.leader_seen_us + proto::time::micros(STALL_TIMEOUT);
         // A sender that is silent must not keep others from sending.
         let is_under_load = self.uploads.len() > INGEST_UPLOADS_MAX / 2;
-        let idle_us = if is_under_load { idle_us.min(IDLE_TIMEOUT_UNDER_LOAD_US) } else { idle_us };
+        let idle_us = if is_under_load { idle_us.min(proto::time::micros(IDLE_TIMEOUT_UNDER_LOAD)) } else { idle_us };
         let is_idle = |upload: &IngestUpload| {
             let keepalive_us = || self.keepalives_us.get(&upload.conn).copied().unwrap_or(0);
             upload.is_senders_turn() && now_us >= upload.sender_turn_us + idle_us && now_us >= keepalive_us() + idle_us
@@ -384,7 +392,7 @@ impl IngestStage {
     /// Results do not count: workers try what may be refused, and their inputs stay in the pool.
     fn count_refusal(&mut self, cx: &Context<'_>, begin: &Begin, refusal: Refusal) {
         if begin.input.is_none() {
-            self.refusals.on_answer(cx.now.mono_us, refusal);
+            self.refusals.on_answer(cx.now.mono.as_micros(), refusal);
         }
     }
 

@@ -14,7 +14,7 @@ use proto::request_class::RequestKind;
 use crate::image::rights::key_of;
 use crate::io::events::{Caller, ConnId};
 use crate::io::limits::{
-    ABANDONED_DECAY_US, QUERIES_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPEATED_BEGINS_PER_SECOND,
+    ABANDONED_DECAY, QUERIES_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPEATED_BEGINS_PER_SECOND,
     UNACCEPTED_BYTES_MAX,
 };
 use crate::io::view::GrantMap;
@@ -149,7 +149,7 @@ impl Quotas {
         for (quota_owner, bytes) in in_flight {
             self.quota(*quota_owner).unaccepted = *bytes;
         }
-        let decay = UNACCEPTED_BYTES_MAX * tick_us / ABANDONED_DECAY_US;
+        let decay = UNACCEPTED_BYTES_MAX * tick_us / proto::time::micros(ABANDONED_DECAY);
         self.by_owner.retain(|quota_owner, quota| {
             quota.unaccepted = in_flight.get(quota_owner).copied().unwrap_or_default();
             quota.abandoned = quota.abandoned.saturating_sub(decay);
@@ -221,7 +221,7 @@ mod tests {
         quotas.on_accepted(quota_owner, 10);
         assert!(!is_full(&mut quotas));
         quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX);
-        quotas.on_tick(0, ABANDONED_DECAY_US, &BTreeMap::new());
+        quotas.on_tick(0, proto::time::micros(ABANDONED_DECAY), &BTreeMap::new());
         assert!(!is_full(&mut quotas), "an hour later");
     }
 

@@ -15,7 +15,7 @@ use proto::peer::PeerMessage;
 
 use crate::io::context::Context;
 use crate::io::events::Effect;
-use crate::io::limits::{RELAY_HELP_US, RELAY_HELPERS};
+use crate::io::limits::{RELAY_HELP_TIME, RELAY_HELPERS};
 use crate::io::mutant::Mutant;
 
 /// The relays of one core.
@@ -29,7 +29,7 @@ pub(crate) struct RelayStage {
 impl RelayStage {
     /// The ring, a link, or whether a leader is heard changed; or time passed.
     pub fn reconcile(&mut self, cx: &mut Context<'_>) {
-        self.helping_until.retain(|_, until_us| cx.now.mono_us < *until_us);
+        self.helping_until.retain(|_, until_us| cx.now.mono.as_micros() < *until_us);
         let wanted = if cx.view.has_leader { self.wanted(cx) } else { Vec::new() };
         if wanted != self.running {
             self.statuses.retain(|outbox, _| wanted.iter().any(|relay| relay.outbox == *outbox));
@@ -40,7 +40,7 @@ impl RelayStage {
 
     /// The home of an outbox cannot reach the other cluster.
     pub fn on_help(&mut self, cx: &mut Context<'_>, outbox: String) {
-        self.helping_until.insert(outbox, cx.now.mono_us + RELAY_HELP_US);
+        self.helping_until.insert(outbox, cx.now.mono.as_micros() + proto::time::micros(RELAY_HELP_TIME));
         self.reconcile(cx);
     }
 

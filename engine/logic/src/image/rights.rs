@@ -29,7 +29,7 @@ pub(crate) fn grant_of(grants: &GrantMap, caller: Caller, now: Now) -> Result<Op
         (Some(grant), _) if grant.is_revoked() => {
             Err("this key was revoked; an administrator can make a new one with `helio keys`")
         }
-        (Some(grant), _) if grant.until_ms > 0 && now.wall_ms >= grant.until_ms => {
+        (Some(grant), _) if grant.until_ms > 0 && now.wall.as_millis() >= grant.until_ms => {
             Err("this key has expired; an administrator can make a new one with `helio keys client NAME`")
         }
         (Some(grant), _) if grant.administer => Ok(None),

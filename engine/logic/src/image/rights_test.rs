@@ -146,7 +146,11 @@ fn who_is_not_admitted_is_told_why() {
     let all = [some(known), Grant { until_ms: 1000, ..some(ended) }, Grant { key: gone, ..Grant::default() }];
     let grants: BTreeMap<KeyId, Arc<Grant>> = all.into_iter().map(|grant| (grant.key, Arc::new(grant))).collect();
     let check = |caller, expected: &str| {
-        let found = match grant_of(&grants, caller, Now { mono_us: 0, wall_ms: 1000 }) {
+        let found = match grant_of(
+            &grants,
+            caller,
+            Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(1000) },
+        ) {
             Ok(None) => "everything".to_owned(),
             Ok(Some(grant)) if grant.receive.is_empty() => "nothing".to_owned(),
             Ok(Some(_)) => "its grant".to_owned(),

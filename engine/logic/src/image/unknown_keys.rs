@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proto::client::ClientRequest;
 
 use crate::io::events::{Caller, ConnId};
-use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL_US, UNKNOWN_KEY_TIMEOUT_US};
+use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL, UNKNOWN_KEY_TIMEOUT};
 
 /// Those of one core, at most `UNKNOWN_KEY_CLIENTS_MAX`.
 #[derive(Debug, Default)]
@@ -45,8 +45,12 @@ impl UnknownKeys {
 
     /// The caller must check `has_capacity`.
     pub fn add(&mut self, now_us: u64, conn: ConnId, hello: ClientRequest, caller: Caller) {
-        let pending =
-            UnknownKeyClient { hello, caller, round: self.round + 1, until_us: now_us + UNKNOWN_KEY_TIMEOUT_US };
+        let pending = UnknownKeyClient {
+            hello,
+            caller,
+            round: self.round + 1,
+            until_us: now_us + proto::time::micros(UNKNOWN_KEY_TIMEOUT),
+        };
         self.waiting.insert(conn, pending);
     }
 
@@ -55,7 +59,7 @@ impl UnknownKeys {
         if self.waiting.is_empty() || now_us < self.next_query_us {
             return None;
         }
-        (self.round, self.next_query_us) = (self.round + 1, now_us + UNKNOWN_KEY_QUERY_INTERVAL_US);
+        (self.round, self.next_query_us) = (self.round + 1, now_us + proto::time::micros(UNKNOWN_KEY_QUERY_INTERVAL));
         Some(self.round)
     }
 

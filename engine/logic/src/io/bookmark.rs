@@ -62,7 +62,7 @@ pub(crate) struct ScrubProgress<Cursor> {
 impl<Cursor> ScrubProgress<Cursor> {
     /// When the next pass begins. If that is more than a period away, the clock or the setting has changed, and it begins now.
     pub fn due(&self, now: Now, pass_us: u64) -> Now {
-        let wait_us = self.due_ms.saturating_sub(now.wall_ms).saturating_mul(1000);
+        let wait_us = self.due_ms.saturating_sub(now.wall.as_millis()).saturating_mul(1000);
         if wait_us > pass_us { now } else { now.after(wait_us) }
     }
 }
@@ -181,9 +181,9 @@ mod tests {
 
     #[test]
     fn clock_that_was_set_back_does_not_put_the_pass_off() {
-        let now = Now { mono_us: 0, wall_ms: 100 };
+        let now = Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(100) };
         let waits = [50, 104, 110, 111, u64::MAX]
-            .map(|due_ms| ScrubProgress::<()> { due_ms, cursor: None }.due(now, 10_000).mono_us);
+            .map(|due_ms| ScrubProgress::<()> { due_ms, cursor: None }.due(now, 10_000).mono.as_micros());
         assert_eq!(waits, [0, 4_000, 10_000, 0, 0]);
     }
 }

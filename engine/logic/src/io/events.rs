@@ -18,6 +18,7 @@
 //! or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never keep credit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
 use proto::condition::FailedDrive;
@@ -35,6 +36,7 @@ use proto::pages::PageRef;
 use proto::peer::{Lane, PeerMessage};
 use proto::refusal::Refusal;
 use proto::request_class::Freshness;
+use proto::time::{Timestamp, WallTime};
 
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
 pub use crate::io::view::View;
@@ -43,15 +45,16 @@ use crate::io::view::{GrantMap, KeyTerms};
 /// The time of an input. The clocks of two shards may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Microseconds since some moment; never runs backwards.
-    pub mono_us: u64,
-    /// Milliseconds since the Unix epoch; may jump.
-    pub wall_ms: u64,
+    /// Never runs backwards.
+    pub mono: Timestamp,
+    /// May jump.
+    pub wall: WallTime,
 }
 
 impl Now {
     pub(crate) fn after(self, wait_us: u64) -> Now {
-        Now { mono_us: self.mono_us + wait_us, wall_ms: self.wall_ms.saturating_add(wait_us / 1000) }
+        let wait = Duration::from_micros(wait_us);
+        Now { mono: self.mono + wait, wall: self.wall + wait }
     }
 }
 
@@ -463,7 +466,7 @@ pub enum Input {
     MachineFaults(MachineFaults),
     /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
     End,
-    /// Time passes: every `limits::TICK_US`.
+    /// Time passes: every `limits::TICK`.
     Tick,
     /// All pending inputs were given: time to send what has gathered.
     Turn,
@@ -910,15 +913,15 @@ pub enum CoreNote {
     },
     /// From core 0: send a report now.
     ReportRequest,
-    /// To core 0: the status of a core. Sent every `REPORT_INTERVAL_US`, and when core 0 asks.
+    /// To core 0: the status of a core. Sent every `REPORT_INTERVAL`, and when core 0 asks.
     Report(Box<CoreReport>),
     /// From core 0: what each core stores, and its room. Only on a node with several cores.
     CoreSpaces(Arc<[CoreSpace]>),
     /// From core 0: how fast missing chunks may be fetched from now on.
     RepairPace(RepairPace),
-    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_INTERVAL_US`.
+    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_INTERVAL`.
     Lag(CoreLag),
-    /// To core 0: what this core has carried. Sent every `REPORT_INTERVAL_US`.
+    /// To core 0: what this core has carried. Sent every `REPORT_INTERVAL`.
     Traffic(Box<CoreTraffic>),
     /// To core 0: see `Input::PeerStalled`.
     Stalled(NodeId),
@@ -931,7 +934,7 @@ pub enum CoreNote {
         /// Whether they are used.
         is_small: bool,
     },
-    /// To core 0: this core waits for these nodes. Sent every `REPORT_INTERVAL_US`, if there are any.
+    /// To core 0: this core waits for these nodes. Sent every `REPORT_INTERVAL`, if there are any.
     Awaited(Vec<NodeId>),
     /// To core 0: a client asks for the node's status.
     StatusQuery {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use proto::limits::BLOCK_BYTES;
 
 use crate::io::events::{CoreLag, Effect, Input, Now, Ticket};
-use crate::io::limits::{DISK_BYTES_PER_SECOND_MIN, TICK_US};
+use crate::io::limits::{DISK_BYTES_PER_SECOND_MIN, TICK};
 
 /// The time-weighted mean delay of this core's ticks and disk writes.
 #[derive(Debug, Default)]
@@ -43,11 +43,11 @@ impl LagMeter {
         {
             self.writing_bytes -= write.bytes;
             self.written_bytes += write.bytes;
-            self.writes.add(now.mono_us - write.started_us, write.allowed_us);
+            self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us);
         } else if matches!(input, Input::Tick)
-            && let Some(last_us) = self.tick_us.replace(now.mono_us)
+            && let Some(last_us) = self.tick_us.replace(now.mono.as_micros())
         {
-            self.ticks.add(now.mono_us - last_us, TICK_US);
+            self.ticks.add(now.mono.as_micros() - last_us, proto::time::micros(TICK));
         }
     }
 
@@ -69,7 +69,9 @@ impl LagMeter {
 
     /// The lag since the last call. Writes that are under way count with their age.
     pub fn take(&mut self, now: Now) -> CoreLag {
-        self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.started_us, write.allowed_us));
+        self.writing
+            .values()
+            .for_each(|write| self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us));
         let written_bytes = std::mem::take(&mut self.written_bytes);
         CoreLag { ticks_us: self.ticks.take_us(), writes_us: self.writes.take_us(), written_bytes }
     }
@@ -77,7 +79,7 @@ impl LagMeter {
     fn begin(&mut self, ticket: Ticket, bytes: u64, now: Now) {
         self.writing_bytes += bytes;
         let allowed_us = self.writing_bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
-        self.writing.insert(ticket, PendingWrite { bytes, started_us: now.mono_us, allowed_us });
+        self.writing.insert(ticket, PendingWrite { bytes, started_us: now.mono.as_micros(), allowed_us });
     }
 }
 
@@ -106,10 +108,10 @@ impl WeightedDelay {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::limits::{LAG_US_MIN, SLOW_LAG_US};
+    use crate::io::limits::{LAG_MIN, SLOW_LAG};
 
     fn at(ms: u64) -> Now {
-        Now { mono_us: ms * 1000, wall_ms: 0 }
+        Now { mono: proto::time::Timestamp::from_micros(ms * 1000), wall: proto::time::WallTime::from_millis(0) }
     }
 
     fn of_ticks(times_ms: &[u64]) -> u64 {
@@ -132,23 +134,23 @@ mod tests {
     #[test]
     fn pauses_count_and_one_late_tick_does_not() {
         assert_eq!(of_ticks(&[0, 50, 100]), 0);
-        assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < LAG_US_MIN);
-        assert!(of_ticks(&[0, 270, 540]) > SLOW_LAG_US);
+        assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < proto::time::micros(LAG_MIN));
+        assert!(of_ticks(&[0, 270, 540]) > proto::time::micros(SLOW_LAG));
     }
 
     #[test]
     fn disk_that_is_busy_with_other_cores_is_not_slow() {
         let core = |writes_us, written_bytes| CoreLag { ticks_us: 0, writes_us, written_bytes };
         assert_eq!(node_lag_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
-        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > SLOW_LAG_US, "4 MiB/s");
+        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > proto::time::micros(SLOW_LAG), "4 MiB/s");
         assert_eq!(node_lag_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
     }
 
     #[test]
     fn slow_disk_counts_and_a_busy_one_does_not() {
-        assert!(of_writes(64 << 10, [100].into_iter()) > SLOW_LAG_US);
-        assert!(of_writes(64 << 10, [1500].into_iter()) > SLOW_LAG_US, "no write has ended");
-        assert!(of_writes(1 << 20, (1..=64).map(|place| place * 100)) > SLOW_LAG_US, "10 MiB/s");
+        assert!(of_writes(64 << 10, [100].into_iter()) > proto::time::micros(SLOW_LAG));
+        assert!(of_writes(64 << 10, [1500].into_iter()) > proto::time::micros(SLOW_LAG), "no write has ended");
+        assert!(of_writes(1 << 20, (1..=64).map(|place| place * 100)) > proto::time::micros(SLOW_LAG), "10 MiB/s");
         assert_eq!(of_writes(1 << 20, (1..=64).map(|place| place * 10)), 0, "100 MiB/s");
     }
 }

@@ -8,11 +8,11 @@ use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
 
 use crate::io::events::Now;
-use crate::io::limits::{BACKLOG_US_MAX, HEDGED_AVOID_US, LANE_MOVING_US, RETRANSMIT_TIMEOUT_US, SUSPECT_TTL_US};
+use crate::io::limits::{BACKLOG_MAX, HEDGED_AVOID_TIME, LANE_MOVING_WINDOW, RETRANSMIT_TIMEOUT, SUSPECT_TTL};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Why a node gets no images for `SUSPECT_TTL_US`, if another one can take them.
+/// Why a node gets no images for `SUSPECT_TTL`, if another one can take them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Suspicion {
     /// It is down, or has refused a connection or an image. Any message of it ends that.
@@ -40,7 +40,7 @@ struct NodeHealth {
 impl Lanes {
     /// Bytes queue up on a lane, and arrive.
     pub fn on_keepalive(&mut self, at: CoreAddress, lane: Lane, now: Now) {
-        self.moved_us.insert((at, lane), now.mono_us);
+        self.moved_us.insert((at, lane), now.mono.as_micros());
     }
 
     /// A holder has stored bytes of an upload that began at `started_us`.
@@ -52,7 +52,7 @@ impl Lanes {
     /// A node has stored an image whole.
     pub fn on_finished(&mut self, node: NodeId, now: Now) {
         let health = self.nodes.entry(node).or_default();
-        health.finished_us = now.mono_us;
+        health.finished_us = now.mono.as_micros();
         health.suspicion = None;
     }
 
@@ -66,7 +66,7 @@ impl Lanes {
     /// Time passes. `queries`: each holder that owes an answer, and since when.
     pub fn on_tick(&mut self, now: Now, queries: impl Iterator<Item = (CoreAddress, u64)>) {
         for (holder, queried_us) in queries {
-            let is_hedged = now.mono_us >= queried_us + RETRANSMIT_TIMEOUT_US;
+            let is_hedged = now.mono.as_micros() >= queried_us + proto::time::micros(RETRANSMIT_TIMEOUT);
             let is_queued = self.advanced_us.get(&holder).is_some_and(|started_us| *started_us <= queried_us);
             if is_hedged && is_queued && !Mutant::BusyIsSilent.is_planted() {
                 self.on_keepalive(holder, Lane::Store, now);
@@ -77,29 +77,33 @@ impl Lanes {
 
     pub fn suspect(&mut self, node: NodeId, suspicion: Suspicion, now: Now) {
         let known = &mut self.nodes.entry(node).or_default().suspicion;
-        let stays_unresponsive = matches!(*known, Some((Suspicion::Unresponsive, until_us)) if now.mono_us < until_us);
+        let stays_unresponsive =
+            matches!(*known, Some((Suspicion::Unresponsive, until_us)) if now.mono.as_micros() < until_us);
         if suspicion == Suspicion::Unresponsive || !stays_unresponsive {
-            *known = Some((suspicion, now.mono_us + SUSPECT_TTL_US));
+            *known = Some((suspicion, now.mono.as_micros() + proto::time::micros(SUSPECT_TTL)));
         }
     }
 
-    /// A holder got a rival. Others are preferred for `HEDGED_AVOID_US`.
+    /// A holder got a rival. Others are preferred for `HEDGED_AVOID_TIME`.
     pub fn on_hedged(&mut self, node: NodeId, now: Now) {
         if !self.is_hedged(node, now) {
-            self.nodes.entry(node).or_default().hedged_until_us = now.mono_us + HEDGED_AVOID_US;
+            self.nodes.entry(node).or_default().hedged_until_us =
+                now.mono.as_micros() + proto::time::micros(HEDGED_AVOID_TIME);
         }
     }
 
     /// Whether bytes queue up on a lane, and arrive.
     pub fn is_moving(&self, at: CoreAddress, lane: Lane, now: Now) -> bool {
-        self.moved_us.get(&(at, lane)).is_some_and(|moved_us| now.mono_us < moved_us + LANE_MOVING_US)
+        self.moved_us
+            .get(&(at, lane))
+            .is_some_and(|moved_us| now.mono.as_micros() < moved_us + proto::time::micros(LANE_MOVING_WINDOW))
     }
 
     /// For how long something that was due on a lane at `since_us` has been waited for. Time in which bytes moved there
     /// does not count.
     pub fn waited_us(&self, at: CoreAddress, lane: Lane, since_us: u64, now: Now) -> u64 {
         let moved_us = self.moved_us.get(&(at, lane)).copied().unwrap_or(0);
-        now.mono_us.saturating_sub(moved_us.clamp(since_us, since_us + BACKLOG_US_MAX))
+        now.mono.as_micros().saturating_sub(moved_us.clamp(since_us, since_us + proto::time::micros(BACKLOG_MAX)))
     }
 
     /// When a node last stored an image whole; 0 if it never did.
@@ -109,11 +113,11 @@ impl Lanes {
 
     pub fn is_suspect(&self, node: NodeId, now: Now) -> bool {
         let suspicion = self.nodes.get(&node).and_then(|health| health.suspicion);
-        suspicion.is_some_and(|(_, until_us)| now.mono_us < until_us)
+        suspicion.is_some_and(|(_, until_us)| now.mono.as_micros() < until_us)
     }
 
     pub fn is_hedged(&self, node: NodeId, now: Now) -> bool {
-        self.nodes.get(&node).is_some_and(|health| now.mono_us < health.hedged_until_us)
+        self.nodes.get(&node).is_some_and(|health| now.mono.as_micros() < health.hedged_until_us)
     }
 
     /// The nodes that are suspect or late.
@@ -136,7 +140,7 @@ mod tests {
         lanes.suspect(node, Suspicion::Unresponsive, now);
         lanes.suspect(node, Suspicion::Unavailable, now);
         lanes.on_message(node);
-        assert!(lanes.is_suspect(node, now) && !lanes.is_suspect(node, now.after(SUSPECT_TTL_US)));
+        assert!(lanes.is_suspect(node, now) && !lanes.is_suspect(node, now.after(proto::time::micros(SUSPECT_TTL))));
         lanes.on_finished(node, now);
         assert!(!lanes.is_suspect(node, now));
     }

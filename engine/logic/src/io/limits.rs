@@ -1,6 +1,9 @@
 //! Bounds of what a shard keeps and does. The bounds of the protocols are in `proto::limits`.
 
+use std::time::Duration;
+
 use proto::limits::SESSION_WINDOW;
+use proto::time::micros;
 
 /// Upper bound for terms, indexes, rounds, segments, signatures, births and other counters on disk. A larger value is
 /// damage, since no counter gets there. So sums with decoded values cannot overflow.
@@ -14,49 +17,49 @@ pub const POSITION_START_MAX: u64 = POSITION_MAX / 2;
 pub const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// Time between two `Input::Tick`.
-pub const TICK_US: u64 = 50_000;
+pub const TICK: Duration = Duration::from_millis(50);
 /// Silence after which a node is marked down, and after which a node without leader stops serving as home. Distant nodes get more.
-pub const DOWN_AFTER_US: u64 = 600_000;
+pub const DOWN_AFTER: Duration = Duration::from_millis(600);
 /// A node that has had no leader for this long sends its clients elsewhere at once. An election takes less.
-pub const ISOLATED_AFTER_US: u64 = 2_500_000;
+pub const ISOLATED_AFTER: Duration = Duration::from_millis(2_500);
 /// A node pauses when its disk has finished no write for this long, so that others take its place.
-pub const DISK_HANG_TIMEOUT_US: u64 = 2_000_000;
+pub const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node can be slow if its disks or pauses typically hold it up for this long (`io::lag`).
-pub const SLOW_LAG_US: u64 = 30_000;
+pub const SLOW_LAG: Duration = Duration::from_millis(30);
 /// It is slow if most nodes are held up this many times less.
 pub const SLOW_FACTOR: u64 = 4;
 /// It is avoided once it has been slow for this long.
-pub const SLOW_AFTER_US: u64 = 2_000_000;
+pub const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// It has recovered once it has not been half as slow for this long. Each relapse doubles the time.
-pub const RECOVERED_AFTER_US: u64 = 10_000_000;
+pub const RECOVERED_AFTER: Duration = Duration::from_secs(10);
 /// The time grows up to this. A node that has stayed fast for as long starts afresh.
-pub const RECOVERED_AFTER_US_MAX: u64 = 32 * RECOVERED_AFTER_US;
+pub const RECOVERED_AFTER_MAX: Duration = RECOVERED_AFTER.saturating_mul(32);
 /// While a node is avoided, every log gets an entry this often, so that the disks can be compared without load.
-pub const SLOW_PROBE_US: u64 = 1_000_000;
+pub const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A smaller lag changes no judgement, and is not reported.
-pub const LAG_US_MIN: u64 = SLOW_LAG_US / SLOW_FACTOR;
+pub const LAG_MIN: Duration = Duration::from_micros(micros(SLOW_LAG) / SLOW_FACTOR);
 /// A reported lag counts for this long.
-pub const LAG_TTL_US: u64 = 3 * REPORT_INTERVAL_US;
+pub const LAG_TTL: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// A disk that writes this fast is busy, not slow, however long its queue is.
 pub const DISK_BYTES_PER_SECOND_MIN: u64 = 50 << 20;
 /// The lag that a node reports while its network port is slow, or its link flaps.
-pub const NETWORK_LAG_US: u64 = 5_000_000;
+pub const NETWORK_LAG: Duration = Duration::from_secs(5);
 /// A holder gets a rival after this long at the earliest.
-pub const HEDGE_AFTER_US: u64 = 100_000;
+pub const HEDGE_AFTER: Duration = Duration::from_millis(100);
 /// It must have taken this many times as long as it usually does, and as the other holders of the image did.
 pub const HEDGE_FACTOR: u64 = 4;
 /// The ingest then prefers other holders for this long.
-pub const HEDGED_AVOID_US: u64 = 1_000_000;
+pub const HEDGED_AVOID_TIME: Duration = Duration::from_secs(1);
 
-const _: () = assert!(LAG_TTL_US < SLOW_AFTER_US && SLOW_PROBE_US < RECOVERED_AFTER_US);
+const _: () = assert!(micros(LAG_TTL) < micros(SLOW_AFTER) && micros(SLOW_PROBE_INTERVAL) < micros(RECOVERED_AFTER));
 /// Seconds after which a node that is down counts as gone, if nobody chose another time.
 pub const GONE_AFTER_S: u32 = 900;
 /// Time between two looks of the leader at whether nodes are gone and images lack a copy.
-pub const COPY_SCAN_INTERVAL_US: u64 = 500_000;
+pub const COPY_SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Undelivered images that the leader looks through per tick for those that lack a copy.
 pub const COPY_SCAN_IMAGES_MAX: usize = 1024;
 /// A node that lost bytes, or had no room for them, gets no new copies for this long.
-pub const COPY_AVOID_US: u64 = 30_000_000;
+pub const COPY_AVOID_TIME: Duration = Duration::from_secs(30);
 /// Image bytes that each node gets per second as new copies, on average, when it has no time for more.
 pub const COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 /// Inbox entries handed to a delivering core at once.
@@ -67,7 +70,7 @@ pub const DELIVERY_WINDOW: u64 = 384;
 /// Images sent to a relay whose acknowledgement is not committed. One less than the window of its session.
 pub const RELAY_WINDOW: u64 = SESSION_WINDOW - 1;
 /// How long a node sends an outbox whose home cannot reach the other cluster, unless it is asked again.
-pub const RELAY_HELP_US: u64 = 30_000_000;
+pub const RELAY_HELP_TIME: Duration = Duration::from_secs(30);
 /// Nodes that are asked for that help.
 pub const RELAY_HELPERS: usize = 2;
 /// Chunks of one receiver being read ahead of sending.
@@ -75,17 +78,17 @@ pub const READ_AHEAD_CHUNKS: usize = 4;
 /// Bytes of small images that are read at once for one receiver.
 pub const READ_AHEAD_BYTES: u64 = 2 << 20;
 /// A chunk stays in the cache for this long at most.
-pub const CACHE_TTL_US: u64 = 30_000_000;
+pub const CACHE_TTL: Duration = Duration::from_secs(30);
 /// Requests to the leader that one core has open; more are answered "busy".
 pub const REQUESTS_MAX: usize = 65_536;
 /// A request without an answer is sent again after this long.
-pub const REQUEST_RETRY_US: u64 = 1_000_000;
+pub const REQUEST_RETRY: Duration = Duration::from_secs(1);
 /// A client's own request (register, session, probe) is answered "no leader" after this long.
-pub const REQUEST_DEADLINE_US: u64 = 5_000_000;
+pub const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 /// Uploads that one core passes on as ingest.
 pub const INGEST_UPLOADS_MAX: usize = 16_384;
 /// With more than half of them in use, an upload whose sender is silent for this long ends.
-pub const IDLE_TIMEOUT_UNDER_LOAD_US: u64 = 10_000_000;
+pub const IDLE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_secs(10);
 /// Part of them that one client may have.
 pub const UPLOADS_PER_CLIENT_MAX: usize = INGEST_UPLOADS_MAX / 4;
 /// A small image joins a batch if so many others pass through its core. With fewer, the further hop would not pay.
@@ -93,7 +96,7 @@ pub const BATCH_CONCURRENT_UPLOADS_MIN: usize = 2;
 /// Bytes of images that one client may have on their way through a core without being accepted.
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
 /// After this time a client may leave as many bytes unfinished again.
-pub const ABANDONED_DECAY_US: u64 = 3_600_000_000;
+pub const ABANDONED_DECAY: Duration = Duration::from_secs(3_600);
 /// Questions that one client may ask a core, on average. Twice as many may come at once.
 pub const QUERIES_PER_SECOND: u64 = 500;
 /// What a core may have to refuse one client, on average.
@@ -113,21 +116,21 @@ pub const INBOX_BYTES_MAX: u64 = 1 << 40;
 /// Images of which one core has only a part.
 pub const PARTIAL_IMAGES_MAX: usize = 16_384;
 /// Time between two looks at the images of a core that are not decided.
-pub const UNDECIDED_SCAN_INTERVAL_US: u64 = 1_000_000;
+pub const UNDECIDED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Images that the leader keeps because they are not decided.
 pub const UNDECIDED_MAX: usize = 65_536;
 /// Clients of other clusters that the leader knows to have too much waiting there.
 pub const REMOTE_FULL_MAX: usize = 65_536;
 /// It lets one image for such a client through after this long, to find out whether there is room again.
-pub const REMOTE_FULL_RETRY_US: u64 = 5_000_000;
+pub const REMOTE_FULL_RETRY: Duration = Duration::from_secs(5);
 /// Different images under one id that are asked for at the same time.
 pub const INTENTS_PER_IMAGE_MAX: usize = 4;
 /// Earlier connections that hear the outcome of an image which another one continues.
 pub const DISPLACED_MAX: usize = 16;
 /// The leader forgets an ingest's wish for an image after this long without a repetition.
-pub const INTENT_TTL_US: u64 = 5 * REQUEST_RETRY_US;
+pub const INTENT_TTL: Duration = REQUEST_RETRY.saturating_mul(5);
 /// An image that nobody asks for is refused after this long if later images of its session wait for it.
-pub const WITHDRAW_AFTER_US: u64 = 20_000_000;
+pub const WITHDRAW_AFTER: Duration = Duration::from_secs(20);
 /// Receivers whose home a core looks up at once after a change of the ring.
 pub const HOME_CHECKS_MAX: usize = 256;
 /// Client connections of one core.
@@ -135,9 +138,9 @@ pub const CONNECTIONS_MAX: usize = 16_384;
 /// Clients of one core whose keys the node does not know, and that wait until it has caught up with the leader.
 pub const UNKNOWN_KEY_CLIENTS_MAX: usize = 256;
 /// Least time between two marks for them: anybody can make a core ask, and each mark is a record.
-pub const UNKNOWN_KEY_QUERY_INTERVAL_US: u64 = 200_000;
+pub const UNKNOWN_KEY_QUERY_INTERVAL: Duration = Duration::from_millis(200);
 /// After this long they are told to try again.
-pub const UNKNOWN_KEY_TIMEOUT_US: u64 = 2_000_000;
+pub const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names that core 0 looks through for one page of the inboxes that a key may read.
 pub const LIST_SCAN_NAMES_MAX: usize = 65_536;
 /// Images that core 0 looks at for one `Search` or `Preview`.
@@ -151,9 +154,9 @@ pub const HISTORY_SCAN_READS_MAX: usize = 32;
 /// Images that one change of history deletes.
 pub const TRIM_IMAGES_MAX: u64 = 512;
 /// An upload or holder that shows no progress for this long is tried elsewhere.
-pub const STALL_TIMEOUT_US: u64 = 3_000_000;
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Chunks that a holder has not confirmed for this long are sent again.
-pub const RETRANSMIT_TIMEOUT_US: u64 = 1_000_000;
+pub const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// So many uploads at the front of a connection repeat their requests and queries. The others are quiet.
 pub const FRONT_UPLOADS: usize = 4;
 /// Of a core's requests that open or end a session, so many repeat.
@@ -161,16 +164,16 @@ pub const FRONT_SESSIONS: usize = 4;
 /// Repetitions of one core in a tick, unless they help.
 pub const RETRANSMITS_PER_TICK: usize = 4;
 /// While images are accepted, it repeats one in this time.
-pub const RETRANSMIT_SPACING_US: u64 = 250_000;
+pub const RETRANSMIT_SPACING: Duration = Duration::from_millis(250);
 /// An image that a repetition has got accepted allows so many more.
 pub const RETRANSMITS_EARNED: usize = 2;
 /// Any upload repeats after this long at the latest, so that neither a holder nor the leader takes it for abandoned.
-pub const QUIET_US_MAX: u64 = 20_000_000;
-const _: () = assert!(QUIET_US_MAX < INTENT_TTL_US + WITHDRAW_AFTER_US);
+pub const QUIET_MAX: Duration = Duration::from_secs(20);
+const _: () = assert!(micros(QUIET_MAX) < micros(INTENT_TTL) + micros(WITHDRAW_AFTER));
 /// The sender of a quiet upload hears of it this often. It would begin again after twice as long.
-pub const QUIET_PROGRESS_US: u64 = 3_000_000;
+pub const QUIET_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// An answer is waited for so much longer at most while other bytes move on its lane.
-pub const BACKLOG_US_MAX: u64 = 60_000_000;
+pub const BACKLOG_MAX: Duration = Duration::from_secs(60);
 /// Round trips by which the waits for a distant node are longer than on a local network.
 pub const SLACK_ROUND_TRIPS: u64 = 4;
 /// They are longer by at most so many ticks.
@@ -178,24 +181,24 @@ pub const SLACK_TICKS_MAX: u8 = 30;
 /// The distance of a node is the shortest of so many round trips, so that a pause or a queue does not count.
 pub const ROUND_TRIPS_KEPT: usize = 16;
 /// A node that could not be reached is avoided for this long, then tried again.
-pub const SUSPECT_TTL_US: u64 = 2_000_000;
+pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
 /// Clients that wait at one node until an image is received; more are told to try again.
 pub const RECEIPTS_MAX: usize = 65_536;
 /// Of these, so many are answered per tick when their time is up.
 pub const RECEIPTS_TICK_MAX: usize = 1024;
 /// A refused notice is repeated after this long.
-pub const NOTICE_RETRY_US: u64 = 200_000;
+pub const NOTICE_RETRY: Duration = Duration::from_millis(200);
 /// A fetch without an answer goes to the next holder after this long.
-pub const FETCH_TIMEOUT_US: u64 = 2_000_000;
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// When no holder could serve an image, all are asked again after this long.
-pub const FETCH_RETRY_US: u64 = 500_000;
+pub const FETCH_RETRY: Duration = Duration::from_millis(500);
 /// Missing bytes that a record claims are fetched after this long: right after a start, later records may free them.
-pub const REPAIR_AFTER_US: u64 = 500_000;
+pub const REPAIR_AFTER: Duration = Duration::from_millis(500);
 /// Time from an erasure to the pass over the free blocks, and between two passes. Meanwhile a core drops its surplus
 /// copies, and further erasures come to share the pass.
-pub const OVERWRITE_PAUSE_US: u64 = 10_000_000;
+pub const OVERWRITE_PAUSE: Duration = Duration::from_secs(10);
 /// For so long after an erasure, dropping a surplus copy causes another pass.
-pub const OVERWRITE_STRAYS_US: u64 = 600_000_000;
+pub const OVERWRITE_STRAYS_INTERVAL: Duration = Duration::from_secs(600);
 /// Chunks with spares that a core reads at the beginning of a pass. If that frees any, another pass follows.
 pub const OVERWRITE_SPARES_MAX: usize = 16;
 /// Extents that a core overwrites at a time on one drive.
@@ -207,24 +210,24 @@ pub const OVERWRITE_SCAN_MAX: usize = 256;
 /// Extents of erased images on one drive that are overwritten ahead of the pass.
 pub const OVERWRITE_URGENT_MAX: usize = 1 << 18;
 /// Time after which a read that failed is tried again.
-pub const READ_RETRY_US: u64 = 1_000_000;
+pub const READ_RETRY: Duration = Duration::from_secs(1);
 /// A part of the log or of a snapshot is replaced when so many further reads of it have failed.
 pub const READ_RETRIES_MAX: u32 = 10;
 /// Longest time between two attempts at the chunk files that a start could not read.
-pub const RESCAN_US_MAX: u64 = 30_000_000;
+pub const RESCAN_MAX: Duration = Duration::from_secs(30);
 /// An absent chunk file is forgotten when its core has lacked no chunk for this long, while it was in step.
-pub const ABSENT_FORGET_US: u64 = 3_000_000;
+pub const ABSENT_TTL: Duration = Duration::from_secs(3);
 /// Chunks that are read in a tick, to learn how much of a drive fails.
 pub const PROBE_READS: usize = 16;
 /// Chunks of each drive that a node reads before it tells the leader that its copies can be read. Each core reads at
 /// least one, and at most `PROBE_READS`.
 pub const SAMPLE_READS: usize = 64;
 /// The leader waits this long for such an answer.
-pub const COPIES_TIMEOUT_US: u64 = 20_000_000;
+pub const COPIES_TIMEOUT: Duration = Duration::from_secs(20);
 /// And relies on it for this long.
-pub const COPIES_TTL_US: u64 = 3_000_000;
+pub const COPIES_TTL: Duration = Duration::from_secs(3);
 /// A node ends when its rejoin has been refused for this long. Other holders may have been starting at the same time.
-pub const REJOIN_REFUSED_US: u64 = 5_000_000;
+pub const REJOIN_REFUSED_TTL: Duration = Duration::from_secs(5);
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
 /// Images that a core keeps ready for repair. Further ones stay packed until their turn.
@@ -266,18 +269,18 @@ pub const PROPOSALS_MAX: usize = 65_536;
 pub const PROPOSALS_RESERVED: usize = 16_384;
 
 const _: () = assert!(PROPOSALS_RESERVED < PROPOSALS_MAX);
-const _: () = assert!(DOWN_AFTER_US > 4 * TICK_US);
+const _: () = assert!(micros(DOWN_AFTER) > 4 * micros(TICK));
 const _: () = assert!(INBOX_PULL_ENTRIES as u64 <= DELIVERY_WINDOW);
 /// A node that asks to serve again may lack this many records: it catches up while it serves.
 pub const RETURN_LAG_MAX: u64 = 10_000;
 /// After proposing a change of the ring for a node, the leader waits this long before it proposes another.
-pub const RING_CHANGE_TIMEOUT_US: u64 = 300_000;
+pub const RING_CHANGE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Nodes that vote as soon as there are as many, unless configured otherwise.
 pub const VOTERS_MIN: u8 = 3;
 /// Another node gets the vote of one that was down for so long. That moves no images, so it comes long before the node is gone.
 pub const VOTER_AWAY_MS: u64 = 10_000;
 /// Time between two looks of the leader at who votes and who leaves.
-pub const MEMBERSHIP_CHECK_INTERVAL_US: u64 = 200_000;
+pub const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Ticks between two messages of the leader to a node without a vote, and with more than 100 such nodes.
 pub const HEARTBEAT_TICKS_OBSERVER: u64 = 2;
 /// See `HEARTBEAT_TICKS_OBSERVER`.
@@ -306,15 +309,15 @@ pub const VERSION_REPORT_MEMBER_MS: u64 = 100;
 /// A member that is up and has not reported for this many intervals runs an older program again.
 pub const VERSION_REPORTS_MISSED: u64 = 3;
 /// No version is enabled for this long after a node was removed. An older one should read that before a record that it cannot read.
-pub const ENABLE_AFTER_REMOVAL_US: u64 = 3_000_000;
+pub const ENABLE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 /// A removed node may follow the log for this long, to learn that it was removed.
-pub const REMOVED_GRACE_US: u64 = 60_000_000;
+pub const REMOVED_GRACE: Duration = Duration::from_secs(60);
 /// Time between two greetings of an empty node, and between two requests to serve again.
-pub const BOOTSTRAP_RETRY_US: u64 = 200_000;
+pub const BOOTSTRAP_RETRY: Duration = Duration::from_millis(200);
 /// Time between two searches for sessions that expired.
-pub const EXPIRY_INTERVAL_US: u64 = 60_000_000;
+pub const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The same after a search that has found some.
-pub const EXPIRY_CONTINUE_US: u64 = 100_000;
+pub const EXPIRY_CONTINUE: Duration = Duration::from_millis(100);
 /// Rows of expired sessions after which one record ends no more of them.
 pub const EXPIRED_ROWS_MAX: usize = 2048;
 /// Rows in a page of a table.
@@ -336,34 +339,34 @@ pub const PAGE_FILE_BYTES: u64 = 16 << 20;
 /// Pages that a node asks another one for at once.
 pub const PAGES_REQUESTED_MAX: usize = 8;
 /// Least time before a snapshot that only gives space back, or replaces a damaged page file.
-pub const SNAPSHOT_CLEANUP_INTERVAL_US: u64 = 5_000_000;
+pub const SNAPSHOT_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Snapshots kept: if the newest is damaged, the one before it and the log after that one replace it.
 pub const SNAPSHOTS_KEPT: usize = 2;
 /// An older one is kept this long after a lagging node last read from it.
-pub const SNAPSHOT_PINNED_US: u64 = 10_000_000;
+pub const SNAPSHOT_PIN_TTL: Duration = Duration::from_secs(10);
 /// About how many bytes an item of the replicated state takes in a snapshot, outside of pages.
 pub const SNAPSHOT_ITEM_BYTES: u64 = 160;
 /// Bytes of a snapshot written per tick, so that the disk stays free for the log.
 pub const SNAPSHOT_TICK_BYTES: u64 = 2 << 20;
 /// After a snapshot failed for lack of space, the next one is begun after this long.
-pub const SNAPSHOT_RETRY_US: u64 = 10_000_000;
+pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
 /// Ticks between two attempts of a leader with a corrupt or full log to hand leadership over.
 pub const LEADER_TRANSFER_RETRY_TICKS: u32 = 40;
 /// A leader that is asked to end waits this long for another one.
-pub const SHUTDOWN_TRANSFER_TIMEOUT_US: u64 = 500_000;
+pub const SHUTDOWN_TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// For so many ticks after the leader's process ended, the other voters campaign in turns.
 pub const SUCCESSION_TICKS: u32 = 10;
 /// Parts of snapshots that a node reads for others at the same time; more requests are dropped, and repeated by the
 /// others.
 pub const SNAPSHOT_READS_MAX: usize = 64;
 /// A part of a snapshot that does not arrive is requested again after this long.
-pub const SNAPSHOT_REQUEST_TIMEOUT_US: u64 = 500_000;
-/// The slowest pace of parts that is waited out: that of 128 kbit/s. Twice this is within `SNAPSHOT_PINNED_US`.
-pub const SNAPSHOT_GAP_US_MAX: u64 = 4_200_000;
+pub const SNAPSHOT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// The slowest pace of parts that is waited out: that of 128 kbit/s. Twice this is within `SNAPSHOT_PIN_TTL`.
+pub const SNAPSHOT_GAP_MAX: Duration = Duration::from_millis(4_200);
 /// After this many requests without an answer, the transfer of a snapshot is given up.
 pub const SNAPSHOT_REQUESTS_MAX: u32 = 20;
 /// Time between two reports of a core.
-pub const REPORT_INTERVAL_US: u64 = 500_000;
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Work that has made no progress in so many reports is stalled.
 pub const STALL_CHECKS: u64 = 20;
 /// It is forgotten when it has not waited at so many. A client tries again sooner.
@@ -371,17 +374,17 @@ pub const STALL_EXPIRY_CHECKS: u64 = 14;
 /// Pieces of work that one stage watches for stalls.
 pub const STALLS_MAX: usize = 1024;
 /// Bytes are moving on a lane if it had a pulse within this time.
-pub const LANE_MOVING_US: u64 = 3_000_000;
+pub const LANE_MOVING_WINDOW: Duration = Duration::from_secs(3);
 /// An ingest sends images to another core for this long when the planned one had no room.
-pub const REDIRECT_TTL_US: u64 = 2_000_000;
+pub const REDIRECT_TTL: Duration = Duration::from_secs(2);
 
-const _: () = assert!((STALL_CHECKS + 4) * (REPORT_INTERVAL_US + TICK_US) <= 15_000_000);
+const _: () = assert!((STALL_CHECKS + 4) * (micros(REPORT_INTERVAL) + micros(TICK)) <= 15_000_000);
 /// Claims of recovered records in one message to a core: it handles them in less than a millisecond.
 pub const CLAIMS_MAX: usize = 1024;
 /// Unclaimed images that a core asks about at once.
 pub const UNCLAIMED_MAX: usize = 4096;
 /// Least time between two requests of a core to commit acknowledgements: each costs as much as an image.
-pub const ACK_INTERVAL_US: u64 = 100_000;
+pub const ACK_INTERVAL: Duration = Duration::from_millis(100);
 /// But it asks at once after so many images of one receiver.
 pub const ACK_BATCH_IMAGES: u64 = 128;
 /// Largest chunk that may be written together with others: 64 KiB and its header.
@@ -396,9 +399,9 @@ pub const REQUEST_HOPS: u8 = 2;
 /// Workers that wait at the leader for an image; more are told to try again.
 pub const IDLE_WORKERS_MAX: usize = 16_384;
 /// The leader forgets one after this long without a repetition of its request.
-pub const IDLE_WORKER_TTL_US: u64 = 2 * REQUEST_RETRY_US;
+pub const IDLE_WORKER_TTL: Duration = REQUEST_RETRY.saturating_mul(2);
 /// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is recorded alone.
-pub const DONE_WAIT_US: u64 = 20_000;
+pub const DONE_WAIT: Duration = Duration::from_millis(20);
 /// Named workers of all pools whose jobs the leader times apart. Further ones count with those that have no name.
 pub const TIMED_WORKERS_MAX: usize = 16_384;
 /// Leased images whose jobs the leader times. Further ones count only for the rate of their pool.
@@ -406,12 +409,12 @@ pub const TIMED_JOBS_MAX: usize = 65_536;
 /// Inboxes with limits that the leader looks at per tick.
 pub const EXPIRY_SCAN_INBOXES_MAX: usize = 256;
 /// For so long the leader believes that a receiver is connected.
-pub const RECEIVER_PRESENCE_TTL_US: u64 = 4 * REPORT_INTERVAL_US;
+pub const RECEIVER_PRESENCE_TTL: Duration = REPORT_INTERVAL.saturating_mul(4);
 /// For so long a full inbox that drops spares the image that its receiver is getting.
-pub const EVICTION_GRACE_US: u64 = 10_000_000;
+pub const EVICTION_GRACE: Duration = Duration::from_secs(10);
 /// While a deadline is pending, the log gets a record this often.
 pub const LOG_TIME_STEP_MS: u64 = 60_000;
 /// Deleted images that a node remembers for their senders.
 pub const DELETED_KNOWN_MAX: usize = 65_536;
 
-const _: () = assert!(proto::pools::LEASE_WAIT_MS_MAX as u64 * 1000 + TICK_US < REQUEST_DEADLINE_US);
+const _: () = assert!(proto::pools::LEASE_WAIT_MS_MAX as u64 * 1000 + micros(TICK) < micros(REQUEST_DEADLINE));

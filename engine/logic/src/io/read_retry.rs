@@ -1,6 +1,6 @@
 //! When a part of the log or of a snapshot is read again after an error, and when the error counts as lasting.
 
-use crate::io::limits::{READ_RETRIES_MAX, READ_RETRY_US, TICK_US};
+use crate::io::limits::{READ_RETRIES_MAX, READ_RETRY, TICK};
 use crate::io::mutant::Mutant;
 
 /// The attempts at one part.
@@ -12,12 +12,12 @@ pub(crate) struct ReadRetry {
 
 impl ReadRetry {
     pub fn on_tick(&mut self) {
-        self.waited_us += TICK_US;
+        self.waited_us += proto::time::micros(TICK);
     }
 
     /// Whether to try now.
     pub fn take_due(&mut self) -> bool {
-        let is_due = self.waited_us >= READ_RETRY_US;
+        let is_due = self.waited_us >= proto::time::micros(READ_RETRY);
         if is_due {
             self.waited_us = 0;
         }

@@ -13,7 +13,7 @@ use proto::ids::{CoreAddress, CoreId, LogIndex, ObjectId, RequestId};
 use proto::peer::{Intent, Lane, LeaderReply, LeaderRequest, PeerMessage};
 
 use crate::io::events::{ConnId, Effect, Now};
-use crate::io::limits::{FRONT_SESSIONS, REQUEST_DEADLINE_US, REQUEST_HOPS, REQUEST_RETRY_US, REQUESTS_MAX};
+use crate::io::limits::{FRONT_SESSIONS, REQUEST_DEADLINE, REQUEST_HOPS, REQUEST_RETRY, REQUESTS_MAX};
 use crate::io::mutant::Mutant;
 
 /// What a request is for, and so who gets the answer.
@@ -86,12 +86,12 @@ struct LeaderCall {
 impl LeaderCall {
     fn send(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         out.push(send(me, request, self.body.clone(), self.author.clone(), self.is_sent));
-        self.sent_us = now.mono_us;
+        self.sent_us = now.mono.as_micros();
         self.is_sent = true;
     }
 
     fn is_overdue(&self, now: Now) -> bool {
-        now.mono_us >= self.sent_us + REQUEST_RETRY_US
+        now.mono.as_micros() >= self.sent_us + proto::time::micros(REQUEST_RETRY)
     }
 }
 
@@ -145,7 +145,7 @@ impl LeaderRequests {
 
     /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
     pub fn defer(&mut self, now: Now, purpose: LeaderCallPurpose, body: LeaderRequest) -> RequestId {
-        let (request, opened_us) = (self.next_id(), now.mono_us);
+        let (request, opened_us) = (self.next_id(), now.mono.as_micros());
         self.open.insert(
             request,
             Box::new(LeaderCall { purpose, body, author: None, opened_us, sent_us: opened_us, is_sent: false }),
@@ -165,7 +165,7 @@ impl LeaderRequests {
         }
     }
 
-    /// Sends a request again, if it has had no answer for `REQUEST_RETRY_US`.
+    /// Sends a request again, if it has had no answer for `REQUEST_RETRY`.
     pub fn retransmit(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         if let Some(open) = self.open.get_mut(&request).filter(|open| open.is_overdue(now)) {
             open.send(me, now, request, out);
@@ -174,13 +174,13 @@ impl LeaderRequests {
 
     /// How long ago a request was last sent, or else opened; 0 if it is not open.
     pub fn age_us(&self, now: Now, request: RequestId) -> u64 {
-        self.open.get(&request).map_or(0, |open| now.mono_us - open.sent_us)
+        self.open.get(&request).map_or(0, |open| now.mono.as_micros() - open.sent_us)
     }
 
     /// The intent of an open request. It counts as sent.
     pub fn for_batch(&mut self, now: Now, request: RequestId) -> Option<&Intent> {
         let open = self.open.get_mut(&request)?;
-        (open.sent_us, open.is_sent) = (now.mono_us, true);
+        (open.sent_us, open.is_sent) = (now.mono.as_micros(), true);
         if let LeaderRequest::Intent(intent) = &open.body { Some(intent) } else { None }
     }
 
@@ -214,7 +214,9 @@ impl LeaderRequests {
     pub fn on_tick(&mut self, me: CoreAddress, now: Now, out: &mut Vec<Effect>) -> Vec<(ConnId, RequestId)> {
         let mut timed_out = Vec::new();
         self.open.retain(|_, open| match open.purpose {
-            LeaderCallPurpose::Client { conn, request } if now.mono_us >= open.opened_us + REQUEST_DEADLINE_US => {
+            LeaderCallPurpose::Client { conn, request }
+                if now.mono.as_micros() >= open.opened_us + proto::time::micros(REQUEST_DEADLINE) =>
+            {
                 timed_out.push((conn, request));
                 false
             }
@@ -261,12 +263,12 @@ fn send(
 mod tests {
     use super::{LeaderCallPurpose, LeaderRequests};
     use crate::io::events::{ConnId, Now};
-    use crate::io::limits::{REQUEST_DEADLINE_US, REQUEST_RETRY_US};
+    use crate::io::limits::{REQUEST_DEADLINE, REQUEST_RETRY};
     use proto::ids::{CoreAddress, RequestId};
     use proto::peer::LeaderRequest;
 
     fn at(mono_us: u64) -> Now {
-        Now { mono_us, wall_ms: 0 }
+        Now { mono: proto::time::Timestamp::from_micros(mono_us), wall: proto::time::WallTime::from_millis(0) }
     }
 
     #[test]
@@ -274,10 +276,12 @@ mod tests {
         let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
         requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
         assert_eq!(out.len(), 1);
-        assert!(requests.on_tick(me, at(REQUEST_RETRY_US - 1), &mut out).is_empty() && out.len() == 1);
-        requests.on_tick(me, at(REQUEST_RETRY_US), &mut out);
+        assert!(
+            requests.on_tick(me, at(proto::time::micros(REQUEST_RETRY) - 1), &mut out).is_empty() && out.len() == 1
+        );
+        requests.on_tick(me, at(proto::time::micros(REQUEST_RETRY)), &mut out);
         assert_eq!(out.len(), 2);
-        requests.on_leader_change(me, at(REQUEST_RETRY_US + 1), &mut out);
+        requests.on_leader_change(me, at(proto::time::micros(REQUEST_RETRY) + 1), &mut out);
         assert_eq!(out.len(), 3);
         assert_eq!(requests.take(RequestId(1)).map(|(purpose, ..)| purpose), Some(LeaderCallPurpose::Ack));
         assert_eq!(requests.take(RequestId(1)), None, "an answer counts once");
@@ -299,7 +303,10 @@ mod tests {
         let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
         let purpose = LeaderCallPurpose::Client { conn: ConnId(4), request: RequestId(9) };
         requests.submit(me, at(0), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
-        assert_eq!(requests.on_tick(me, at(REQUEST_DEADLINE_US), &mut out), [(ConnId(4), RequestId(9))]);
+        assert_eq!(
+            requests.on_tick(me, at(proto::time::micros(REQUEST_DEADLINE)), &mut out),
+            [(ConnId(4), RequestId(9))]
+        );
         assert_eq!(requests.take(RequestId(1)), None);
     }
 }

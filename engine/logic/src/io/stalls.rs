@@ -1,6 +1,6 @@
 //! Notices work that makes no progress, whatever the cause.
 //!
-//! A stage looks at its work every `REPORT_INTERVAL_US`, and names what waits for the cluster while all nodes that it needs are up. What is
+//! A stage looks at its work every `REPORT_INTERVAL`, and names what waits for the cluster while all nodes that it needs are up. What is
 //! named again and again at the same progress is stalled. Entries outlast retries and connections. Time is counted in looks, so a
 //! pause of the process proves nothing.
 

@@ -44,12 +44,12 @@ pub struct View {
     pub is_starting: bool,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
-    /// Whether this node heard from a leader within `DOWN_AFTER_US`. If not, it serves no receivers and takes no uploads as
+    /// Whether this node heard from a leader within `DOWN_AFTER`. If not, it serves no receivers and takes no uploads as
     /// home.
     pub has_leader: bool,
     /// The members that do not answer this node, whether or not they are up.
     pub unreachable: Arc<BTreeSet<NodeId>>,
-    /// Whether its leader does not answer, or it has had none, or no room in its log, for `ISOLATED_AFTER_US`. Then its
+    /// Whether its leader does not answer, or it has had none, or no room in its log, for `ISOLATED_AFTER`. Then its
     /// clients are better off at any other node.
     pub is_isolated: bool,
     /// About how many more bytes the log and the snapshots of this node may need.

@@ -18,7 +18,7 @@ use std::time::Duration;
 use transport::{AcceptedConnection, sleep};
 
 use logic::io::events::Input;
-use logic::io::limits::REPORT_INTERVAL_US;
+use logic::io::limits::REPORT_INTERVAL;
 use logic::io::traffic::NetworkBytes;
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
@@ -39,7 +39,7 @@ pub struct Handover {
 /// Keeps the logic told of `Handover::traffic`.
 pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
     loop {
-        sleep(Duration::from_micros(REPORT_INTERVAL_US / 2)).await;
+        sleep(Duration::from_micros(proto::time::micros(REPORT_INTERVAL) / 2)).await;
         let (received, sent) = traffic();
         if received + sent > 0 {
             core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes: 0, sent }));

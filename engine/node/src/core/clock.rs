@@ -25,7 +25,10 @@ impl CoreClock {
 
     pub(crate) fn now(&self) -> Now {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        Now { mono_us: micros(self.start.elapsed()), wall_ms: u64::try_from(wall.as_millis()).unwrap_or(u64::MAX) }
+        Now {
+            mono: proto::time::Timestamp::from_micros(micros(self.start.elapsed())),
+            wall: proto::time::WallTime::from_millis(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)),
+        }
     }
 }
 
@@ -91,7 +94,7 @@ mod tests {
         let clock = CoreClock::start();
         let first = clock.now();
         let second = clock.now();
-        assert!(first.mono_us <= second.mono_us);
-        assert!(second.wall_ms > 1_600_000_000_000, "after 2020");
+        assert!(first.mono.as_micros() <= second.mono.as_micros());
+        assert!(second.wall.as_millis() > 1_600_000_000_000, "after 2020");
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use disk::chunk_scan::ChunkScan;
 
 use logic::io::events::Ticket;
-use logic::io::limits::TICK_US;
+use logic::io::limits::TICK;
 
 use crate::core::buffers::BufferUse;
 use crate::core::read_watchdog::ReadWatchdog;
@@ -43,7 +43,7 @@ impl WriteActivity {
 
     pub(crate) fn on_tick(&self) {
         if self.under_way.get() > 0 {
-            self.silent_us.update(|silent_us| silent_us + TICK_US);
+            self.silent_us.update(|silent_us| silent_us + proto::time::micros(TICK));
         }
     }
 

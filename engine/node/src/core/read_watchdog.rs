@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use logic::io::events::{Extent, SegmentId, SnapshotFile, Ticket};
-use logic::io::limits::TICK_US;
+use logic::io::limits::TICK;
 
 use crate::core::read_faults::LateRead;
 use crate::limits::{DRIVE_HANGS_US, LATE_READS_MAX};
@@ -99,7 +99,7 @@ impl ReadWatchdog {
         let earliest_ended = self.earliest_ended.take();
         let is_late = |id: &ReadId, read: &mut PendingRead| {
             let has_moved_up = earliest_ended.is_some_and(|ended| ended < *id);
-            read.silent_us = if has_moved_up { 0 } else { read.silent_us + TICK_US };
+            read.silent_us = if has_moved_up { 0 } else { read.silent_us + proto::time::micros(TICK) };
             read.silent_us >= DRIVE_HANGS_US
         };
         for (id, PendingRead { target, .. }) in self.awaited.extract_if(.., is_late) {
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
     use crate::core::read_faults::ReadFaults;
 
-    const TIMEOUT_TICKS: u64 = DRIVE_HANGS_US / TICK_US;
+    const TIMEOUT_TICKS: u64 = DRIVE_HANGS_US / proto::time::micros(TICK);
 
     fn chunk(block: u32) -> ReadTarget {
         let extent = Extent { file: FileId(1), block, blocks: 1 };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use logic::io::events::DriveId;
-use logic::io::limits::DISK_HANG_TIMEOUT_US;
+use logic::io::limits::DISK_HANG_TIMEOUT;
 
 use crate::core::clock::CoreClock;
 
@@ -54,22 +54,22 @@ impl WriteWatchdog {
 
     /// Whether a disk hangs.
     pub(crate) fn is_hung(&self) -> bool {
-        self.is_hung_at(self.clock.now().mono_us)
+        self.is_hung_at(self.clock.now().mono.as_micros())
     }
 
     /// Whether the disk of the data directory hangs.
     pub(crate) fn is_data_dir_hung(&self) -> bool {
-        self.drives[&DriveId(0)].is_hung_at(self.clock.now().mono_us)
+        self.drives[&DriveId(0)].is_hung_at(self.clock.now().mono.as_micros())
     }
 
     /// A file was made on this drive, which shows that it works.
     pub(crate) fn note_new_file(&self, drive: DriveId) {
-        self.drives[&drive].last_activity_us.store(self.clock.now().mono_us, Ordering::Release);
+        self.drives[&drive].last_activity_us.store(self.clock.now().mono.as_micros(), Ordering::Release);
     }
 
     /// How long no core has had news of this drive.
     pub(crate) fn silent_us(&self, drive: DriveId) -> u64 {
-        self.clock.now().mono_us.saturating_sub(self.drives[&drive].last_activity_us.load(Ordering::Acquire))
+        self.clock.now().mono.as_micros().saturating_sub(self.drives[&drive].last_activity_us.load(Ordering::Acquire))
     }
 
     /// No core may confirm a write on this drive any more. Returns whether that is news.
@@ -89,14 +89,14 @@ impl WriteWatchdog {
 impl DriveWrites {
     fn is_hung_at(&self, now_us: u64) -> bool {
         self.under_way.load(Ordering::Acquire) > 0
-            && now_us >= self.last_activity_us.load(Ordering::Acquire) + DISK_HANG_TIMEOUT_US
+            && now_us >= self.last_activity_us.load(Ordering::Acquire) + proto::time::micros(DISK_HANG_TIMEOUT)
             && !self.is_retired.load(Ordering::Acquire)
     }
 }
 
 impl WatchedWrite<'_> {
     fn note_activity(&self) {
-        self.drive.last_activity_us.store(self.clock.now().mono_us, Ordering::Release);
+        self.drive.last_activity_us.store(self.clock.now().mono.as_micros(), Ordering::Release);
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use std::sync::atomic::Ordering::Relaxed;
 
     use logic::io::events::DriveId;
-    use logic::io::limits::DISK_HANG_TIMEOUT_US;
+    use logic::io::limits::DISK_HANG_TIMEOUT;
 
     use super::WriteWatchdog;
     use crate::core::clock::CoreClock;
@@ -132,13 +132,13 @@ mod tests {
     #[test]
     fn disk_hangs_when_writes_are_under_way_and_none_ends() {
         let writes = WriteWatchdog::new(CoreClock::start(), [DriveId(0), DriveId(3)]);
-        let later_us = || writes.clock.now().mono_us + DISK_HANG_TIMEOUT_US;
+        let later_us = || writes.clock.now().mono.as_micros() + proto::time::micros(DISK_HANG_TIMEOUT);
         assert!(!writes.is_hung_at(later_us()), "nothing is under way");
         let (one, other) = (writes.begin(DriveId(3)), writes.begin(DriveId(3)));
         assert!(!writes.is_hung(), "they began just now");
         let hung_us = later_us();
         assert!(writes.is_hung_at(hung_us));
-        while writes.clock.now().mono_us <= hung_us - DISK_HANG_TIMEOUT_US {}
+        while writes.clock.now().mono.as_micros() <= hung_us - proto::time::micros(DISK_HANG_TIMEOUT) {}
         drop(writes.begin(DriveId(0)));
         assert!(writes.is_hung_at(hung_us), "only another drive works");
         drop(one);

@@ -24,8 +24,8 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     let small: Vec<PathBuf> = small.into_iter().chain(key).collect();
     let mut is_original = false;
     loop {
-        let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
-        core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
+        let due_us = core.clock.now().mono.as_micros() + SPACE_INTERVAL_US;
+        core.ticked.until(|| (core.clock.now().mono.as_micros() >= due_us).then_some(())).await;
         let own = log_and_snapshot_paths(&core);
         let paths: Vec<PathBuf> = own.iter().chain(&small).cloned().collect();
         if !is_original && core.view().has_leader && !core.view().is_unsettled {

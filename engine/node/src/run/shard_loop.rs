@@ -14,7 +14,7 @@ use std::time::Duration;
 use transport::{SocketTraffic, sleep, yield_to_io};
 
 use logic::io::events::{Effect, Input};
-use logic::io::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::io::limits::{DISK_HANG_TIMEOUT, TICK};
 use logic::io::traffic::NetworkBytes;
 use logic::shard::Shard;
 use proto::discards::{DiscardReason, Discards};
@@ -29,25 +29,25 @@ use crate::storage::drives;
 /// Runs the shard until the node ends.
 pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
     let (mut taken, mut effects) = (VecDeque::new(), Vec::new());
-    let mut busy_since_us = core.clock.now().mono_us;
+    let mut busy_since_us = core.clock.now().mono.as_micros();
     loop {
         if taken.is_empty() && core.inputs.is_empty() {
             core.inputs.wait().await;
-            busy_since_us = core.clock.now().mono_us;
+            busy_since_us = core.clock.now().mono.as_micros();
         }
         if core.shutdown.is_due() {
             return;
         }
         if core.writes.is_hung() {
             pause(core).await;
-            busy_since_us = core.clock.now().mono_us;
+            busy_since_us = core.clock.now().mono.as_micros();
             continue;
         }
         turn(core, shard, &mut taken, &mut effects, busy_since_us + TURN_US);
-        let is_late = core.clock.now().mono_us >= busy_since_us + TURN_US;
+        let is_late = core.clock.now().mono.as_micros() >= busy_since_us + TURN_US;
         if is_late && !(taken.is_empty() && core.inputs.is_empty()) {
             yield_to_io().await;
-            busy_since_us = core.clock.now().mono_us;
+            busy_since_us = core.clock.now().mono.as_micros();
         }
     }
 }
@@ -68,10 +68,10 @@ fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects
         shard.step(now, input, effects);
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
         // `end_us`.
-        if taken.is_empty() || now.mono_us >= end_us {
+        if taken.is_empty() || now.mono.as_micros() >= end_us {
             execute(core, effects);
         }
-        if now.mono_us >= end_us || core.shutdown.is_due() {
+        if now.mono.as_micros() >= end_us || core.shutdown.is_due() {
             break;
         }
     }
@@ -81,7 +81,7 @@ fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects
 
 /// Waits until the disk works again, or the node must end.
 async fn pause(core: &Core) {
-    let seconds = DISK_HANG_TIMEOUT_US / 1_000_000;
+    let seconds = proto::time::micros(DISK_HANG_TIMEOUT) / 1_000_000;
     let logs = core.me.core.0 == 0;
     if logs {
         tracing::error!(
@@ -97,7 +97,7 @@ async fn pause(core: &Core) {
     }
 }
 
-/// Sends a tick every `TICK_US`. It also wakes the loop, which checks whether the node must end.
+/// Sends a tick every `TICK`. It also wakes the loop, which checks whether the node must end.
 pub(crate) async fn tick(core: Rc<Core>) {
     let Err(error) = send_ticks(&core).await;
     core.fail(format!("the timer does not work: {error}; check the limit of open files, then start the node again"));
@@ -105,7 +105,7 @@ pub(crate) async fn tick(core: Rc<Core>) {
 }
 
 async fn send_ticks(core: &Core) -> io::Result<Infallible> {
-    let ticks = Ticker::start(Duration::from_micros(TICK_US))?;
+    let ticks = Ticker::start(Duration::from_micros(proto::time::micros(TICK)))?;
     let mut reported = Discards::default();
     loop {
         ticks.next().await?;
@@ -122,7 +122,7 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
             core.inputs.push(Input::End);
         }
         core.inputs.push(Input::Tick);
-        core.slow_chunks.expire(core.clock.now().mono_us);
+        core.slow_chunks.expire(core.clock.now().mono.as_micros());
         core.peers.close_stalled();
         drives::on_tick(core);
         core.ticked.notify();

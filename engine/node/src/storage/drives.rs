@@ -10,7 +10,7 @@ use disk::chunk_files::ChunkOpenError;
 use disk::chunk_scan::ChunkScan;
 
 use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId, Input};
-use logic::io::limits::TICK_US;
+use logic::io::limits::TICK;
 
 use crate::core::Core;
 use crate::core::buffers::BufferUse;
@@ -89,7 +89,7 @@ impl ScanWatchdog {
             self.silent_us = 0;
             self.late = None;
         }
-        self.silent_us += TICK_US;
+        self.silent_us += proto::time::micros(TICK);
         if self.silent_us >= SCAN_HANGS_US && self.late.is_none() {
             let path =
                 if file == NO_FILE { core.dir.drive_path(drive).to_owned() } else { core.chunks.path(FileId(file)) };

@@ -23,7 +23,7 @@ use crate::connecting::happy_eyeballs::{DialRace, DialReport};
 use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::limits::{
-    ADDRESSES_AT_ONCE_MAX, CONNECT_US_MAX, NEXT_ADDRESS_AFTER, OTHER_ADDRESSES_WAIT, OTHER_CLUSTER_DEADLINE,
+    ADDRESSES_AT_ONCE_MAX, CONNECT_MAX, NEXT_ADDRESS_AFTER, OTHER_ADDRESSES_WAIT, OTHER_CLUSTER_DEADLINE,
 };
 
 type ClusterAddresses = BTreeMap<ClusterId, Vec<String>>;
@@ -159,7 +159,8 @@ async fn discover_clusters(
     for node in &options.nodes {
         addresses.extend(runtime.resolve(node).await.unwrap_or_default());
     }
-    let timeout = options.deadline.unwrap_or(Duration::MAX).min(Duration::from_micros(CONNECT_US_MAX));
+    let timeout =
+        options.deadline.unwrap_or(Duration::MAX).min(Duration::from_micros(proto::time::micros(CONNECT_MAX)));
     let dial = Dialer::new(runtime, options.key.clone(), CoreSelector::Any, ClusterId::UNKNOWN, timeout);
     let mut clusters = ClusterAddresses::new();
     let Ok(credentials) = dial.credentials().await else { return clusters };

@@ -34,7 +34,7 @@ use crate::connecting::actions::{
 };
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
-use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
+use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_RETRY, REQUESTS_MAX};
 use crate::replies_of;
 
 /// A question. Each may be repeated without harm, and is, until it is answered.
@@ -321,8 +321,11 @@ impl RequestSession {
         let deadline_us = self.deadline_us.unwrap_or(u64::MAX);
         let up = self.connector.up().is_some();
         let due = |open: &OpenRequest| {
-            let next =
-                if open.asked.is_some() { self.connector.due_at(open.ask_at, REQUEST_AGAIN_US) } else { open.ask_at };
+            let next = if open.asked.is_some() {
+                self.connector.due_at(open.ask_at, proto::time::micros(REQUEST_RETRY))
+            } else {
+                open.ask_at
+            };
             // While the line is down nothing is sent: only the deadline counts.
             open.since.max(self.connector.moved_at()).saturating_add(deadline_us).min(if up { next } else { u64::MAX })
         };
@@ -546,8 +549,9 @@ impl RequestSession {
 
     /// Leaves a node that has not answered a question for too long. The next node gets all open questions.
     fn ask_again(&mut self, now_us: u64, actions: &mut Actions) {
-        let silent =
-            |open: &OpenRequest| open.asked.is_some() && now_us >= self.connector.due_at(open.ask_at, REQUEST_AGAIN_US);
+        let silent = |open: &OpenRequest| {
+            open.asked.is_some() && now_us >= self.connector.due_at(open.ask_at, proto::time::micros(REQUEST_RETRY))
+        };
         if self.connector.up().is_some() && self.open.values().any(silent) {
             self.connector.note_refusal(Refusal::NotReady, "the node does not answer");
             self.fail_over(now_us, actions);

@@ -1,7 +1,7 @@
 //! How long to wait after a failure: exponential, capped, with jitter, so that many clients do not come back at once
 //! (Brooker, "Exponential Backoff And Jitter", 2015).
 
-use crate::limits::{BACKOFF_FIRST_US, BACKOFF_MAX_US};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 
 /// Draws waits. Deterministic in its seed.
 #[derive(Clone, Debug)]
@@ -17,8 +17,9 @@ impl Backoff {
     /// The wait after the `failures`-th failure in a row: between half and the whole of the capped power of two.
     pub(crate) fn wait_us(&mut self, failures: u32) -> u64 {
         assert!(failures > 0, "a wait follows a failure");
-        let doublings = (failures - 1).min(BACKOFF_MAX_US.ilog2());
-        let whole = BACKOFF_FIRST_US.saturating_mul(1 << doublings).min(BACKOFF_MAX_US);
+        let doublings = (failures - 1).min(proto::time::micros(BACKOFF_MAX).ilog2());
+        let whole =
+            proto::time::micros(BACKOFF_FIRST).saturating_mul(1 << doublings).min(proto::time::micros(BACKOFF_MAX));
         whole / 2 + self.draw() % (whole / 2 + 1)
     }
 
@@ -35,14 +36,15 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::Backoff;
-    use crate::limits::{BACKOFF_FIRST_US, BACKOFF_MAX_US};
+    use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 
     #[test]
     fn wait_doubles_up_to_its_cap_and_jitters_by_half() {
         for seed in 0..200 {
             let mut backoff = Backoff::new(seed);
             for failures in 1..80u32 {
-                let whole = (u128::from(BACKOFF_FIRST_US) << (failures - 1)).min(u128::from(BACKOFF_MAX_US)) as u64;
+                let whole = (u128::from(proto::time::micros(BACKOFF_FIRST)) << (failures - 1))
+                    .min(u128::from(proto::time::micros(BACKOFF_MAX))) as u64;
                 let wait = backoff.wait_us(failures);
                 assert!(wait >= whole / 2 && wait <= whole, "seed {seed} failures {failures}: {wait} of {whole}");
             }

@@ -28,8 +28,8 @@ use crate::connecting::options::random_u64;
 use crate::connecting::runtime::Runtime;
 use crate::connecting::socket::NodeSocket;
 use crate::limits::{
-    BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, READ_BUFFER_BYTES_FIRST, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX,
-    WRITE_WAIT_US_MAX,
+    BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, READ_BUFFER_BYTES_FIRST, WRITE_BUFFER_BYTES, WRITE_STALL_MAX,
+    WRITE_WAIT_MAX,
 };
 
 /// A connection after its handshake. After an error it cannot be used any more.
@@ -243,7 +243,7 @@ impl Connection {
     pub fn flush(&mut self) -> io::Result<()> {
         loop {
             let sent = self.socket.sent();
-            self.write_with(&[], Duration::from_micros(WRITE_STALL_US_MAX))?;
+            self.write_with(&[], Duration::from_micros(proto::time::micros(WRITE_STALL_MAX)))?;
             if !self.has_backlog {
                 return Ok(());
             }
@@ -391,7 +391,7 @@ impl Connection {
     pub(crate) async fn queue_chunk(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
         let waits = !self.has_backlog && !self.socket.may_block();
         self.queue(request, body)?;
-        let until = Instant::now() + Duration::from_micros(WRITE_WAIT_US_MAX);
+        let until = Instant::now() + Duration::from_micros(proto::time::micros(WRITE_WAIT_MAX));
         let was_moving = self.is_moving;
         while waits
             && self.has_backlog
@@ -444,7 +444,7 @@ impl Connection {
 
     fn write_wait(&self) -> Duration {
         let may_block = !self.has_backlog && self.socket.may_block();
-        Duration::from_micros(if may_block { WRITE_WAIT_US_MAX } else { 0 })
+        Duration::from_micros(if may_block { proto::time::micros(WRITE_WAIT_MAX) } else { 0 })
     }
 
     /// Sends `out` and then `body`. What has not left after `wait` is the backlog.

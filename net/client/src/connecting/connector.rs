@@ -36,12 +36,12 @@ use crate::connecting::backoff::Backoff;
 use crate::connecting::failback::Failback;
 use crate::connecting::reachability::Reachability;
 use crate::connecting::refusals::HandshakeRefusals;
-pub use crate::connecting::refusals::may_be_foreign;
+pub(crate) use crate::connecting::refusals::may_be_foreign;
 use crate::connecting::timeouts::Timeouts;
 use crate::health::is_ready_for_clients;
 use crate::limits::{
-    BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
-    KEEPALIVE_RECENT_US, PING_AFTER_US,
+    BACKOFF_FIRST, CONNECT_FIRST_MAX, CONNECT_MAX, GUIDE_UNCONFIRMED_MAX, HOME_FAILURES_MAX, HOME_RETRY,
+    KEEPALIVE_RECENT, PING_AFTER,
 };
 
 /// The request for the status of a node to which the line returns. No session has a request on that link yet.
@@ -217,7 +217,9 @@ impl NodeConnector {
 
     /// Whether the node was receiving slowly when it was last heard.
     pub fn is_slow(&self) -> bool {
-        self.up().is_some_and(|up| up.keepalive_at.is_some_and(|at| up.heard_at <= at + KEEPALIVE_RECENT_US))
+        self.up().is_some_and(|up| {
+            up.keepalive_at.is_some_and(|at| up.heard_at <= at + proto::time::micros(KEEPALIVE_RECENT))
+        })
     }
 
     /// A wait after `failures` failures in a row, for the session's own retries.
@@ -229,7 +231,7 @@ impl NodeConnector {
     /// up: the cluster may have been restored from an older copy.
     fn take_guide(&mut self, now_us: u64, guide: HomeInfo) {
         let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
-        if !is_older || now_us >= *self.older_since.get_or_insert(now_us) + GUIDE_UNCONFIRMED_US_MAX {
+        if !is_older || now_us >= *self.older_since.get_or_insert(now_us) + proto::time::micros(GUIDE_UNCONFIRMED_MAX) {
             // A node that names itself as the home, without an address, asks a sender to stay.
             if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
                 self.unpinned_receiver = home.address.is_empty().then(|| guide.name.clone());
@@ -404,7 +406,7 @@ impl NodeConnector {
                 self.on_failed(address)
             }
             ConnectorState::Established(up) => match up.pinged_at {
-                None if now_us.saturating_sub(up.heard_at) >= PING_AFTER_US => {
+                None if now_us.saturating_sub(up.heard_at) >= proto::time::micros(PING_AFTER) => {
                     up.pinged_at = Some(now_us);
                     self.timeouts.on_ping(now_us);
                     actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ping });
@@ -429,7 +431,7 @@ impl NodeConnector {
             ConnectorState::Established(Established { pinged_at: Some(pinged_at), .. }) => {
                 pinged_at.saturating_add(self.timeouts.silence_us())
             }
-            ConnectorState::Established(up) => up.heard_at.saturating_add(PING_AFTER_US),
+            ConnectorState::Established(up) => up.heard_at.saturating_add(proto::time::micros(PING_AFTER)),
         }
     }
 
@@ -686,7 +688,7 @@ impl NodeConnector {
     /// How long to wait for a node that does not answer: less while there is another one that may.
     fn timeout_us(&self, address: &str) -> u64 {
         let has_other = self.candidates().iter().any(|other| other != address && !self.failed.contains(other));
-        if has_other { CONNECT_FIRST_US_MAX } else { CONNECT_US_MAX }
+        if has_other { proto::time::micros(CONNECT_FIRST_MAX) } else { proto::time::micros(CONNECT_MAX) }
     }
 
     /// The next address, or when to look again.
@@ -712,7 +714,7 @@ impl NodeConnector {
         }
         let first =
             all.iter().filter_map(|address| self.backoffs.get(address)).map(|backoff| backoff.avoid_until).min();
-        Err(first.unwrap_or(now_us + BACKOFF_FIRST_US))
+        Err(first.unwrap_or(now_us + proto::time::micros(BACKOFF_FIRST)))
     }
 
     /// Addresses in the order of preference, none twice.
@@ -737,7 +739,8 @@ impl NodeConnector {
         // Any node serves a sender, so an unreachable home is not worth a try at every image.
         let is_hopeless = !self.needs_home
             && backoff.is_some_and(|backoff| {
-                backoff.failures >= HOME_FAILURES_MAX && backoff.avoid_until.saturating_add(HOME_AGAIN_US) > now_us
+                backoff.failures >= HOME_FAILURES_MAX
+                    && backoff.avoid_until.saturating_add(proto::time::micros(HOME_RETRY)) > now_us
             });
         (!is_hopeless && !self.is_avoided(now_us, &home.address)).then_some(home)
     }

@@ -23,7 +23,7 @@ use crate::connecting::credentials::KeySource;
 use crate::connecting::foreign_clusters;
 use crate::connecting::options::random_u64;
 use crate::connecting::runtime::Runtime;
-use crate::limits::{CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
+use crate::limits::{CONNECT_SLOW_MAX, PROGRESS_GAP};
 
 /// So that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
             if let Some((id, connection)) = self.open.as_mut().filter(|(_, connection)| connection.has_moved()) {
                 if now >= self.progress_at {
                     connection.forget_moves();
-                    self.progress_at = now + Duration::from_micros(PROGRESS_GAP_US);
+                    self.progress_at = now + Duration::from_micros(proto::time::micros(PROGRESS_GAP));
                     return Some(DriverInput::Connection(ConnectionInput::Progress { connection: *id }));
                 }
                 until = until.min(self.progress_at);
@@ -212,7 +212,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.disconnect();
         self.dialing = Some(id);
         let goes_back = matches!(target, CoreSelector::Core(_)); // To the node that keeps a part of a chunk.
-        let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
+        let timeout = Duration::from_micros(proto::time::micros(CONNECT_SLOW_MAX));
         let mut dial = Dialer::new(self.runtime, self.key.clone(), target, cluster, timeout);
         if let Some(last) = self.rotation {
             // A node may welcome clients that it cannot serve, so the next attempt begins anywhere.

@@ -6,7 +6,7 @@
 use proto::home_info::HomeInfo;
 use proto::ids::NodeId;
 
-use crate::limits::{FAILBACK_FIRST_US, FAILBACK_US_MAX};
+use crate::limits::{FAILBACK_FIRST, FAILBACK_MAX};
 
 /// Decides when a client that failed over returns to its first address.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) struct Failback {
 impl Failback {
     pub(crate) fn new(given: &[String]) -> Failback {
         let address = given.first().cloned().unwrap_or_default();
-        Failback { address, node: None, arrived_us: None, wait_us: FAILBACK_FIRST_US, due_us: None }
+        Failback { address, node: None, arrived_us: None, wait_us: proto::time::micros(FAILBACK_FIRST), due_us: None }
     }
 
     /// A node has answered at `address`.
@@ -32,8 +32,8 @@ impl Failback {
             self.due_us = None;
             return;
         }
-        if self.arrived_us.take().is_some_and(|arrived_us| now_us >= arrived_us + FAILBACK_US_MAX) {
-            self.wait_us = FAILBACK_FIRST_US;
+        if self.arrived_us.take().is_some_and(|arrived_us| now_us >= arrived_us + proto::time::micros(FAILBACK_MAX)) {
+            self.wait_us = proto::time::micros(FAILBACK_FIRST);
         }
         self.due_us = Some(now_us + self.wait_us);
     }
@@ -47,7 +47,7 @@ impl Failback {
 
     /// An attempt begins. Returns its address.
     pub(crate) fn begin(&mut self) -> String {
-        self.wait_us = (2 * self.wait_us).min(FAILBACK_US_MAX);
+        self.wait_us = (2 * self.wait_us).min(proto::time::micros(FAILBACK_MAX));
         self.address.clone()
     }
 }
@@ -74,6 +74,6 @@ mod tests {
             seconds.unwrap_or_default()
         };
         assert_eq!([0; 9].map(&mut wait_after), [3, 6, 12, 24, 48, 96, 120, 120, 120]);
-        assert_eq!(wait_after(FAILBACK_US_MAX), 3);
+        assert_eq!(wait_after(proto::time::micros(FAILBACK_MAX)), 3);
     }
 }

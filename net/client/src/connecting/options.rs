@@ -10,7 +10,7 @@ use proto::name::is_address;
 use crate::connecting::actions::{Routing, SessionOptions};
 use crate::connecting::credentials::KeySource;
 use crate::error::ClientError;
-use crate::limits::DEADLINE_DEFAULT_US;
+use crate::limits::DEADLINE_DEFAULT;
 
 /// Where and how to connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Options {
             nodes: nodes.into_iter().map(Into::into).collect(),
             cluster: ClusterId::UNKNOWN,
             routing: Routing::Home,
-            deadline: Some(Duration::from_micros(DEADLINE_DEFAULT_US)),
+            deadline: Some(Duration::from_micros(proto::time::micros(DEADLINE_DEFAULT))),
             idempotency_key: None,
             key: None,
             seals: SealOptions::default(),

@@ -11,7 +11,7 @@
 use proto::client::ClientRequest;
 use proto::ids::{InboxSeq, RequestId};
 
-use crate::limits::END_AGAIN_US;
+use crate::limits::END_RETRY;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EndPhase {
@@ -79,7 +79,7 @@ impl EndQuery {
     pub(crate) fn on_refused(&mut self, now_us: u64, request: RequestId) -> bool {
         let is_mine = self.is_asked(request);
         if is_mine {
-            self.phase = EndPhase::Due { at: now_us + END_AGAIN_US };
+            self.phase = EndPhase::Due { at: now_us + proto::time::micros(END_RETRY) };
         }
         is_mine
     }

@@ -23,8 +23,8 @@ use crate::connecting::actions::{BodyFacts, SessionAction, SessionFailure, Sessi
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
 use crate::limits::{
-    ACK_GAP_US, HOME_POLL_US_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
-    REQUEST_AGAIN_US, UNKNOWN_RECEIVER_GRACE_US,
+    ACK_GAP, HOME_POLL_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
+    REQUEST_RETRY, UNKNOWN_RECEIVER_GRACE,
 };
 use crate::receiving::end_query::EndQuery;
 pub use crate::receiving::events::{InboxEvent, InboxInput};
@@ -153,7 +153,7 @@ impl InboxSession {
             return;
         }
         if let InboxPhase::Asked { at } = self.phase
-            && now_us >= self.connector.due_at(at, REQUEST_AGAIN_US)
+            && now_us >= self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))
         {
             self.connector.note_refusal(Refusal::NotReady, "the node does not open the inbox");
             self.fail_over(now_us, actions);
@@ -175,9 +175,11 @@ impl InboxSession {
         }
         match self.phase {
             InboxPhase::Idle | InboxPhase::Failed => None,
-            InboxPhase::Asked { at } => Some(connector.min(self.connector.due_at(at, REQUEST_AGAIN_US))),
+            InboxPhase::Asked { at } => {
+                Some(connector.min(self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))))
+            }
             InboxPhase::Open if self.ready_upto() > self.ack_sent_upto => {
-                Some(connector.min(self.ack_sent_at + ACK_GAP_US))
+                Some(connector.min(self.ack_sent_at + proto::time::micros(ACK_GAP)))
             }
             _ => Some(connector),
         }
@@ -484,7 +486,7 @@ impl InboxSession {
             Refusal::Superseded => self.fail(SessionFailure::Superseded { text }, actions),
             Refusal::UnknownReceiver => {
                 let since = *self.unknown_since.get_or_insert(now_us);
-                if now_us.saturating_sub(since) >= UNKNOWN_RECEIVER_GRACE_US {
+                if now_us.saturating_sub(since) >= proto::time::micros(UNKNOWN_RECEIVER_GRACE) {
                     self.fail(SessionFailure::UnknownReceiver { name: self.name.clone() }, actions);
                 } else {
                     self.fail_over(now_us, actions);
@@ -502,7 +504,7 @@ impl InboxSession {
                     if self.not_home_replies > 1 {
                         self.connector.on_not_passed();
                     }
-                    let wait_us = self.connector.wait_us(self.not_home_replies).min(HOME_POLL_US_MAX);
+                    let wait_us = self.connector.wait_us(self.not_home_replies).min(proto::time::micros(HOME_POLL_MAX));
                     self.connector.pause(now_us, wait_us, actions);
                     self.on_down();
                 } else {
@@ -516,11 +518,11 @@ impl InboxSession {
         }
     }
 
-    /// Acknowledges what became durable, at most once in `ACK_GAP_US`.
+    /// Acknowledges what became durable, at most once in `ACK_GAP`.
     fn acknowledge(&mut self, now_us: u64, actions: &mut Actions) {
         let (InboxPhase::Open, Some(up), Some(inbox)) = (self.phase, self.connector.up(), self.inbox) else { return };
         let upto = self.ready_upto();
-        if upto <= self.ack_sent_upto || now_us < self.ack_sent_at.saturating_add(ACK_GAP_US) {
+        if upto <= self.ack_sent_upto || now_us < self.ack_sent_at.saturating_add(proto::time::micros(ACK_GAP)) {
             return;
         }
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ack { inbox, upto } });

@@ -35,7 +35,7 @@ pub(super) struct SealedCache {
 
 /// What is kept of one image.
 #[derive(Debug)]
-pub(super) struct CacheFiles {
+pub(crate) struct CacheFiles {
     note: PathBuf,
     bytes: PathBuf,
 }

@@ -31,8 +31,8 @@ use crate::connecting::actions::{
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
 use crate::limits::{
-    ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US,
-    SENDER_QUIET_TICK_US, SENDER_TICK_US, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
+    ASK_AFTER, IMAGES_SUBMITTED_MAX, MOVE_AFTER, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_RETRY,
+    SENDER_QUIET_TICK, SENDER_TICK, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
 };
 use crate::replies_of;
 use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput};
@@ -527,7 +527,8 @@ impl SenderSession {
         let refusals = flight.refusals;
         let until = now_us + self.connector.wait_us(refusals);
         self.pause(now_us, order, until);
-        let fruitless = now_us.saturating_sub(self.accepted_at) > ASK_AFTER_US || self.accepted_here == 0;
+        let fruitless =
+            now_us.saturating_sub(self.accepted_at) > proto::time::micros(ASK_AFTER) || self.accepted_here == 0;
         if is_wasted || refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.connector.has_other(now_us)
         {
             self.fail_over(now_us, actions);
@@ -566,7 +567,7 @@ impl SenderSession {
         self.give_up(now_us, actions);
         // On a slow line, a request waits behind the bytes of images.
         let asked_at = self.session_opens.asked_at().map(|at| at.max(self.progressed_at));
-        if asked_at.is_some_and(|at| now_us >= self.connector.due_at(at, REQUEST_AGAIN_US)) {
+        if asked_at.is_some_and(|at| now_us >= self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))) {
             self.session_opens.ask_again();
             self.connector.note_refusal(Refusal::NotReady, "the node does not answer the request for a session");
             if self.connector.has_other(now_us) {
@@ -580,11 +581,11 @@ impl SenderSession {
         let is_due = |flight: &InFlight| match flight.stage() {
             SendStage::Parked => true,
             SendStage::Pausing { until } => until <= now_us,
-            SendStage::Asking => now_us >= self.connector.due_at(flight.last_activity, ASK_AFTER_US),
+            SendStage::Asking => now_us >= self.connector.due_at(flight.last_activity, proto::time::micros(ASK_AFTER)),
             SendStage::Sending => {
                 let since =
                     if flight.waits_for_credit() { flight.last_activity.max(credit_at) } else { flight.last_activity };
-                now_us >= self.connector.due_at(since, ASK_AFTER_US)
+                now_us >= self.connector.due_at(since, proto::time::micros(ASK_AFTER))
             }
         };
         let due: Vec<SendOrder> =
@@ -655,7 +656,7 @@ impl SenderSession {
             return true;
         };
         let is_idle = self.flights.is_empty();
-        let is_steady = now_us >= up.since.max(self.receiver_since) + MOVE_AFTER_US;
+        let is_steady = now_us >= up.since.max(self.receiver_since) + proto::time::micros(MOVE_AFTER);
         match self.routing {
             Routing::Home if next.is_worth_moving && (is_idle || is_steady) => {
                 let receiver = inbox_for(&next.job.receivers[0], &self.sender);
@@ -873,9 +874,10 @@ impl SenderSession {
             return;
         }
         let gap_us = if now_us <= self.retries_end || self.session_opens.has_unasked() {
-            SENDER_TICK_US
+            proto::time::micros(SENDER_TICK)
         } else {
-            (self.deadline_us.unwrap_or(u64::MAX) / 16).clamp(SENDER_TICK_US, SENDER_QUIET_TICK_US)
+            (self.deadline_us.unwrap_or(u64::MAX) / 16)
+                .clamp(proto::time::micros(SENDER_TICK), proto::time::micros(SENDER_QUIET_TICK))
         };
         self.tick_at = if self.tick_at <= now_us { now_us + gap_us } else { self.tick_at.min(now_us + gap_us) };
     }

@@ -1,7 +1,7 @@
 //! How much a sender has under way. More than the cluster takes within a second only queues up, and holds up everybody
 //! else.
 
-use crate::limits::{QUEUED_US, UNQUEUED_US_MAX};
+use crate::limits::{QUEUED_TIME, UNQUEUED_MAX};
 
 /// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
 /// it.
@@ -25,18 +25,18 @@ impl SendWindow {
 
     /// An image of `size` was accepted `took_us` after its last byte was sent. `used` includes it.
     pub fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
-        let unqueued_us = self.unqueued_us.unwrap_or(UNQUEUED_US_MAX).min(took_us);
+        let unqueued_us = self.unqueued_us.unwrap_or(proto::time::micros(UNQUEUED_MAX)).min(took_us);
         self.unqueued_us = Some(unqueued_us);
         // One image is stored while the next one is sent.
         let size_min = self.size_max.min(2 * size);
-        if took_us <= unqueued_us + QUEUED_US {
+        if took_us <= unqueued_us + proto::time::micros(QUEUED_TIME) {
             let growth = if 2 * used >= self.size { size } else { 0 };
             self.size = self.size_max.min(self.size + growth);
         } else if self.size > size_min {
             self.size = size_min.max(self.size - size);
         } else {
             // So little of its own makes no queue: the cluster has become slower, or is farther away.
-            self.unqueued_us = Some(took_us.min(UNQUEUED_US_MAX));
+            self.unqueued_us = Some(took_us.min(proto::time::micros(UNQUEUED_MAX)));
         }
     }
 }

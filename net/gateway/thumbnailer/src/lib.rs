@@ -145,7 +145,7 @@ mod tests {
     use super::samples::BACKGROUND;
     use super::*;
 
-    const PHOTOGRAPH: &[u8] = include_bytes!("../../images/grace_hopper.jpg");
+    const PHOTOGRAPH: &[u8] = include_bytes!("../../../../tools/images/grace_hopper.jpg");
 
     pub fn saved(picture: impl Into<DynamicImage>, format: ImageFormat) -> Vec<u8> {
         let mut file = Cursor::new(Vec::new());

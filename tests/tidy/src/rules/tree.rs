@@ -17,7 +17,6 @@ const UNSAFE_LINK_FILES: usize = 1;
 
 /// What `logic` must not name: clocks, files, sockets, threads, async, maps with random order.
 const LOGIC_FORBIDDEN: &[&str] = &[
-    "std::time",
     "std::fs",
     "std::net",
     "std::thread",

@@ -14,7 +14,7 @@ use raft::eraftpb::MessageType;
 
 use crate::group::consensus::convert::kind_of;
 use crate::io::events::Now;
-use crate::io::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK_US};
+use crate::io::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK};
 use crate::io::small_map::SmallMap;
 
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
@@ -34,14 +34,16 @@ impl LatencySlack {
     /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the last leader.
     pub fn ticks_of(&self, node: NodeId) -> u8 {
         let shortest_us = self.round_trips_us.get(&node).and_then(|all| all.iter().min());
-        let ticks = |us: &u64| (us.saturating_mul(SLACK_ROUND_TRIPS) / TICK_US).min(SLACK_TICKS_MAX.into()) as u8;
+        let ticks = |us: &u64| {
+            (us.saturating_mul(SLACK_ROUND_TRIPS) / proto::time::micros(TICK)).min(SLACK_TICKS_MAX.into()) as u8
+        };
         shortest_us.map_or(self.own_ticks, ticks)
     }
 
     /// Gives the heartbeats among `messages` their context.
     pub fn stamp(&self, messages: &mut [RaftMessage], now: Now) {
         for message in messages.iter_mut().filter(|message| kind_of(message.kind) == Some(MessageType::MsgHeartbeat)) {
-            message.context = [&now.mono_us.to_le_bytes()[..], &[self.ticks_of(message.to)]].concat();
+            message.context = [&now.mono.as_micros().to_le_bytes()[..], &[self.ticks_of(message.to)]].concat();
         }
     }
 
@@ -55,7 +57,7 @@ impl LatencySlack {
             let Some(sent) = context.first_chunk() else { return };
             let all = self.round_trips_us.entry(message.from).or_default();
             all.truncate(ROUND_TRIPS_KEPT - 1);
-            all.push_front(now.mono_us.saturating_sub(u64::from_le_bytes(*sent)));
+            all.push_front(now.mono.as_micros().saturating_sub(u64::from_le_bytes(*sent)));
             self.round_trips_us.retain(|node, _| voters.contains(node));
         }
     }
@@ -86,7 +88,7 @@ mod tests {
             leader.stamp(&mut beat, now);
             let [mut beat] = beat;
             follower.on_message(&mut beat, &voters, now);
-            now.mono_us += ms * 1000;
+            now.mono += std::time::Duration::from_micros(ms * 1000);
             let mut answer = RaftMessage { kind: number_of(MessageType::MsgHeartbeatResponse), from: FOLLOWER, ..beat };
             leader.on_message(&mut answer, &voters, now);
             assert!(answer.context.is_empty());

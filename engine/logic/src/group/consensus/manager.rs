@@ -49,7 +49,7 @@ use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{LogLoss, Vote};
 use crate::group::log::{FetchId, LogFetch, LogRead, LogStore, SnapshotId};
 use crate::io::events::{DiskError, Effect, Now, SegmentId, Ticket};
-use crate::io::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
+use crate::io::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
@@ -210,7 +210,7 @@ impl RaftManager {
         manager
     }
 
-    /// One tick of time (`limits::TICK_US`).
+    /// One tick of time (`limits::TICK`).
     pub fn on_tick(&mut self, _now: Now) {
         if !self.is_participating() {
             return;
@@ -269,7 +269,8 @@ impl RaftManager {
     /// How much longer than on a local network a follower or the leader may be silent.
     pub fn slack_us(&self, node: NodeId) -> u64 {
         let leads = self.raw.raft.state == StateRole::Leader;
-        TICK_US * u64::from(if leads { self.latency.ticks_of(node) } else { self.latency.own_ticks() })
+        proto::time::micros(TICK)
+            * u64::from(if leads { self.latency.ticks_of(node) } else { self.latency.own_ticks() })
     }
 
     /// Sets the election timeout before each tick. raft draws its own at each change of role, which must never be used.

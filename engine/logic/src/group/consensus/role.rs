@@ -86,7 +86,9 @@ pub trait RoleBehavior: fmt::Debug {
     fn held(&mut self) -> &mut HeldRequests;
     /// Time passes: requests that waited too long are refused.
     fn on_tick(&mut self, now: Now, sink: &mut dyn RequestSink) {
-        while let Some((_, request)) = self.held().queue.pop_front_if(|(deadline_us, _)| *deadline_us <= now.mono_us) {
+        while let Some((_, request)) =
+            self.held().queue.pop_front_if(|(deadline_us, _)| *deadline_us <= now.mono.as_micros())
+        {
             sink.refuse(request, Refusal::NoLeader, NO_LEADER);
         }
     }
@@ -105,7 +107,7 @@ impl HeldRequests {
             sink.refuse(request, Refusal::Busy, "too many requests already wait for a leader");
             return;
         }
-        self.queue.push_back((now.mono_us.saturating_add(HOLD_US), request));
+        self.queue.push_back((now.mono.as_micros().saturating_add(HOLD_US), request));
         assert!(self.queue.len() <= REQUESTS_HELD_MAX);
     }
 

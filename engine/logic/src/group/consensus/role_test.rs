@@ -34,7 +34,7 @@ fn request(id: u64, hops: u8) -> RoutedRequest {
 }
 
 fn at(us: u64) -> Now {
-    Now { mono_us: us, wall_ms: 0 }
+    Now { mono: proto::time::Timestamp::from_micros(us), wall: proto::time::WallTime::from_millis(0) }
 }
 
 /// Plays a script against a role that begins as a follower without a leader, and checks what the desk saw.

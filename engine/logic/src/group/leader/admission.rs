@@ -40,9 +40,7 @@ use crate::group::leader::undecided::{UndecidedImages, answer_to};
 use crate::group::membership::revocations::revoked_by;
 use crate::group::state::{ApplyOutcome, Recipients, State, is_a_pool_text, unknown_receiver_text};
 use crate::io::events::{Effect, Now};
-use crate::io::limits::{
-    PROPOSALS_MAX, PROPOSALS_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_CHANGE_TIMEOUT_US, TICK_US,
-};
+use crate::io::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED, REQUEST_RETRY, RETURN_LAG_MAX, RING_CHANGE_TIMEOUT, TICK};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::usage::ShardUsage;
@@ -216,7 +214,7 @@ impl Admitter<'_> {
         }
         if refusal == Refusal::NoSpace
             && !self.state.is_decided(image)
-            && self.proposer.trimmer.frees_space_for(self.state, image, fingerprint.length, self.now.mono_us)
+            && self.proposer.trimmer.frees_space_for(self.state, image, fingerprint.length, self.now.mono.as_micros())
         {
             return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
         }
@@ -227,7 +225,7 @@ impl Admitter<'_> {
         if !self.state.inboxes().acks_advance(&upto) {
             let upto = self.state.inboxes().acked(&upto);
             answer(self.out, asker, LeaderReply::Acked { upto });
-        } else if self.now.mono_us < self.proposer.defer_acks_until_us {
+        } else if self.now.mono.as_micros() < self.proposer.defer_acks_until_us {
             // A round of the log for it alone would hold up the next batch.
             self.proposer.deferred_acks.push((asker, RecordBody::Acked { upto }));
         } else {
@@ -294,7 +292,7 @@ impl Admitter<'_> {
     /// An ingest wants images accepted that have their copies.
     fn admit_run(&mut self, origin: CoreAddress, run: IntentRun) {
         let (state, now, last) = (self.state, self.now, run.last());
-        self.proposer.defer_acks_until_us = now.mono_us + TICK_US;
+        self.proposer.defer_acks_until_us = now.mono.as_micros() + proto::time::micros(TICK);
         // Routes choose for each image.
         let inboxes = worst_case_intent(state, &run).and_then(|hardest| {
             self.judge(&hardest).ok().filter(|addressed| addressed.routed.is_none()).map(|addressed| addressed.inboxes)
@@ -305,7 +303,7 @@ impl Admitter<'_> {
             for (image, own) in images {
                 self.admit_image((origin, own.request), own.intent(image, &shared));
                 if self.proposer.undecided.has_intent(image) {
-                    self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono_us);
+                    self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono.as_micros());
                 }
             }
             return;
@@ -313,7 +311,7 @@ impl Admitter<'_> {
         let shared = Arc::new(shared);
         for (image, own) in images {
             let origin = Some((origin, own.request));
-            let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_us: now.mono_us };
+            let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_us: now.mono.as_micros() };
             let record = RecordBody::Ready(proposed.record(low_water, &inboxes));
             self.proposer
                 .due
@@ -335,7 +333,7 @@ impl Admitter<'_> {
         }
         let addressed = self.state.resolve_recipients(intent)?;
         if !self.proposer.undecided.has_intent(intent.image)
-            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono_us)
+            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono.as_micros())
         {
             return Err((
                 Refusal::NoSpace,
@@ -373,7 +371,7 @@ impl Admitter<'_> {
             return refuse(self.out, asker, Refusal::Busy, "the key of the image before it has expired; try again");
         }
         let choice = addressed.into_choice();
-        if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono_us) {
+        if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono.as_micros()) {
             return refuse(self.out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
         self.proposer.advance(state, image.session);
@@ -388,7 +386,7 @@ impl Admitter<'_> {
         if self.is_of_link(image) {
             return refuse(self.out, asker, refusal, &text); // Not for good: the other cluster asks again.
         }
-        if self.proposer.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono_us) {
+        if self.proposer.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono.as_micros()) {
             self.proposer.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
         }
     }
@@ -423,7 +421,11 @@ impl Admitter<'_> {
             }
             ClusterChange::Grant(grant) => return self.change_key(asker, grant, RecordBody::Grant),
             ClusterChange::Revoke(key) => {
-                return self.change_key(asker, self.state.keys().revocation(key, self.now.wall_ms), RecordBody::Grant);
+                return self.change_key(
+                    asker,
+                    self.state.keys().revocation(key, self.now.wall.as_millis()),
+                    RecordBody::Grant,
+                );
             }
             ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
@@ -791,7 +793,7 @@ impl Proposer {
 
     /// Another cluster has no room for more images for these.
     pub fn on_remote_full(&mut self, receivers: Vec<String>, now: Now) {
-        self.remote_full.on_reported(receivers, now.mono_us);
+        self.remote_full.on_reported(receivers, now.mono.as_micros());
     }
 
     /// A node has all bytes of an image. Returns false if there is no room to note that.
@@ -813,7 +815,7 @@ impl Proposer {
             }
             return true;
         }
-        let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono_us);
+        let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono.as_micros());
         self.advance(state, image.session);
         is_noted
     }
@@ -847,12 +849,12 @@ impl Proposer {
     /// A tick: forgets images that nobody asks for, and refuses those that others wait for.
     pub fn sweep_undecided(&mut self, state: &State, now: Now) {
         self.propose_deferred_acks();
-        if now.mono_us < self.sweep_due_us {
+        if now.mono.as_micros() < self.sweep_due_us {
             return;
         }
-        self.sweep_due_us = now.mono_us + REQUEST_RETRY_US;
-        for (image, low_water) in self.undecided.sweep(state, now.mono_us) {
-            if self.undecided.begin_refusal(image, None, now.mono_us) {
+        self.sweep_due_us = now.mono.as_micros() + proto::time::micros(REQUEST_RETRY);
+        for (image, low_water) in self.undecided.sweep(state, now.mono.as_micros()) {
+            if self.undecided.begin_refusal(image, None, now.mono.as_micros()) {
                 let (fingerprint, refusal) = (Fingerprint::default(), Refusal::Withdrawn);
                 let text = "its sender did not continue it, and later images wait for it".to_owned();
                 self.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
@@ -877,10 +879,10 @@ impl Proposer {
 
     /// Whether a change of the ring may be proposed for that node. If so, no other one is allowed for a while.
     pub fn may_change_ring(&mut self, node: NodeId, now: Now) -> bool {
-        if self.ring_change_blocked_until.get(&node).is_some_and(|&until_us| now.mono_us < until_us) {
+        if self.ring_change_blocked_until.get(&node).is_some_and(|&until_us| now.mono.as_micros() < until_us) {
             return false;
         }
-        self.ring_change_blocked_until.insert(node, now.mono_us + RING_CHANGE_TIMEOUT_US);
+        self.ring_change_blocked_until.insert(node, now.mono.as_micros() + proto::time::micros(RING_CHANGE_TIMEOUT));
         true
     }
 }

@@ -23,7 +23,7 @@ use crate::io::events::Now;
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (state, _) = cluster();
     let (mut admission, mut out) = (Proposer::default(), Vec::new());
-    let now = Now { mono_us: 1, wall_ms: 1 };
+    let now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
     let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
     admitter.admit(RoutedRequest {
         origin: CoreAddress { node: NodeId(1), core: CoreId(0) },
@@ -138,7 +138,11 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
         assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, true), 0, "it still waits");
         let feed = feed.with(1);
         let mut out = Vec::new();
-        admission.tick_inboxes(&mut out, &feed.state, Now { mono_us, wall_ms: 0 });
+        admission.tick_inboxes(
+            &mut out,
+            &feed.state,
+            Now { mono: proto::time::Timestamp::from_micros(mono_us), wall: proto::time::WallTime::from_millis(0) },
+        );
         assert_eq!(out.len(), 1);
         assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 1000, true), admission.due.len()), (1, 0), "the repeat");
         assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000, false), admission.due.len()), (0, 1), "a new request");
@@ -191,7 +195,10 @@ fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_
 fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize {
     let (mut admission, mut out, mut log) = (Proposer::default(), Vec::new(), Vec::new());
     for change in changes {
-        let now = Now { mono_us: 1, wall_ms: state.applied().0 };
+        let now = Now {
+            mono: proto::time::Timestamp::from_micros(1),
+            wall: proto::time::WallTime::from_millis(state.applied().0),
+        };
         let mut admitter = Admitter { proposer: &mut admission, state, now, out: &mut out };
         let body = LeaderRequest::ChangeCluster(change.clone());
         admitter.admit(RoutedRequest {
@@ -288,7 +295,7 @@ fn token_that_is_derived_anew_is_not_evicted() {
     // The first forgets key 1, and the second derives it.
     let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
     for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
-        let now = Now { mono_us: 1, wall_ms: 1 };
+        let now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
         let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
         admitter.admit(RoutedRequest {
             origin: CoreAddress::default(),

@@ -11,7 +11,7 @@ use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::events::Now;
-use crate::io::limits::{COPIES_TIMEOUT_US, COPIES_TTL_US, REQUEST_RETRY_US};
+use crate::io::limits::{COPIES_TIMEOUT, COPIES_TTL, REQUEST_RETRY};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
@@ -52,19 +52,20 @@ impl CopyChecks {
         if state.ring().member(node).is_none_or(|member| !member.up) {
             return Some(Mutant::RelyOnDownHolder.is_planted());
         }
-        let asked = self.asked.entry(node).or_insert(NodeCheck { since_us: now.mono_us, ..NodeCheck::default() });
-        asked.needed_us = now.mono_us;
+        let asked =
+            self.asked.entry(node).or_insert(NodeCheck { since_us: now.mono.as_micros(), ..NodeCheck::default() });
+        asked.needed_us = now.mono.as_micros();
         let reply = asked.reply?;
         // If the ring has changed, the node may have been down since.
-        (now.mono_us < reply.until_us && reply.applied.0 >= state.ring().epoch().0).then_some(reply.reads_all)
+        (now.mono.as_micros() < reply.until_us && reply.applied.0 >= state.ring().epoch().0).then_some(reply.reads_all)
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        let now_us = cx.now.mono_us;
-        self.asked.retain(|_, asked| now_us < asked.needed_us + COPIES_TTL_US);
+        let now_us = cx.now.mono.as_micros();
+        self.asked.retain(|_, asked| now_us < asked.needed_us + proto::time::micros(COPIES_TTL));
         for (&node, asked) in self.asked.iter_mut().filter(|(_, asked)| now_us >= asked.next_us) {
-            asked.next_us = now_us + REQUEST_RETRY_US;
+            asked.next_us = now_us + proto::time::micros(REQUEST_RETRY);
             cx.send(group_address(node), PeerMessage::CopiesQuery { applied: state.applied(), asked_us: now_us });
         }
     }
@@ -72,10 +73,14 @@ impl CopyChecks {
     /// See `PeerMessage::CopiesTold`.
     pub fn on_reply(&mut self, node: NodeId, applied: LogIndex, asked_us: u64, reads_all: bool, now: Now) {
         let Some(asked) = self.asked.get_mut(&node) else { return };
-        let oldest_us = asked.since_us.max(now.mono_us.saturating_sub(COPIES_TIMEOUT_US));
-        if (oldest_us..=now.mono_us).contains(&asked_us) {
+        let oldest_us = asked.since_us.max(now.mono.as_micros().saturating_sub(proto::time::micros(COPIES_TIMEOUT)));
+        if (oldest_us..=now.mono.as_micros()).contains(&asked_us) {
             asked.since_us = asked_us + 1;
-            asked.reply = Some(CopiesReply { reads_all, applied, until_us: now.mono_us + COPIES_TTL_US });
+            asked.reply = Some(CopiesReply {
+                reads_all,
+                applied,
+                until_us: now.mono.as_micros() + proto::time::micros(COPIES_TTL),
+            });
         }
     }
 }

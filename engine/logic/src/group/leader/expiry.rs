@@ -1,7 +1,7 @@
 //! When the leader proposes to end leases and to delete images. The record judges again, by the log time that it carries.
 //!
 //! An ordered inbox that drops loses the very image that is being delivered. So that a slow receiver gets any, the next
-//! one is spared until it is acknowledged, or for `EVICTION_GRACE_US`.
+//! one is spared until it is acknowledged, or for `EVICTION_GRACE`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use proto::record::RecordBody;
 
 use crate::group::state::State;
 use crate::io::limits::{
-    EVICTION_GRACE_US, EXPIRY_SCAN_INBOXES_MAX, LOG_TIME_STEP_MS, RECEIVER_PRESENCE_TTL_US, REQUEST_RETRY_US,
+    EVICTION_GRACE, EXPIRY_SCAN_INBOXES_MAX, LOG_TIME_STEP_MS, RECEIVER_PRESENCE_TTL, REQUEST_RETRY,
 };
 
 /// Schedules the records that expire leases and delete images.
@@ -29,7 +29,7 @@ impl ExpiryScheduler {
     /// A node says that receivers are connected to it.
     pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now_us: u64) {
         let known = inboxes.iter().filter(|inbox| state.inboxes().deleting().contains(inbox));
-        self.receiving.extend(known.map(|&inbox| (inbox, now_us + RECEIVER_PRESENCE_TTL_US)));
+        self.receiving.extend(known.map(|&inbox| (inbox, now_us + proto::time::micros(RECEIVER_PRESENCE_TTL))));
     }
 
     /// A record has tidied this inbox.
@@ -37,7 +37,11 @@ impl ExpiryScheduler {
         self.proposed.remove(&inbox);
         let is_done = self.receiving.contains_key(&inbox) && !state.overflows(inbox);
         self.spared.extend(
-            state.inboxes().acked_of(inbox).filter(|_| is_done).map(|last| (inbox, (last, now_us + EVICTION_GRACE_US))),
+            state
+                .inboxes()
+                .acked_of(inbox)
+                .filter(|_| is_done)
+                .map(|last| (inbox, (last, now_us + proto::time::micros(EVICTION_GRACE)))),
         );
     }
 
@@ -48,7 +52,8 @@ impl ExpiryScheduler {
     /// The record that an inbox needs, if any.
     pub fn record_for(&mut self, state: &State, inbox: InboxId, (now_us, log_ms): (u64, u64)) -> Option<RecordBody> {
         // A new leader has not heard of the receivers yet.
-        let knows = self.since_us.is_some_and(|since_us| now_us >= since_us + RECEIVER_PRESENCE_TTL_US);
+        let knows =
+            self.since_us.is_some_and(|since_us| now_us >= since_us + proto::time::micros(RECEIVER_PRESENCE_TTL));
         let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.spares(state, inbox);
         let is_due =
             state.leases().first_deadline().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
@@ -59,7 +64,7 @@ impl ExpiryScheduler {
             return None;
         }
         let body = InboxAction::EnforceLimits { may_drop: may_drop() };
-        self.proposed.insert(inbox, now_us + REQUEST_RETRY_US);
+        self.proposed.insert(inbox, now_us + proto::time::micros(REQUEST_RETRY));
         Some(RecordBody::ChangeInbox(
             InboxChange { name: state.inboxes().name_of(inbox)?.to_owned(), inbox, body },
             None,
@@ -79,7 +84,8 @@ impl ExpiryScheduler {
             next.iter().chain(&leasing).filter_map(|&inbox| self.record_for(state, inbox, now)).collect();
         let postponed_ms = state.inboxes().first_postponed_ms();
         // Any record lets a postponed change begin.
-        let is_due = postponed_ms.is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + REQUEST_RETRY_US / 1000));
+        let is_due = postponed_ms
+            .is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + proto::time::micros(REQUEST_RETRY) / 1000));
         // Log time that no record carries is lost with its leader.
         let has_deadline = || {
             leasing.is_some()
@@ -118,10 +124,13 @@ mod tests {
         let [tidy, full] = [1, 2].map(|images| PoolFeed::of(false, rules).with(images));
         let mut tidying = ExpiryScheduler::default();
         assert_eq!(tidying.on_tick(&full.state, (0, 1000)), [], "a new leader has not heard of receivers");
-        let began_us = RECEIVER_PRESENCE_TTL_US;
+        let began_us = proto::time::micros(RECEIVER_PRESENCE_TTL);
         tidying.on_receiving(&tidy.state, &[tidy.inbox], began_us);
         tidying.on_expired(&tidy.state, tidy.inbox, began_us);
-        for (now_us, records) in [(began_us + EVICTION_GRACE_US - 1, 0), (began_us + EVICTION_GRACE_US, 1)] {
+        for (now_us, records) in [
+            (began_us + proto::time::micros(EVICTION_GRACE) - 1, 0),
+            (began_us + proto::time::micros(EVICTION_GRACE), 1),
+        ] {
             tidying.on_receiving(&full.state, &[full.inbox], now_us);
             assert_eq!(tidying.on_tick(&full.state, (now_us, 1000)).len(), records);
         }

@@ -7,7 +7,7 @@ use proto::ids::ImageId;
 use proto::record::RecordBody;
 
 use crate::group::state::State;
-use crate::io::limits::{REQUEST_RETRY_US, UNDECIDED_MAX};
+use crate::io::limits::{REQUEST_RETRY, UNDECIDED_MAX};
 
 /// For so long an image waits for room that history gives up.
 const SPACE_TIMEOUT_US: u64 = 20_000_000;
@@ -58,7 +58,7 @@ impl HistoryTrimmer {
         if now_us < self.retry_due_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
             return None;
         }
-        self.retry_due_us = now_us + REQUEST_RETRY_US;
+        self.retry_due_us = now_us + proto::time::micros(REQUEST_RETRY);
         Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
     }
 

@@ -12,7 +12,7 @@ use proto::workers::WorkerInfo;
 use super::answers::ReplyTo;
 use super::roster::WorkerRoster;
 use crate::group::state::State;
-use crate::io::limits::{IDLE_WORKER_TTL_US, IDLE_WORKERS_MAX};
+use crate::io::limits::{IDLE_WORKER_TTL, IDLE_WORKERS_MAX};
 
 /// A proposal that was not applied within this time has failed.
 const PROPOSED_MS_MAX: u64 = 30_000;
@@ -104,7 +104,9 @@ impl IdleWorkers {
 
     /// Those whose time is up. Those that no node asks for any more are forgotten.
     pub fn take_due(&mut self, now_us: u64) -> Vec<IdleWorker> {
-        let is_over = |_: &_, idle: &mut IdleWorker| now_us >= idle.until_us.min(idle.heard_us + IDLE_WORKER_TTL_US);
+        let is_over = |_: &_, idle: &mut IdleWorker| {
+            now_us >= idle.until_us.min(idle.heard_us + proto::time::micros(IDLE_WORKER_TTL))
+        };
         let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
         over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
         over.retain(|idle| now_us >= idle.until_us);
@@ -192,7 +194,7 @@ mod tests {
         for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
             workers.add(idle(feed.inbox, lease, heard_us));
         }
-        assert!(workers.take_due(IDLE_WORKER_TTL_US).is_empty());
+        assert!(workers.take_due(proto::time::micros(IDLE_WORKER_TTL)).is_empty());
         assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
         workers.promise(feed.inbox, 8, 0);
         assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());

@@ -20,7 +20,7 @@ use super::rules::TEXT_OF_RESTORED;
 use crate::group::leader::idle_workers::IdleWorker;
 use crate::group::state::{ApplyOutcome, State, not_a_pool_text};
 use crate::io::events::{Effect, Now};
-use crate::io::limits::{DONE_WAIT_US, IDLE_WORKER_TTL_US};
+use crate::io::limits::{DONE_WAIT, IDLE_WORKER_TTL};
 use crate::io::mutant::Mutant;
 
 impl Admitter<'_> {
@@ -93,9 +93,12 @@ impl Admitter<'_> {
             }
             InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
                 // In a busy pool the next image comes in a moment, and one record does for both.
-                let wait_us =
-                    if state.leases().is_dispatched((inbox, done)) { DONE_WAIT_US } else { u64::from(wait_ms) * 1000 };
-                let heard_us = self.now.mono_us;
+                let wait_us = if state.leases().is_dispatched((inbox, done)) {
+                    proto::time::micros(DONE_WAIT)
+                } else {
+                    u64::from(wait_ms) * 1000
+                };
+                let heard_us = self.now.mono.as_micros();
                 let idle = IdleWorker { asker, change, worker, lease, until_us: heard_us + wait_us, heard_us };
                 if !self.proposer.workers.add(idle) {
                     return refuse(self.out, asker, Refusal::Busy, "too many workers wait for images; try again");
@@ -133,7 +136,7 @@ impl Admitter<'_> {
         let inbox = change.inbox;
         if self.state.leases().deadline_of(inbox, lease).is_some() || Mutant::RepeatLeases.is_planted() {
             self.change_inbox(asker, change, worker);
-        } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono_us) {
+        } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono.as_micros()) {
             self.proposer.activity.on_lease_request(inbox, worker.as_deref());
             worker.iter().for_each(|worker| self.note_worker(&change, worker, asker.0.node, false));
         } else if !self.proposer.workers.is_proposed(inbox, lease) {
@@ -170,7 +173,7 @@ impl Admitter<'_> {
             change.inbox,
             worker,
             node,
-            self.now.mono_us + busy_us + IDLE_WORKER_TTL_US,
+            self.now.mono.as_micros() + busy_us + proto::time::micros(IDLE_WORKER_TTL),
         );
     }
 
@@ -198,19 +201,19 @@ impl Admitter<'_> {
 impl Proposer {
     /// Time passes: serves and answers workers, ends leases, and keeps limits.
     pub fn tick_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
-        for idle in self.workers.take_due(now.mono_us) {
+        for idle in self.workers.take_due(now.mono.as_micros()) {
             if finishes(&idle.change) {
                 self.propose_change(idle.asker, idle.change, idle.worker);
             } else {
                 answer_without_image(out, &idle);
             }
         }
-        self.workers.roster.on_tick(now.mono_us);
+        self.workers.roster.on_tick(now.mono.as_micros());
         self.activity.on_tick(state, self.log_ms);
         self.trim(state, now);
         self.workers.forget_promises(self.log_ms);
         self.workers.counts().into_keys().for_each(|inbox| self.serve_idle_workers(out, state, inbox));
-        for record in self.expiry.on_tick(state, (now.mono_us, self.log_ms)) {
+        for record in self.expiry.on_tick(state, (now.mono.as_micros(), self.log_ms)) {
             self.propose(None, record);
         }
     }
@@ -238,7 +241,7 @@ impl Proposer {
             if let InboxAction::Lease { lease, .. } = body {
                 self.workers.on_leased(*inbox, *lease);
             } else if matches!(body, InboxAction::EnforceLimits { .. }) {
-                self.expiry.on_expired(state, *inbox, now.mono_us);
+                self.expiry.on_expired(state, *inbox, now.mono.as_micros());
             }
         }
         if let (RecordBody::ChangeHistory(change), ApplyOutcome::History(..)) = (record, outcome)
@@ -248,7 +251,7 @@ impl Proposer {
         }
         for &inbox in inboxes {
             self.serve_idle_workers(out, state, inbox);
-            if let Some(record) = self.expiry.record_for(state, inbox, (now.mono_us, self.log_ms)) {
+            if let Some(record) = self.expiry.record_for(state, inbox, (now.mono.as_micros(), self.log_ms)) {
                 self.propose(None, record);
             }
         }
@@ -256,7 +259,7 @@ impl Proposer {
 
     /// A node says that receivers are connected to it.
     pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now: Now) {
-        self.expiry.on_receiving(state, inboxes, now.mono_us);
+        self.expiry.on_receiving(state, inboxes, now.mono.as_micros());
     }
 
     /// How many workers of each pool wait for an image, or pause between two batches.
@@ -267,7 +270,7 @@ impl Proposer {
     }
 
     fn trim(&mut self, state: &State, now: Now) {
-        if let Some(record) = self.trimmer.due_record(state, now.mono_us, self.log_ms) {
+        if let Some(record) = self.trimmer.due_record(state, now.mono.as_micros(), self.log_ms) {
             self.propose(None, record);
         }
     }

@@ -64,8 +64,7 @@ use crate::group::state::{ApplyOutcome, State};
 use crate::io::context::Context;
 use crate::io::events::Now;
 use crate::io::limits::{
-    DOWN_AFTER_US, ENABLE_AFTER_REMOVAL_US, MEMBERSHIP_CHECK_INTERVAL_US, REMOVED_GRACE_US, REQUEST_RETRY_US,
-    STALE_HOLDER_SCAN_MAX,
+    DOWN_AFTER, ENABLE_AFTER_REMOVAL, MEMBERSHIP_CHECK_INTERVAL, REMOVED_GRACE, REQUEST_RETRY, STALE_HOLDER_SCAN_MAX,
 };
 use crate::io::mutant::Mutant;
 use crate::io::start::ShardConfig;
@@ -97,7 +96,7 @@ impl LeaderDuties {
     /// A turn ends. Notes whether this node leads and serves.
     pub fn update_leadership(&mut self, state: &State, is_serving: bool, now: Now) {
         if is_serving && self.leadership.is_none() {
-            let (since_us, since_ms) = (now.mono_us, self.log_time_ms(state, now));
+            let (since_us, since_ms) = (now.mono.as_micros(), self.log_time_ms(state, now));
             self.leadership =
                 Some(Leadership { since_us, since_ms, release_cursor: Some(LogIndex(0)), ..Leadership::default() });
             self.proposer.fence.begin(state.applied());
@@ -126,7 +125,7 @@ impl LeaderDuties {
     pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, entropy: u64, directory: u64) {
         self.update_leadership(state, true, now);
         if !state.timelines().is_open() {
-            let id = crc64([entropy, term.0, now.wall_ms].map(u64::to_le_bytes).as_flattened()).max(1);
+            let id = crc64([entropy, term.0, now.wall.as_millis()].map(u64::to_le_bytes).as_flattened()).max(1);
             self.proposer.begin_timeline(id, directory);
         }
     }
@@ -135,7 +134,7 @@ impl LeaderDuties {
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
         self.proposer.log_ms = self.log_time_ms(state, cx.now);
         let (space, enabled, mut shown) = (manager.log_space(), state.enabled(), Vec::new());
-        self.proposer.turn(cx.out, (space, cx.now.wall_ms), |records| {
+        self.proposer.turn(cx.out, (space, cx.now.wall.as_millis()), |records| {
             for Record { body, .. } in &records {
                 assert!(body.min_version() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
             }
@@ -155,7 +154,7 @@ impl LeaderDuties {
         if let ApplyOutcome::Removed(node) = *outcome
             && node != cx.me.node
         {
-            self.departing.push((node, cx.now.mono_us + REMOVED_GRACE_US));
+            self.departing.push((node, cx.now.mono.as_micros() + proto::time::micros(REMOVED_GRACE)));
         }
         let Some(leadership) = &mut self.leadership else { return };
         self.proposer.fence.on_applied(state.applied(), outcome);
@@ -189,8 +188,8 @@ impl LeaderDuties {
         if let Some(leadership) = self.leadership.as_mut().filter(|_| may_propose(state, manager)) {
             let proposer = &mut self.proposer;
             for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
-                let is_silent =
-                    now.mono_us > leadership.silent_after_us(last_heard, member.node) + manager.slack_us(member.node);
+                let is_silent = now.mono.as_micros()
+                    > leadership.silent_after_us(last_heard, member.node) + manager.slack_us(member.node);
                 if is_silent || cx.view.unreachable.contains(&member.node) {
                     proposer.mark_down(state, member.node, now);
                 }
@@ -201,8 +200,10 @@ impl LeaderDuties {
             leadership.release_holders(state, proposer, now);
             proposer.copy_checks.on_tick(cx, state);
             leadership.check_members(cx, (state, manager), proposer, log_time_ms);
-            let has_departed =
-                |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + REMOVED_GRACE_US;
+            let has_departed = |&(_, until_us): &(NodeId, u64)| {
+                until_us + proto::time::micros(ENABLE_AFTER_REMOVAL)
+                    <= now.mono.as_micros() + proto::time::micros(REMOVED_GRACE)
+            };
             if let Some(version) = gate.version_to_enable(state).filter(|_| self.departing.iter().all(has_departed)) {
                 proposer.enable(version, state.cluster().is_new());
             }
@@ -213,7 +214,7 @@ impl LeaderDuties {
         } else {
             manager.set_retiring(false);
         }
-        for (node, _) in self.departing.extract_if(.., |(_, until_us)| now.mono_us >= *until_us) {
+        for (node, _) in self.departing.extract_if(.., |(_, until_us)| now.mono.as_micros() >= *until_us) {
             if state.members().is_removed(node) {
                 manager.remove_member(node);
             }
@@ -254,7 +255,7 @@ impl LeaderDuties {
         let Some(leadership) = self.leadership.as_ref().filter(|_| may_propose(cluster.state, cluster.manager)) else {
             return self.introduce(cx, raft_status, from.node, request);
         };
-        let has_just_run = cx.now.mono_us <= leadership.silent_after_us(cluster.last_heard, from.node);
+        let has_just_run = cx.now.mono.as_micros() <= leadership.silent_after_us(cluster.last_heard, from.node);
         join_requests::answer_join_request(cx, cluster, &mut self.proposer, from, request, has_just_run);
     }
 
@@ -268,8 +269,8 @@ impl LeaderDuties {
     ) {
         let is_own = matches!(request, peer::BootstrapMessage::Rejoin { node, .. } if node == from);
         let leader = raft_status.leader.filter(|leader| *leader != cx.me.node);
-        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono_us >= self.next_introduction_us) {
-            self.next_introduction_us = cx.now.mono_us + REQUEST_RETRY_US;
+        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono.as_micros() >= self.next_introduction_us) {
+            self.next_introduction_us = cx.now.mono.as_micros() + proto::time::micros(REQUEST_RETRY);
             cx.send(group_address(leader), PeerMessage::Bootstrap(request));
         }
     }
@@ -287,8 +288,10 @@ impl LeaderDuties {
     fn log_time_ms(&self, state: &State, now: Now) -> u64 {
         let log_time_ms = state.log_time_ms();
         match &self.leadership {
-            _ if log_time_ms == 0 => now.wall_ms, // It begins with the cluster.
-            Some(leadership) => log_time_ms.max(leadership.since_ms + (now.mono_us - leadership.since_us) / 1000),
+            _ if log_time_ms == 0 => now.wall.as_millis(), // It begins with the cluster.
+            Some(leadership) => {
+                log_time_ms.max(leadership.since_ms + (now.mono.as_micros() - leadership.since_us) / 1000)
+            }
             None => log_time_ms,
         }
     }
@@ -297,7 +300,7 @@ impl LeaderDuties {
 impl Leadership {
     /// The time after which a nearby node counts as down, unless it is heard again.
     fn silent_after_us(&self, last_heard: &LastHeard, node: NodeId) -> u64 {
-        last_heard.silent_since_us(node).max(self.since_us) + DOWN_AFTER_US
+        last_heard.silent_since_us(node).max(self.since_us) + proto::time::micros(DOWN_AFTER)
     }
 
     /// Removes holders from records that do not need them: their incarnations are over, or their nodes leave.
@@ -323,10 +326,10 @@ impl Leadership {
         proposer: &mut Proposer,
         log_time_ms: u64,
     ) {
-        if cx.now.mono_us < self.members_check_due_us {
+        if cx.now.mono.as_micros() < self.members_check_due_us {
             return;
         }
-        self.members_check_due_us = cx.now.mono_us + MEMBERSHIP_CHECK_INTERVAL_US;
+        self.members_check_due_us = cx.now.mono.as_micros() + proto::time::micros(MEMBERSHIP_CHECK_INTERVAL);
         let leaving = || state.ring().members().iter().filter(|member| member.leaving != LeaveMode::No);
         if leaving().next().is_some() {
             self.release_cursor.get_or_insert(LogIndex(0));

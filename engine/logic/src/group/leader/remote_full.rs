@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::io::limits::{REMOTE_FULL_MAX, REMOTE_FULL_RETRY_US};
+use crate::io::limits::{REMOTE_FULL_MAX, REMOTE_FULL_RETRY};
 
 /// Remote receivers whose cluster has reported a full inbox.
 #[derive(Debug, Default)]
@@ -27,7 +27,10 @@ impl RemoteFullInboxes {
                 self.clients.retain(|_, report| now_us < report.until_us);
             }
             if self.clients.len() < REMOTE_FULL_MAX {
-                self.clients.insert(name, FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: false });
+                self.clients.insert(
+                    name,
+                    FullReport { until_us: now_us + proto::time::micros(REMOTE_FULL_RETRY), is_tried: false },
+                );
             }
         }
     }
@@ -42,7 +45,7 @@ impl RemoteFullInboxes {
             if self.clients.get(name).is_some_and(|report| report.is_tried) {
                 self.clients.remove(name);
             } else if let Some(report) = self.clients.get_mut(name) {
-                *report = FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: true };
+                *report = FullReport { until_us: now_us + proto::time::micros(REMOTE_FULL_RETRY), is_tried: true };
             }
         }
         None
@@ -59,16 +62,16 @@ mod tests {
         let both = ["gallery@west".to_owned(), gallery[0].clone()];
         assert_eq!(full.find(&gallery, 0), None);
         full.on_reported(gallery.to_vec(), 0);
-        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US - 1), Some("gallery@east"));
+        assert_eq!(full.find(&both, proto::time::micros(REMOTE_FULL_RETRY) - 1), Some("gallery@east"));
         assert_eq!(full.find(&both[..1], 1), None);
         // One is let through, and the other cluster complains again.
-        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US), None);
-        assert_eq!(full.find(&gallery, REMOTE_FULL_RETRY_US), Some("gallery@east"));
-        full.on_reported(gallery.to_vec(), REMOTE_FULL_RETRY_US + 1);
+        assert_eq!(full.find(&both, proto::time::micros(REMOTE_FULL_RETRY)), None);
+        assert_eq!(full.find(&gallery, proto::time::micros(REMOTE_FULL_RETRY)), Some("gallery@east"));
+        full.on_reported(gallery.to_vec(), proto::time::micros(REMOTE_FULL_RETRY) + 1);
         // This time it does not.
-        assert_eq!(full.find(&gallery, 2 * REMOTE_FULL_RETRY_US + 1), None);
-        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US), Some("gallery@east"));
-        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
-        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
+        assert_eq!(full.find(&gallery, 2 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
+        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY)), Some("gallery@east"));
+        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
+        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
     }
 }

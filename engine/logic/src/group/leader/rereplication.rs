@@ -18,7 +18,7 @@ use proto::ring::Member;
 use crate::group::leader::admission::Proposer;
 use crate::group::state::{CopyNeed, State};
 use crate::io::events::{Now, RepairPriority};
-use crate::io::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_SCAN_IMAGES_MAX, COPY_SCAN_INTERVAL_US};
+use crate::io::limits::{COPY_AVOID_TIME, COPY_BYTES_PER_SECOND, COPY_SCAN_IMAGES_MAX, COPY_SCAN_INTERVAL};
 use crate::io::small_map::SmallMap;
 use crate::io::view::{FillLevel, counterpart, fill_level, next_holder_with_space};
 
@@ -48,10 +48,10 @@ pub(super) struct Rereplicator {
 impl Rereplicator {
     /// Time passes. `log_time_ms` is the log time now.
     pub fn on_tick(&mut self, state: &State, proposer: &mut Proposer, now: Now, log_time_ms: u64) {
-        if now.mono_us >= self.scan_due_us {
-            self.scan_due_us = now.mono_us + COPY_SCAN_INTERVAL_US;
+        if now.mono.as_micros() >= self.scan_due_us {
+            self.scan_due_us = now.mono.as_micros() + proto::time::micros(COPY_SCAN_INTERVAL);
             let is_down = |node| state.ring().member(node).is_some_and(|member| !member.up);
-            self.loading.retain(|node, said_us| is_down(*node) && now.mono_us < *said_us + LOADING_KNOWN_US);
+            self.loading.retain(|node, said_us| is_down(*node) && now.mono.as_micros() < *said_us + LOADING_KNOWN_US);
             if let Some(node) =
                 find_gone_node(state, log_time_ms, &self.loading).filter(|&node| proposer.may_change_ring(node, now))
             {
@@ -69,8 +69,8 @@ impl Rereplicator {
                 }
             }
         }
-        self.throttled_until_us = self.throttled_until_us.max(now.mono_us);
-        if self.throttled_until_us > now.mono_us {
+        self.throttled_until_us = self.throttled_until_us.max(now.mono.as_micros());
+        if self.throttled_until_us > now.mono.as_micros() {
             return;
         }
         let replacing = proposer.replacements.take_wanting(state);
@@ -95,7 +95,7 @@ impl Rereplicator {
         now: Now,
         wanting: &[CopyNeed],
     ) -> Option<[u64; 2]> {
-        self.avoided.retain(|_, since_us| now.mono_us < *since_us + COPY_AVOID_US);
+        self.avoided.retain(|_, since_us| now.mono.as_micros() < *since_us + proto::time::micros(COPY_AVOID_TIME));
         let mut late = None;
         let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
         let ring = state.ring();
@@ -107,7 +107,7 @@ impl Rereplicator {
         for CopyNeed { index, at, length, receiver, core, served, crowded_zone, is_rebalancing, replaced, .. } in
             wanting
         {
-            if self.throttled_until_us > now.mono_us + COPY_SCAN_INTERVAL_US {
+            if self.throttled_until_us > now.mono.as_micros() + proto::time::micros(COPY_SCAN_INTERVAL) {
                 late = Some(*at);
                 break;
             }
@@ -162,19 +162,26 @@ impl Rereplicator {
     fn may_try_again(&self, state: &State, member: &Member, now: Now) -> bool {
         member.weight > 0
             && fill_level(state.cluster().capacities(), member.node) < FillLevel::Full
-            && self.avoided.get(&member.node).is_some_and(|since_us| now.mono_us >= since_us + AVOIDED_RETRY_US)
+            && self
+                .avoided
+                .get(&member.node)
+                .is_some_and(|since_us| now.mono.as_micros() >= since_us + AVOIDED_RETRY_US)
     }
 
     /// A node is loading its state, from its disk or from this one.
     pub fn on_loading(&mut self, node: NodeId, now: Now) {
-        if self.loading.insert(node, now.mono_us).is_none() {
+        if self.loading.insert(node, now.mono.as_micros()).is_none() {
             tracing::info!(%node, "a node is loading its state: it gets more time before it counts as gone");
         }
     }
 
     /// A node has lost bytes, or has no room for them: others get the copies for a while.
     pub fn avoid(&mut self, node: NodeId, now: Now) {
-        if self.avoided.insert(node, now.mono_us).is_none_or(|since_us| now.mono_us >= since_us + AVOIDED_RETRY_US) {
+        if self
+            .avoided
+            .insert(node, now.mono.as_micros())
+            .is_none_or(|since_us| now.mono.as_micros() >= since_us + AVOIDED_RETRY_US)
+        {
             let failures = self.failures.entry(node).or_default();
             *failures = failures.wrapping_add(1);
         }

@@ -20,10 +20,10 @@ use crate::group::leader::admission::{Admitter, Proposer};
 use crate::group::leader::undecided::tests::cluster;
 use crate::group::state::State;
 use crate::io::events::{Effect, Now};
-use crate::io::limits::TICK_US;
+use crate::io::limits::TICK;
 use crate::io::usage::ShardUsage;
 
-const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
+const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
 
 struct TestLeader {
     state: State,
@@ -311,7 +311,10 @@ fn acknowledgement_between_batches_waits_for_the_next_one_or_the_next_tick() {
     assert!(matches!(leader.log[..], [RecordBody::Ready(_), RecordBody::Acked { .. }]));
     leader.commit();
     leader.admit(2, ack(2));
-    leader.admission.sweep_undecided(&leader.state, Now { mono_us: TICK_US, ..NOW });
+    leader.admission.sweep_undecided(
+        &leader.state,
+        Now { mono: proto::time::Timestamp::from_micros(proto::time::micros(TICK)), ..NOW },
+    );
     leader.turn();
     assert!(matches!(leader.log[..], [RecordBody::Acked { .. }]));
 }

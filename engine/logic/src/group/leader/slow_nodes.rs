@@ -1,7 +1,7 @@
 //! Which nodes are slow. Each node reports its own lag (`io::lag`), and the leader compares them.
 //!
 //! ```text
-//! fast --much slower than most nodes, for SLOW_AFTER_US--> slow --not half as slow, for its probation--> fast
+//! fast --much slower than most nodes, for SLOW_AFTER--> slow --not half as slow, for its probation--> fast
 //! ```
 //! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once they
 //! get none. So each relapse doubles the probation. Only a minority is ever marked.
@@ -14,8 +14,8 @@ use proto::ring::{Member, Ring};
 
 use crate::io::events::Now;
 use crate::io::limits::{
-    LAG_TTL_US, MEMBERSHIP_CHECK_INTERVAL_US, RECOVERED_AFTER_US, RECOVERED_AFTER_US_MAX, SLOW_AFTER_US, SLOW_FACTOR,
-    SLOW_LAG_US, SLOW_PROBE_US,
+    LAG_TTL, MEMBERSHIP_CHECK_INTERVAL, RECOVERED_AFTER, RECOVERED_AFTER_MAX, SLOW_AFTER, SLOW_FACTOR, SLOW_LAG,
+    SLOW_PROBE_INTERVAL,
 };
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
@@ -33,19 +33,20 @@ pub(super) struct SlowNodeDetector {
 impl SlowNodeDetector {
     /// A node reports.
     pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
-        self.lags.insert(node, (lag_us, now.mono_us));
+        self.lags.insert(node, (lag_us, now.mono.as_micros()));
     }
 
     /// Time passes. Returns the records to propose.
     pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
-        let (now_us, mut records) = (now.mono_us, Vec::new());
+        let (now_us, mut records) = (now.mono.as_micros(), Vec::new());
         if now_us < self.check_due_us {
             return records;
         }
-        self.check_due_us = now_us + MEMBERSHIP_CHECK_INTERVAL_US;
-        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + LAG_TTL_US);
+        self.check_due_us = now_us + proto::time::micros(MEMBERSHIP_CHECK_INTERVAL);
+        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + proto::time::micros(LAG_TTL));
         self.recovered.retain(|node, (_, ended_us)| {
-            ring.member(*node).is_some_and(|member| member.slow || now_us < *ended_us + RECOVERED_AFTER_US_MAX)
+            ring.member(*node)
+                .is_some_and(|member| member.slow || now_us < *ended_us + proto::time::micros(RECOVERED_AFTER_MAX))
         });
         let up = || ring.members().iter().filter(|member| member.up);
         let mut lags_us: Vec<u64> = up().map(|member| self.lag_us(member.node)).collect();
@@ -59,7 +60,7 @@ impl SlowNodeDetector {
                 continue;
             }
             let since_us = before.get(&node).filter(|(due, _)| *due == slow).map_or(now_us, |(_, since_us)| *since_us);
-            let wait_us = if slow { SLOW_AFTER_US } else { self.probation_us(node) };
+            let wait_us = if slow { proto::time::micros(SLOW_AFTER) } else { self.probation_us(node) };
             if now_us < since_us + wait_us {
                 self.pending_verdicts.insert(node, (slow, since_us));
                 continue;
@@ -76,7 +77,7 @@ impl SlowNodeDetector {
         // A disk shows its speed only when it writes.
         let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
         if has_suspect || now_us >= self.probe_due_us && up().any(|member| member.slow) {
-            self.probe_due_us = now_us + SLOW_PROBE_US;
+            self.probe_due_us = now_us + proto::time::micros(SLOW_PROBE_INTERVAL);
             records.push(RecordBody::Probe { payload: Vec::new() });
         }
         records
@@ -95,11 +96,13 @@ impl SlowNodeDetector {
             true => (lag_us.saturating_mul(2), (lags_us.len() / 2).max(1)),
         };
         let is_behind = lags_us.get(faster - 1).is_some_and(|other_us| *other_us <= lag_us / SLOW_FACTOR);
-        lag_us >= SLOW_LAG_US && (is_behind || Mutant::SlowAmongEquals.is_planted())
+        lag_us >= proto::time::micros(SLOW_LAG) && (is_behind || Mutant::SlowAmongEquals.is_planted())
     }
 
     fn probation_us(&self, node: NodeId) -> u64 {
-        self.recovered.get(&node).map_or(RECOVERED_AFTER_US, |(last_us, _)| RECOVERED_AFTER_US_MAX.min(2 * last_us))
+        self.recovered.get(&node).map_or(proto::time::micros(RECOVERED_AFTER), |(last_us, _)| {
+            proto::time::micros(RECOVERED_AFTER_MAX).min(2 * last_us)
+        })
     }
 }
 
@@ -108,22 +111,28 @@ mod tests {
     use proto::ids::RingEpoch;
 
     use super::*;
-    use crate::io::limits::TICK_US;
+    use crate::io::limits::TICK;
 
     /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
         let (mut ring, mut slowness) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
         let (mut now, mut verdicts) = (Now::default(), Vec::new());
-        let ticks = phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / TICK_US).map(move |_| lags));
+        let ticks = phases
+            .iter()
+            .flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / proto::time::micros(TICK)).map(move |_| lags));
         for lags_ms in ticks {
             (1..).zip(lags_ms).for_each(|(node, ms)| slowness.on_lag(NodeId(node), ms.saturating_mul(1000), now));
             for record in slowness.on_tick(&ring, now) {
                 let RecordBody::Slow { node, slow, .. } = record else { continue };
                 ring = ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });
-                verdicts.push(format!("{node} {} at {}", if slow { "slow" } else { "fast" }, now.mono_us / 1_000_000));
+                verdicts.push(format!(
+                    "{node} {} at {}",
+                    if slow { "slow" } else { "fast" },
+                    now.mono.as_micros() / 1_000_000
+                ));
             }
-            now.mono_us += TICK_US;
+            now.mono += std::time::Duration::from_micros(proto::time::micros(TICK));
         }
         assert_eq!(verdicts.join(", "), expected, "{phases:?}");
     }

@@ -21,7 +21,7 @@ use crate::group::leader::answers::ReplyTo;
 use crate::group::state::{
     AcceptanceStatus, Recipients, State, content_checksum, earlier_content_checksum, with_input,
 };
-use crate::io::limits::{INTENT_TTL_US, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER_US};
+use crate::io::limits::{INTENT_TTL, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER};
 use crate::io::mutant::Mutant;
 
 /// Images whose acceptance waits for enough copies, or for their turn in a session.
@@ -225,10 +225,11 @@ impl UndecidedImages {
     /// marks of their sessions: they are to be refused.
     pub fn sweep(&mut self, state: &State, now_us: u64) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
-            open.intents.retain(|wanted| now_us < wanted.heard_us + INTENT_TTL_US);
+            open.intents.retain(|wanted| now_us < wanted.heard_us + proto::time::micros(INTENT_TTL));
         }
-        self.images
-            .retain(|_, open| !open.intents.is_empty() || open.is_proposed || now_us < open.heard_us + INTENT_TTL_US);
+        self.images.retain(|_, open| {
+            !open.intents.is_empty() || open.is_proposed || now_us < open.heard_us + proto::time::micros(INTENT_TTL)
+        });
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
         let has_proposals =
             |session, queue: &SessionQueue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
@@ -247,7 +248,7 @@ impl UndecidedImages {
                 queue.stuck_since_us = 0;
             } else if queue.stuck_since_us == 0 {
                 queue.stuck_since_us = now_us;
-            } else if now_us >= queue.stuck_since_us + WITHDRAW_AFTER_US {
+            } else if now_us >= queue.stuck_since_us + proto::time::micros(WITHDRAW_AFTER) {
                 queue.stuck_since_us = 0;
                 stuck.push((next, queue.low_water.max(Sequence(1))));
             }

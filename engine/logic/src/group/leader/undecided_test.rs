@@ -11,7 +11,7 @@ use proto::ring::Member;
 
 use super::UndecidedImages;
 use crate::group::state::{ApplyOutcome, State};
-use crate::io::limits::WITHDRAW_AFTER_US;
+use crate::io::limits::WITHDRAW_AFTER;
 
 const BYTES: Fingerprint = Fingerprint { length: 10, checksum: 1 };
 const NODES: u64 = HOLDERS_MAX as u64 + 2;
@@ -104,7 +104,7 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
     let ((mut state, session), mut undecided) = (cluster(), UndecidedImages::default());
     let (first, second) = (2 * SESSION_WINDOW, 2 * SESSION_WINDOW + 1);
     let mut stuck = Vec::new();
-    for now_us in [1, WITHDRAW_AFTER_US + 1] {
+    for now_us in [1, proto::time::micros(WITHDRAW_AFTER) + 1] {
         assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now_us));
         stuck = undecided.sweep(&state, now_us);
     }

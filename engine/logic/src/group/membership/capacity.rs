@@ -7,7 +7,7 @@ use proto::versions::Version;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
-use crate::io::limits::REPORT_INTERVAL_US;
+use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::sized;
 
 /// Percent of its room from which a node is filling, and from which it is full.
@@ -25,14 +25,14 @@ pub(crate) struct CapacityReporter {
 impl CapacityReporter {
     /// Time passes. `drives`: the bytes that images take, and the room for more, once they are known.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
-        if cx.now.mono_us < self.due_us || !cx.view.has_leader || state.enabled() < Version::BASE {
+        if cx.now.mono.as_micros() < self.due_us || !cx.view.has_leader || state.enabled() < Version::BASE {
             return;
         }
         let known = state.cluster().capacities().get(&cx.me.node).copied();
         let Some(drives) = drives.map(|drives| classify(known.unwrap_or_default(), drives)).or(known) else { return };
         let capacity = NodeCapacity { node: cx.me.node, memory_bytes, ..drives };
         if Some(capacity) != known {
-            self.due_us = cx.now.mono_us + 2 * REPORT_INTERVAL_US;
+            self.due_us = cx.now.mono.as_micros() + 2 * proto::time::micros(REPORT_INTERVAL);
             cx.send(group_address(cx.view.leader), PeerMessage::Capacity { capacity });
         }
     }

@@ -7,7 +7,7 @@ use proto::peer::LeaderRequest;
 
 use crate::io::context::Context;
 use crate::io::events::Now;
-use crate::io::limits::REQUEST_RETRY_US;
+use crate::io::limits::REQUEST_RETRY;
 use crate::io::mutant::Mutant;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
@@ -29,7 +29,9 @@ impl CatchUp {
             CatchUp::Asked => {} // The request is repeated until it has an answer.
             _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchUp::Done,
             _ if is_leaderless => *self = CatchUp::Due(0),
-            CatchUp::Due(at_us) if cx.now.mono_us >= at_us && cx.view.has_leader && cx.requests.has_capacity() => {
+            CatchUp::Due(at_us)
+                if cx.now.mono.as_micros() >= at_us && cx.view.has_leader && cx.requests.has_capacity() =>
+            {
                 let barrier = LeaderRequest::Probe { payload: Vec::new() };
                 cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::CatchUp, barrier, cx.out);
                 *self = CatchUp::Asked;
@@ -41,7 +43,7 @@ impl CatchUp {
     pub fn on_answer(&mut self, answer: &RequestOutcome, now: Now) {
         *self = match *answer {
             RequestOutcome::Barrier(index) => CatchUp::Until(index),
-            _ => CatchUp::Due(now.mono_us + REQUEST_RETRY_US),
+            _ => CatchUp::Due(now.mono.as_micros() + proto::time::micros(REQUEST_RETRY)),
         };
     }
 

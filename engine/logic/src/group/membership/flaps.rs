@@ -31,20 +31,22 @@ impl FlapDetector {
     /// The log says that it is down. Its process has run without a pause since `awake_us`, and its port was last
     /// silent at `silent_us`.
     pub fn on_down(&mut self, now: Now, awake_us: u64, silent_us: u64) {
-        let blames_network = now.mono_us >= awake_us + AFTER_PAUSE_US && now.mono_us < silent_us + AFTER_SILENCE_US;
+        let blames_network =
+            now.mono.as_micros() >= awake_us + AFTER_PAUSE_US && now.mono.as_micros() < silent_us + AFTER_SILENCE_US;
         let is_new_loss = self.down_us.is_none_or(|down_us| down_us < silent_us);
         if !std::mem::take(&mut self.was_serving) || !blames_network || !is_new_loss {
             return;
         }
-        let Some(before_us) = self.down_us.replace(now.mono_us) else { return };
-        let apart_us = now.mono_us - before_us;
+        let Some(before_us) = self.down_us.replace(now.mono.as_micros()) else { return };
+        let apart_us = now.mono.as_micros() - before_us;
         if apart_us <= FLAPS_APART_US_MAX {
-            self.flapping_until_us = self.flapping_until_us.max(now.mono_us + FLAPPING_US_MIN.max(2 * apart_us));
+            self.flapping_until_us =
+                self.flapping_until_us.max(now.mono.as_micros() + FLAPPING_US_MIN.max(2 * apart_us));
         }
     }
 
     pub fn is_flapping(&self, now: Now) -> bool {
-        now.mono_us < self.flapping_until_us && !Mutant::FlapsUnjudged.is_planted()
+        now.mono.as_micros() < self.flapping_until_us && !Mutant::FlapsUnjudged.is_planted()
     }
 }
 
@@ -56,7 +58,7 @@ mod tests {
     fn flaps(seconds: [u64; 2], awake_s: u64, silent_s: u64) -> bool {
         let (mut flaps, mut now) = (FlapDetector::default(), Now::default());
         for second in seconds {
-            now.mono_us = second * 1_000_000;
+            now.mono = proto::time::Timestamp::from_micros(second * 1_000_000);
             flaps.on_serving();
             flaps.on_down(now, (second - awake_s) * 1_000_000, (second - silent_s) * 1_000_000);
         }

@@ -11,7 +11,7 @@ use crate::group::consensus::group_address;
 use crate::io::context::Context;
 use crate::io::events::CoreLag;
 use crate::io::lag::node_lag_us;
-use crate::io::limits::{LAG_US_MIN, NETWORK_LAG_US};
+use crate::io::limits::{LAG_MIN, NETWORK_LAG};
 use crate::io::small_map::SmallMap;
 
 /// Collects the cores' lags, and reports the worst to the leader.
@@ -42,10 +42,10 @@ impl LagReporter {
         if cx.view.leader == NodeId(0) {
             return;
         }
-        let network_us = if has_slow_port || is_flapping { NETWORK_LAG_US } else { 0 };
+        let network_us = if has_slow_port || is_flapping { proto::time::micros(NETWORK_LAG) } else { 0 };
         let lag_us = node_lag_us(self.of_cores.values().copied()).max(network_us);
         // One more report says that it is over.
-        if lag_us.max(std::mem::replace(&mut self.reported_lag_us, lag_us)) >= LAG_US_MIN {
+        if lag_us.max(std::mem::replace(&mut self.reported_lag_us, lag_us)) >= proto::time::micros(LAG_MIN) {
             cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us });
         }
     }

@@ -3,7 +3,7 @@
 use proto::ids::NodeId;
 
 use crate::io::events::Now;
-use crate::io::limits::TICK_US;
+use crate::io::limits::TICK;
 use crate::io::small_map::SmallMap;
 
 /// All times are on this process's clock.
@@ -16,20 +16,20 @@ pub(crate) struct LastHeard {
 
 impl LastHeard {
     pub fn new(now: Now) -> LastHeard {
-        LastHeard { last_us: SmallMap::new(), awake_since_us: now.mono_us, last_tick_us: now.mono_us }
+        LastHeard { last_us: SmallMap::new(), awake_since_us: now.mono.as_micros(), last_tick_us: now.mono.as_micros() }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
-        if now.mono_us > self.last_tick_us + 4 * TICK_US {
-            self.awake_since_us = now.mono_us; // The process was paused: silence during that time proves nothing.
+        if now.mono.as_micros() > self.last_tick_us + 4 * proto::time::micros(TICK) {
+            self.awake_since_us = now.mono.as_micros(); // The process was paused: silence during that time proves nothing.
         }
-        self.last_tick_us = now.mono_us;
+        self.last_tick_us = now.mono.as_micros();
     }
 
     /// A node sent something.
     pub fn on_message(&mut self, from: NodeId, now: Now) {
-        self.last_us.insert(from, now.mono_us);
+        self.last_us.insert(from, now.mono.as_micros());
     }
 
     /// Since when this core has been running without a pause.

@@ -46,10 +46,10 @@ impl PathMonitor {
     /// A connection of any core has stalled.
     pub fn on_stalled(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let path = self.to.entry(node).or_default();
-        if cx.now.mono_us < path.ignore_stalls_until_us {
+        if cx.now.mono.as_micros() < path.ignore_stalls_until_us {
             return;
         }
-        path.ignore_stalls_until_us = cx.now.mono_us + STALLS_APART_US;
+        path.ignore_stalls_until_us = cx.now.mono.as_micros() + STALLS_APART_US;
         path.test(cx, node);
         if !Mutant::KeepSilentConnections.is_planted() {
             (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::Reconnect(node)));
@@ -66,7 +66,7 @@ impl PathMonitor {
             PacketTestResult::None => was_small,
         };
         let wait_us = path.small.map_or(RETEST_US.0, |retest| RETEST_US.1.min(2 * retest.wait_us));
-        path.small = is_small.then_some(Retest { at_us: cx.now.mono_us + wait_us, wait_us });
+        path.small = is_small.then_some(Retest { at_us: cx.now.mono.as_micros() + wait_us, wait_us });
         if is_small == was_small {
             return;
         }
@@ -81,10 +81,10 @@ impl PathMonitor {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.to.retain(|node, path| {
-            if path.small.is_some_and(|retest| cx.now.mono_us >= retest.at_us) {
+            if path.small.is_some_and(|retest| cx.now.mono.as_micros() >= retest.at_us) {
                 path.test(cx, *node);
             }
-            path.is_testing || path.small.is_some() || cx.now.mono_us < path.ignore_stalls_until_us
+            path.is_testing || path.small.is_some() || cx.now.mono.as_micros() < path.ignore_stalls_until_us
         });
     }
 

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use proto::ids::NodeId;
 
 use crate::io::events::Now;
-use crate::io::limits::{LANE_MOVING_US, REPORT_INTERVAL_US};
+use crate::io::limits::{LANE_MOVING_WINDOW, REPORT_INTERVAL};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
@@ -40,7 +40,7 @@ pub(crate) struct PortMonitor {
     gathered: CoreTraffic, // of all cores, for the next sample
     sampled_us: Option<u64>,
     samples: VecDeque<PortSample>,    // the newest first
-    active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_US`
+    active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_WINDOW`
     queued_us: SmallMap<NodeId, u64>, // likewise
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
@@ -74,24 +74,24 @@ impl PortMonitor {
         self.of_peers.insert(peer, peaks);
     }
 
-    /// Called every `REPORT_INTERVAL_US`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
+    /// Called every `REPORT_INTERVAL`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
     pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked_slow: bool) {
         let CoreTraffic { bytes, mut active, queued } = std::mem::take(&mut self.gathered);
         active.extend(&queued);
-        let Some(since_us) = self.sampled_us.replace(now.mono_us) else { return };
+        let Some(since_us) = self.sampled_us.replace(now.mono.as_micros()) else { return };
         let is_queued = !queued.is_empty();
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(PortSample { length_us: now.mono_us - since_us, carried: bytes, is_queued });
+        self.samples.push_front(PortSample { length_us: now.mono.as_micros() - since_us, carried: bytes, is_queued });
         for (times_us, nodes) in [(&mut self.active_us, active), (&mut self.queued_us, queued)] {
-            times_us.extend(nodes.into_iter().map(|node| (node, now.mono_us)));
-            times_us.retain(|_, at_us| now.mono_us < *at_us + LANE_MOVING_US);
+            times_us.extend(nodes.into_iter().map(|node| (node, now.mono.as_micros())));
+            times_us.retain(|_, at_us| now.mono.as_micros() < *at_us + proto::time::micros(LANE_MOVING_WINDOW));
         }
         self.of_peers.retain(|peer, _| self.active_us.contains_key(peer));
         if self.queued_us.is_empty() {
             self.is_far = is_near.map_or(self.is_far, |is_near| !is_near);
         }
         if bytes.from_nodes == 0 {
-            self.silent_us = now.mono_us;
+            self.silent_us = now.mono.as_micros();
         }
         if !is_marked_slow {
             self.peaks.all -= self.peaks.all / FADING_PART;
@@ -101,12 +101,12 @@ impl PortMonitor {
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
         if is_queued && !self.is_far && self.seems_slow() {
-            self.slow_until_us = now.mono_us + FINDING_US;
+            self.slow_until_us = now.mono.as_micros() + FINDING_US;
         }
     }
 
     pub fn is_slow(&self, now: Now) -> bool {
-        now.mono_us < self.slow_until_us && !Mutant::PortUnjudged.is_planted()
+        now.mono.as_micros() < self.slow_until_us && !Mutant::PortUnjudged.is_planted()
     }
 
     /// When it last received nothing from any node for a whole sample.
@@ -138,7 +138,7 @@ fn rate_of<'a>(samples: impl Iterator<Item = &'a PortSample>) -> NetworkBytes {
         bytes += sample.carried;
         length_us += sample.length_us;
     }
-    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(REPORT_INTERVAL_US);
+    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(proto::time::micros(REPORT_INTERVAL));
     NetworkBytes { received: rate(bytes.received), from_nodes: rate(bytes.from_nodes), sent: rate(bytes.sent) }
 }
 
@@ -165,7 +165,7 @@ mod tests {
                 for (peer, peak) in (1..).zip(peaks) {
                     port.on_peaks(NodeId(peer), PeakRates { all: 1000 * peak, from_nodes: 500 * peak });
                 }
-                now = now.after(REPORT_INTERVAL_US);
+                now = now.after(proto::time::micros(REPORT_INTERVAL));
                 port.sample(now, Some(is_near && queued == 0), false);
                 is_slow |= port.is_slow(now);
             }

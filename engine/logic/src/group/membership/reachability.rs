@@ -59,10 +59,10 @@ impl Reachability {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.round_due_us {
+        if cx.now.mono.as_micros() < self.round_due_us {
             return;
         }
-        self.round_due_us = cx.now.mono_us + ROUND_US;
+        self.round_due_us = cx.now.mono.as_micros() + ROUND_US;
         let ring = state.ring();
         if ring.members().len() <= ALL_PAIRS_MAX {
             ring.members().iter().for_each(|member| self.suspect(member.node));

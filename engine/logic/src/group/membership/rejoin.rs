@@ -25,7 +25,7 @@ use crate::group::membership::bootstrap::FormedCluster;
 use crate::group::membership::identity::Membership;
 use crate::io::context::Context;
 use crate::io::events::Effect;
-use crate::io::limits::{POSITION_START_MAX, REJOIN_REFUSED_US};
+use crate::io::limits::{POSITION_START_MAX, REJOIN_REFUSED_TTL};
 use crate::io::mutant::Mutant;
 use crate::io::start::{ShardConfig, StartMode};
 
@@ -86,8 +86,10 @@ impl JoinRequester {
             peer::BootstrapMessage::Deferred { incarnation, text, is_refused, .. } => {
                 self.replaces = self.replaces.max(incarnation);
                 self.leader = Some(from);
-                let now_us = cx.now.mono_us;
-                if is_refused && now_us >= *self.refused_since_us.get_or_insert(now_us) + REJOIN_REFUSED_US {
+                let now_us = cx.now.mono.as_micros();
+                if is_refused
+                    && now_us >= *self.refused_since_us.get_or_insert(now_us) + proto::time::micros(REJOIN_REFUSED_TTL)
+                {
                     cx.out.push(Effect::NotAdmitted { text });
                 } else if !text.is_empty() && self.last_reason != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");

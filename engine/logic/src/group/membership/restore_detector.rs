@@ -60,14 +60,14 @@ impl RestoreDetector {
         let raft_status = manager.status();
         let is_led = raft_status.leader.is_some()
             && manager.snapshot_id_at(state.applied()).is_some_and(|id| id.term == raft_status.term);
-        self.led_since_us = is_led.then(|| self.led_since_us.unwrap_or(now.mono_us));
-        let is_over = |since_us: u64| now.mono_us >= since_us + DECISION_TIMEOUT_US;
+        self.led_since_us = is_led.then(|| self.led_since_us.unwrap_or(now.mono.as_micros()));
+        let is_over = |since_us: u64| now.mono.as_micros() >= since_us + DECISION_TIMEOUT_US;
         let has_timeline = state.timelines().is_open();
         if self.led_since_us.is_some_and(|led_since_us| has_timeline || is_over(led_since_us)) {
             self.directory = 0;
             return true;
         }
-        let takes_clients = is_over(*self.started_us.get_or_insert(now.mono_us));
+        let takes_clients = is_over(*self.started_us.get_or_insert(now.mono.as_micros()));
         std::mem::replace(&mut self.takes_clients, takes_clients) != takes_clients
     }
 }

@@ -50,7 +50,7 @@ impl VersionGate {
 
     /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        let (now_us, incarnation) = (cx.now.mono_us, cx.view.incarnation);
+        let (now_us, incarnation) = (cx.now.mono.as_micros(), cx.view.incarnation);
         self.led_since_us = cx.view.has_leader.then(|| self.led_since_us.unwrap_or(now_us));
         let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
         let Some(me) = me.filter(|me| me.up && cx.view.has_leader) else { return };
@@ -142,8 +142,9 @@ impl VersionGate {
         let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
         let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
         // Until every member had time to report, one that has not may run any version.
-        let is_sure =
-            self.led_since_us.is_some_and(|us| now.mono_us >= us + 2 * state.cluster().report_interval_ms() * 1000);
+        let is_sure = self
+            .led_since_us
+            .is_some_and(|us| now.mono.as_micros() >= us + 2 * state.cluster().report_interval_ms() * 1000);
         let text = format!("this needs version {needs} on every node");
         Some(match steps.is_empty() {
             true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),

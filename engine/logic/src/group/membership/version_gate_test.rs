@@ -40,7 +40,11 @@ fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
         led_since_us: Some(0),
         ..VersionGate::new(VersionRange { min_version: Version(7), running: Version(8) })
     };
-    let answer = match gate.refusal(&state, Version(8), Now { mono_us: 60_000_000, wall_ms: 0 }) {
+    let answer = match gate.refusal(
+        &state,
+        Version(8),
+        Now { mono: proto::time::Timestamp::from_micros(60_000_000), wall: proto::time::WallTime::from_millis(0) },
+    ) {
         None => "admitted".to_owned(),
         Some((Refusal::Busy, _)) => "later".to_owned(),
         Some((_, text)) => {
@@ -68,7 +72,14 @@ fn gate_opens_when_every_member_has_the_min_version() {
 fn requests_pass_before_the_base_is_enabled() {
     let gate = VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT });
     let request = LeaderRequest::Probe { payload: Vec::new() };
-    assert_eq!(gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 0, wall_ms: 0 }), None);
+    assert_eq!(
+        gate.refusal_of(
+            &state_after(&[]),
+            &request,
+            Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(0) }
+        ),
+        None
+    );
 }
 
 #[test]
@@ -82,7 +93,12 @@ fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
     let waits = |third: u16, enabled: u16| {
         let enable = RecordBody::Enable { version: Version(enabled), is_new: true };
         let state = state_after(&[enable, report(1, 13, 14), report(2, 13, 14), report(3, 13, third)]);
-        gate.refusal_of(&state, &request, Now { mono_us: 60_000_000, wall_ms: 0 }).is_some()
+        gate.refusal_of(
+            &state,
+            &request,
+            Now { mono: proto::time::Timestamp::from_micros(60_000_000), wall: proto::time::WallTime::from_millis(0) },
+        )
+        .is_some()
     };
     assert_eq!([waits(14, 13), waits(13, 13), waits(14, 14)], [true, false, false]);
 }
@@ -110,7 +126,11 @@ fn min_version_holds_for_one_incarnation() {
 #[test]
 fn node_that_has_just_started_blames_nobody() {
     let gate = VersionGate { led_since_us: Some(0), ..VersionGate::new(VersionRange::default()) };
-    let refusal = gate.refusal(&state_after(&[]), Version(8), Now { mono_us: 1_000_000, wall_ms: 0 });
+    let refusal = gate.refusal(
+        &state_after(&[]),
+        Version(8),
+        Now { mono: proto::time::Timestamp::from_micros(1_000_000), wall: proto::time::WallTime::from_millis(0) },
+    );
     assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
 }
 

@@ -160,12 +160,12 @@ impl Queries {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
-        self.listeners.on_tick(cx.now.mono_us);
+        self.listeners.on_tick(cx.now.mono.as_micros());
         self.subscriptions.report_to_leader(cx, state);
         for conn in std::mem::take(&mut self.subscriptions.stalled) {
             self.subscriptions.resume(state, conn, &FetchedDescriptions::new(), cx.out);
         }
-        for watch in self.watches.take_due(cx.now.mono_us).collect::<Vec<_>>() {
+        for watch in self.watches.take_due(cx.now.mono.as_micros()).collect::<Vec<_>>() {
             self.end_watch(cx, state, watch, false);
         }
     }
@@ -373,7 +373,7 @@ fn is_absent(state: &State, query: &ClientRequest) -> bool {
 }
 
 fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
-    cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
+    cx.now.mono.as_micros() + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
 }
 
 fn answer_watch(cx: &mut Context<'_>, watch: &InboxWatch, page: WaitingPage, is_news: bool) {

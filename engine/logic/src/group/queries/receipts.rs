@@ -64,7 +64,7 @@ impl ReceiptWaits {
     pub fn on_query(&mut self, cx: &mut Context<'_>, state: &State, until_us: u64, query: ReceiptQuery) {
         let open = query.records.iter().find(|&&record| state.missing_receipts(&[record]) > 0);
         let Some(&open) =
-            open.filter(|_| cx.view.has_leader && cx.now.mono_us < until_us && !query.is_forbidden(state))
+            open.filter(|_| cx.view.has_leader && cx.now.mono.as_micros() < until_us && !query.is_forbidden(state))
         else {
             return query.answer(cx, state);
         };
@@ -97,7 +97,8 @@ impl ReceiptWaits {
     /// another node.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         for _ in 0..RECEIPTS_TICK_MAX {
-            let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= cx.now.mono_us) else {
+            let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= cx.now.mono.as_micros())
+            else {
                 return;
             };
             let (due, (open, query)) = first.remove_entry();

@@ -16,7 +16,7 @@ use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::events::{ConnId, CoreNote, CoreReport, CoreSpace, RepairPace};
 use crate::io::free_space;
-use crate::io::limits::REPORT_INTERVAL_US;
+use crate::io::limits::REPORT_INTERVAL;
 use crate::io::small_map::SmallMap;
 use crate::io::stalls::StallDetector;
 
@@ -107,7 +107,7 @@ impl CoreReports {
             add_failed_reads(&mut condition, failed_reads);
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
-            condition.wall_ms = cx.now.wall_ms;
+            condition.wall_ms = cx.now.wall.as_millis();
             condition.stalled_relays = self.outboxes.count();
             let mut recent = NodeCounters::default();
             for &(refusal, times) in self.last.values().flat_map(|report| &report.recent_refusals) {
@@ -126,16 +126,16 @@ impl CoreReports {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.next_sample_us {
+        if cx.now.mono.as_micros() < self.next_sample_us {
             return;
         }
-        self.next_sample_us = cx.now.mono_us + REPORT_INTERVAL_US;
+        self.next_sample_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
         self.broadcast_core_space(cx);
         let bytes = self.last.values().map(|report| report.store.repaired_bytes).sum();
         let is_repairing = self.pace.cores > 0 || self.repair_samples.back().is_some_and(|(_, before)| bytes > *before);
         self.repair_samples
             .drain(..self.repair_samples.len().saturating_sub(if is_repairing { RATE_SAMPLES } else { 0 }));
-        self.repair_samples.push_back((cx.now.mono_us, bytes));
+        self.repair_samples.push_back((cx.now.mono.as_micros(), bytes));
         self.outboxes.begin_check();
         for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
             if let Some((inbox, acked)) = state.inboxes().inbox_of(name)
@@ -232,7 +232,8 @@ impl CoreReports {
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
     pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
-        let is_idle = cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono_us >= accepted_us + IDLE_US);
+        let is_idle =
+            cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono.as_micros() >= accepted_us + IDLE_US);
         let bytes_per_second_min = if cores > 0 { state.cluster().config().repair_rate_min } else { 0 };
         let pace = RepairPace { is_idle, cores, bytes_per_second_min };
         if std::mem::replace(&mut self.pace, pace) != pace {

@@ -12,7 +12,7 @@ use crate::group::consensus::group_address;
 use crate::group::state::{FetchedDescriptions, State};
 use crate::io::context::Context;
 use crate::io::events::{ConnId, CoreNote, Effect};
-use crate::io::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL_US};
+use crate::io::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL};
 
 /// The receivers connected to this node. At most one subscription per client connection.
 #[derive(Debug, Default)]
@@ -64,10 +64,10 @@ impl Subscriptions {
 
     /// Tells the leader regularly which inboxes that drop have a receiver, who needs time for the oldest image.
     pub fn report_to_leader(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.next_report_us || cx.view.leader == NodeId(0) {
+        if cx.now.mono.as_micros() < self.next_report_us || cx.view.leader == NodeId(0) {
             return;
         }
-        self.next_report_us = cx.now.mono_us + REPORT_INTERVAL_US;
+        self.next_report_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
         let mut inboxes: Vec<InboxId> = match state.inboxes().deleting() {
             all if all.len() < self.by_inbox.len() => all.iter().copied().collect(),
             _ => self.by_inbox.keys().copied().collect(),

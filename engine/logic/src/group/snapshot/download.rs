@@ -26,7 +26,7 @@ use crate::group::log::SnapshotId;
 use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::events::{DiskError, Now, Ticket};
-use crate::io::limits::{PAGES_REQUESTED_MAX, SNAPSHOT_GAP_US_MAX, SNAPSHOT_REQUEST_TIMEOUT_US, SNAPSHOT_REQUESTS_MAX};
+use crate::io::limits::{PAGES_REQUESTED_MAX, SNAPSHOT_GAP_MAX, SNAPSHOT_REQUEST_TIMEOUT, SNAPSHOT_REQUESTS_MAX};
 use crate::io::mutant::Mutant;
 
 /// A snapshot that is being fetched from another node.
@@ -64,7 +64,7 @@ impl SnapshotDownload {
         let id = header.id;
         tracing::info!(index = id.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
         let loading = Some(SnapshotLoader::after(header, own));
-        let (own_upto, last_data_us) = (own.applied(), cx.now.mono_us);
+        let (own_upto, last_data_us) = (own.applied(), cx.now.mono.as_micros());
         let mut incoming =
             SnapshotDownload { from, id, own_upto, first_part, loading, last_data_us, ..SnapshotDownload::default() };
         incoming.ask(cx);
@@ -74,7 +74,7 @@ impl SnapshotDownload {
     /// Past the end of the root, this only makes the source keep it, and the log after it.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let SnapshotId { index, term } = self.id;
-        self.asked_us = cx.now.mono_us;
+        self.asked_us = cx.now.mono.as_micros();
         cx.send(self.from, PeerMessage::SnapshotFetch { index, term, offset: self.offset });
     }
 
@@ -88,13 +88,13 @@ impl SnapshotDownload {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
-        if cx.now.mono_us < self.asked_us + SNAPSHOT_REQUEST_TIMEOUT_US {
+        if cx.now.mono.as_micros() < self.asked_us + proto::time::micros(SNAPSHOT_REQUEST_TIMEOUT) {
             return Ok(());
         }
-        self.asked_us = cx.now.mono_us;
+        self.asked_us = cx.now.mono.as_micros();
         let is_waiting = self.lacks_root() || self.unanswered().next().is_some();
-        let is_due =
-            cx.now.mono_us >= self.last_data_us + 2 * self.gap_us || Mutant::LowBandwidthLooksLossy.is_planted();
+        let is_due = cx.now.mono.as_micros() >= self.last_data_us + 2 * self.gap_us
+            || Mutant::LowBandwidthLooksLossy.is_planted();
         let is_late = is_waiting && is_due;
         self.asks += u32::from(is_late);
         if self.asks >= SNAPSHOT_REQUESTS_MAX {
@@ -113,8 +113,8 @@ impl SnapshotDownload {
     /// Bytes of the snapshot have come from this node.
     fn note_progress(&mut self, from: CoreAddress, now: Now) {
         if from == self.from {
-            let gap_us = now.mono_us - std::mem::replace(&mut self.last_data_us, now.mono_us);
-            self.gap_us = gap_us.min(SNAPSHOT_GAP_US_MAX).max(self.gap_us - self.gap_us / 8);
+            let gap_us = now.mono.as_micros() - std::mem::replace(&mut self.last_data_us, now.mono.as_micros());
+            self.gap_us = gap_us.min(proto::time::micros(SNAPSHOT_GAP_MAX)).max(self.gap_us - self.gap_us / 8);
             self.asks = 0;
         }
     }

@@ -24,8 +24,8 @@ use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::events::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
 use crate::io::limits::{
-    DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_CLEANUP_INTERVAL_US, SNAPSHOT_PINNED_US,
-    SNAPSHOT_READS_MAX, SNAPSHOT_RETRY_US, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
+    DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_CLEANUP_INTERVAL, SNAPSHOT_PIN_TTL,
+    SNAPSHOT_READS_MAX, SNAPSHOT_RETRY, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
 };
 use crate::io::read_retry::ReadRetry;
 
@@ -125,7 +125,7 @@ impl LocalSnapshots {
         self.unstored_bytes = self.unstored_bytes.max(state.descriptions().unstored_bytes());
         self.keep_ballast(cx, state);
         if self.job.is_none()
-            && cx.now.mono_us >= self.retry_after_us
+            && cx.now.mono.as_micros() >= self.retry_after_us
             && (self.is_due(state, manager.log()) || may_compact && self.request_compaction(cx, state))
         {
             self.begin(cx, state, manager);
@@ -145,13 +145,16 @@ impl LocalSnapshots {
     /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
     fn request_compaction(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
-        if cx.now.mono_us < self.compact_after_us || !has_pages(state) || !self.files.needs_compaction(has_shrunk) {
+        if cx.now.mono.as_micros() < self.compact_after_us
+            || !has_pages(state)
+            || !self.files.needs_compaction(has_shrunk)
+        {
             return false;
         }
         if self.newest().is_none_or(|kept| kept.id.index < state.applied()) {
             return true;
         }
-        self.compact_after_us = cx.now.mono_us + SNAPSHOT_CLEANUP_INTERVAL_US / 5;
+        self.compact_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_CLEANUP_INTERVAL) / 5;
         let body = LeaderRequest::Probe { payload: Vec::new() };
         let request = cx.requests.next_id();
         cx.send(
@@ -304,7 +307,7 @@ impl LocalSnapshots {
         let Some(job) = self.job.take() else { return };
         tracing::warn!("stopped making a snapshot; trying again later");
         state.thaw();
-        self.retry_after_us = cx.now.mono_us + SNAPSHOT_RETRY_US;
+        self.retry_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_RETRY);
         job.remove_files(cx);
     }
 
@@ -327,10 +330,11 @@ impl LocalSnapshots {
         }
         self.kept.push(KeptSnapshot { id, bytes, files: catalog.files().collect(), last_read_us: 0 });
         self.files.add(files, catalog);
-        self.compact_after_us = cx.now.mono_us + SNAPSHOT_CLEANUP_INTERVAL_US;
+        self.compact_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_CLEANUP_INTERVAL);
         self.is_one_missing = false;
-        let is_read =
-            |kept: &KeptSnapshot| kept.last_read_us > 0 && cx.now.mono_us < kept.last_read_us + SNAPSHOT_PINNED_US;
+        let is_read = |kept: &KeptSnapshot| {
+            kept.last_read_us > 0 && cx.now.mono.as_micros() < kept.last_read_us + proto::time::micros(SNAPSHOT_PIN_TTL)
+        };
         // A transfer must not stop the log.
         let older = ..self.kept.len().saturating_sub(SNAPSHOTS_KEPT);
         for kept in self.kept.extract_if(older, |kept| !is_read(kept) || log.is_full()) {
@@ -375,7 +379,7 @@ impl LocalSnapshots {
         if self.reads.len() >= SNAPSHOT_READS_MAX {
             return cx.discard(DiscardReason::QueueFull);
         }
-        kept.last_read_us = cx.now.mono_us.max(1);
+        kept.last_read_us = cx.now.mono.as_micros().max(1);
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, PeerRead { to, id, offset });
         let length = SNAPSHOT_PART_BYTES_MAX as u32;

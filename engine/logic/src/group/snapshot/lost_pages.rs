@@ -12,7 +12,7 @@ use super::page_files::{PageFiles, PageReadPurpose};
 use crate::group::consensus::group_address;
 use crate::group::state::{FetchedDescriptions, PackedDescriptions, State};
 use crate::io::context::Context;
-use crate::io::limits::{FETCH_RETRY_US, PAGES_REQUESTED_MAX};
+use crate::io::limits::{FETCH_RETRY, PAGES_REQUESTED_MAX};
 
 /// After so many attempts a page counts as stranded.
 const ATTEMPTS: usize = 6;
@@ -58,10 +58,10 @@ impl LostPages {
     }
 
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, files: &mut PageFiles) {
-        if self.is_empty() || cx.now.mono_us < self.due_us {
+        if self.is_empty() || cx.now.mono.as_micros() < self.due_us {
             return;
         }
-        self.due_us = cx.now.mono_us + FETCH_RETRY_US;
+        self.due_us = cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY);
         let others: Vec<_> =
             cx.view.ring.members().iter().filter(|member| member.up && member.node != cx.me.node).collect();
         let round = self.pages.range_mut(self.next..).take(PAGES_REQUESTED_MAX).map(|(first, search)| {

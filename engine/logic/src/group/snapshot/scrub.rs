@@ -55,7 +55,7 @@ impl GroupScrub {
             ScrubPhase::Snapshots(file) => Some(done_upto(*file)),
             ScrubPhase::Snapshot(reading) => Some(LogIndex(rank(reading.file).0.0.saturating_sub(1))),
         };
-        Some(ScrubProgress { due_ms: self.next?.wall_ms, cursor })
+        Some(ScrubProgress { due_ms: self.next?.wall.as_millis(), cursor })
     }
 
     pub fn resume(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
@@ -69,9 +69,9 @@ impl GroupScrub {
 
     /// Time passes: continues a pass, or begins one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut LogStore, snapshots: &LocalSnapshots) {
-        let next_us = self.next.get_or_insert(cx.now.after(self.pass_us)).mono_us;
+        let next_us = self.next.get_or_insert(cx.now.after(self.pass_us)).mono.as_micros();
         if matches!(self.phase, ScrubPhase::Idle) {
-            if self.pass_us == 0 || cx.now.mono_us < next_us {
+            if self.pass_us == 0 || cx.now.mono.as_micros() < next_us {
                 return;
             }
             self.next = Some(cx.now.after(self.pass_us));

@@ -14,7 +14,7 @@ use proto::ids::LogIndex;
 
 use crate::image::store::chunks::ChunkStore;
 use crate::io::events::Ticket;
-use crate::io::limits::{OVERWRITE_PAUSE_US, OVERWRITE_STRAYS_US};
+use crate::io::limits::{OVERWRITE_PAUSE, OVERWRITE_STRAYS_INTERVAL};
 use crate::io::mutant::Mutant;
 
 /// Schedules the passes that overwrite a core's free blocks after an erasure.
@@ -55,7 +55,7 @@ impl EraseSchedule {
     pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now_us: u64) {
         if index > self.last_erasure.max(self.overwritten_upto) {
             self.last_erasure = index;
-            self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
+            self.strays_until_us = now_us + proto::time::micros(OVERWRITE_STRAYS_INTERVAL);
             self.schedule_pass(chunks, now_us);
             if Mutant::ErasureNotedEarly.is_planted() {
                 self.overwritten_upto = index;
@@ -66,7 +66,7 @@ impl EraseSchedule {
     /// A chunk file was read.
     pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now_us: u64) {
         if self.last_erasure > self.overwritten_upto {
-            self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
+            self.strays_until_us = now_us + proto::time::micros(OVERWRITE_STRAYS_INTERVAL);
             self.schedule_pass(chunks, now_us);
         }
     }
@@ -99,7 +99,9 @@ impl EraseSchedule {
                 is_last: is_last && chunks.drives.was_pass_complete(),
                 awaited: chunks.last_transfer(),
             },
-            PassPhase::Flushing { is_last: false, .. } => PassPhase::Waiting { until_us: now_us + OVERWRITE_PAUSE_US },
+            PassPhase::Flushing { is_last: false, .. } => {
+                PassPhase::Waiting { until_us: now_us + proto::time::micros(OVERWRITE_PAUSE) }
+            }
             PassPhase::Flushing { awaited, .. } if chunks.has_ended(awaited) => {
                 chunks.drives.set_erase_pending(false);
                 if !chunks.drives.has_retired() && !chunks.drives.may_hide_chunks() {
@@ -116,7 +118,7 @@ impl EraseSchedule {
 
     fn schedule_pass(&mut self, chunks: &mut ChunkStore, now_us: u64) {
         chunks.drives.set_erase_pending(true);
-        self.quiet_us = now_us + OVERWRITE_PAUSE_US;
+        self.quiet_us = now_us + proto::time::micros(OVERWRITE_PAUSE);
         self.awaited = chunks.last_transfer();
         match &mut self.phase {
             PassPhase::Done => self.phase = PassPhase::Waiting { until_us: self.quiet_us },

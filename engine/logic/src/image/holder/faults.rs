@@ -20,7 +20,7 @@ use crate::image::store::slot::Slot;
 use crate::io::bookmark::{BAD_RANGES_MAX, Bookmark};
 use crate::io::context::Context;
 use crate::io::events::{DriveId, DriveScanResult, Now, StoreStatus, Ticket};
-use crate::io::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER_US};
+use crate::io::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER};
 use crate::io::mutant::Mutant;
 
 impl HolderStage {
@@ -49,7 +49,7 @@ impl HolderStage {
         match read {
             Ok(()) => {
                 self.spares.free(&mut self.chunks, id);
-                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono_us);
+                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono.as_micros());
             }
             Err(ChunkReadError::Refused) => return,
             Err(ChunkReadError::Corrupt) => {
@@ -65,7 +65,7 @@ impl HolderStage {
         if !self.undecided.contains(&object) {
             self.scrub.on_fault();
             self.repairs.corrupt.insert(object);
-            self.repairs.enqueue(object, cx.now.mono_us + REPAIR_AFTER_US);
+            self.repairs.enqueue(object, cx.now.mono.as_micros() + proto::time::micros(REPAIR_AFTER));
         }
     }
 
@@ -103,13 +103,13 @@ impl HolderStage {
                 self.refuse(cx, ingest, object, (Refusal::Busy, text), false);
             }
         } else if !Mutant::StayOnFailedDrive.is_planted() {
-            self.repairs.enqueue(object, cx.now.mono_us);
+            self.repairs.enqueue(object, cx.now.mono.as_micros());
         }
     }
 
     /// An attempt to read the files of a drive has ended.
     pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: DriveScanResult) {
-        self.chunks.drives.on_scanned(drive, scanned, cx.now.mono_us);
+        self.chunks.drives.on_scanned(drive, scanned, cx.now.mono.as_micros());
         if self.owes_claims_reply {
             self.on_claims_ready_query(cx);
         }
@@ -172,7 +172,7 @@ impl HolderStage {
         known.claim = LogIndex(0);
         known.is_new_copy = false;
         known.is_whole = false;
-        known.touched_us = cx.now.mono_us;
+        known.touched_us = cx.now.mono.as_micros();
         for chunk in &mut known.chunks {
             *chunk = StoredChunk::Unverified(chunk.slot().expect("it has every chunk"));
         }
@@ -184,11 +184,11 @@ impl HolderStage {
             let unclaimed = self.objects_of(wanted.image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in unclaimed.map(|(object, _)| object).collect::<Vec<_>>() {
                 if object == *wanted && self.has_every_chunk(object) {
-                    self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono_us;
+                    self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono.as_micros();
                     self.verify(cx, object);
                     self.report_to_leader(cx, object);
                 } else if !self.chunks.drives.may_hide_chunks()
-                    && cx.now.mono_us >= self.objects[&object].restoring_until_us
+                    && cx.now.mono.as_micros() >= self.objects[&object].restoring_until_us
                 {
                     self.drop_object(cx, object);
                 }

@@ -22,7 +22,7 @@ impl HolderStage {
         let Some(((file, end), mut block)) = self.moves.cursor.or_else(next) else {
             return;
         };
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         // The write of one that was freed meanwhile may never be reported.
         let mut in_flight = std::mem::take(&mut self.moves.in_flight);
         in_flight.retain(|(slot, _)| self.is_movable(slot));
@@ -89,7 +89,11 @@ impl HolderStage {
             StoredChunk::Durable(copy);
         self.chunks.free(original.extent);
         self.chunks.uncache(cx, id.object);
-        self.repairs.throttle.on_done(cx.now.mono_us, (None, id.length()), cx.now.mono_us - started_us);
+        self.repairs.throttle.on_done(
+            cx.now.mono.as_micros(),
+            (None, id.length()),
+            cx.now.mono.as_micros() - started_us,
+        );
     }
 
     fn is_movable(&self, slot: &Slot) -> bool {

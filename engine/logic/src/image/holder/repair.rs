@@ -25,7 +25,7 @@ use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::io::context::Context;
 use crate::io::events::{Body, CoreNote, RepairPace, RepairPriority};
-use crate::io::limits::{FETCH_RETRY_US, FETCH_TIMEOUT_US, REPAIR_SCAN_MAX};
+use crate::io::limits::{FETCH_RETRY, FETCH_TIMEOUT, REPAIR_SCAN_MAX};
 use crate::io::mutant::Mutant;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
@@ -56,7 +56,7 @@ impl HolderStage {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
             !repair.is_reading
                 && cx.lanes.waited_us(*asked.unwrap_or(&cx.me), Lane::Fetch, repair.since_us, cx.now)
-                    >= FETCH_TIMEOUT_US
+                    >= proto::time::micros(FETCH_TIMEOUT)
         };
         let late: Vec<ObjectId> =
             self.repairs.active.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
@@ -76,7 +76,7 @@ impl HolderStage {
 
     /// Goes on as soon as a rest is over.
     pub(super) fn resume_repairs(&mut self, cx: &mut Context<'_>) {
-        if self.repairs.throttle.take_resumed(cx.now.mono_us) && cx.view.has_leader {
+        if self.repairs.throttle.take_resumed(cx.now.mono.as_micros()) && cx.view.has_leader {
             self.begin_due(cx);
         }
     }
@@ -85,7 +85,7 @@ impl HolderStage {
         if self.repairs.is_loss_report_pending {
             return; // What the leader is told to be lost must not come back meanwhile.
         }
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         for _ in 0..REPAIR_SCAN_MAX {
             if !self.repairs.may_begin(now_us) {
                 return;
@@ -103,7 +103,7 @@ impl HolderStage {
         if self.is_readable(id) && !self.has_space_for(id) {
             return; // It is served from its failed drive until there is room.
         }
-        self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono_us);
+        self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono.as_micros());
         match chunk.slot() {
             Some(slot) => self.chunks.read(cx, slot, ReadPurpose::Repair),
             None => self.query_holders(cx, id.object),
@@ -138,7 +138,7 @@ impl HolderStage {
             return read.into_iter().for_each(|body| cx.release(body.buf));
         };
         repair.is_reading = false;
-        repair.since_us = cx.now.mono_us;
+        repair.since_us = cx.now.mono.as_micros();
         let Ok(body) = read else { return self.query_holders(cx, object) };
         let chunk = &mut self.objects.get_mut(&object).expect("it is being repaired").chunks[id.number as usize];
         if chunk.slot() == Some(slot) {
@@ -184,7 +184,7 @@ impl HolderStage {
 
     /// Asks the holder whose turn it is.
     fn fetch_next(&mut self, cx: &mut Context<'_>, object: ObjectId) {
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         let repair = &self.repairs.active[&object];
         let id = repair.id;
         let Some(holders) = repair.holders.as_deref().filter(|_| self.needs_fetching(id)) else {
@@ -218,7 +218,7 @@ impl HolderStage {
     pub(super) fn fetch(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64) {
         let repair = self.repairs.active.get_mut(&object).expect("the caller found it");
         let address = repair.holders.as_ref().expect("core 0 has named them")[repair.tried];
-        repair.since_us = cx.now.mono_us;
+        repair.since_us = cx.now.mono.as_micros();
         self.repairs.last_request += 1;
         let request = RequestId(self.repairs.last_request | REPAIR_BIT);
         self.repairs.by_request.insert(request, object);
@@ -230,7 +230,7 @@ impl HolderStage {
     pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, (request, offset): (RequestId, u64), body: Body) {
         let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.active.get_mut(&object));
         let Some(repair) = repair else { return cx.discard_body(DiscardReason::Outdated, body) };
-        repair.since_us = cx.now.mono_us;
+        repair.since_us = cx.now.mono.as_micros();
         let id = repair.id;
         let object = id.object;
         if repair.wants_replacement {
@@ -267,7 +267,7 @@ impl HolderStage {
         if self.objects[&object].is_new_copy {
             self.chunks.uncache(cx, object); // Old images must not take the place of those that receivers are about to get.
         }
-        self.repairs.finish(object, cx.now.mono_us);
+        self.repairs.finish(object, cx.now.mono.as_micros());
         self.finish_if_healthy(cx, object);
         self.begin_due(cx);
     }
@@ -291,7 +291,7 @@ impl HolderStage {
             self.spares.free_all(&mut self.chunks, object);
             self.chunks.forget(cx, object);
             self.repairs.corrupt.insert(object);
-            self.repairs.enqueue(object, cx.now.mono_us + FETCH_RETRY_US);
+            self.repairs.enqueue(object, cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY));
         } else if known.is_new_copy {
             self.repairs.mark_copied(object);
             if self.repairs.copied.len() >= LOST_RECORDS_MAX {
@@ -411,8 +411,8 @@ impl HolderStage {
         self.unpack(object.image, cx.now);
         self.begin(cx, object, false)?;
         let known = self.objects.get_mut(&object).expect("begun above");
-        known.touched_us = cx.now.mono_us;
-        known.restoring_until_us = cx.now.mono_us + self.upload_idle_us;
+        known.touched_us = cx.now.mono.as_micros();
+        known.restoring_until_us = cx.now.mono.as_micros() + self.upload_idle_us;
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
         if self.needs_fetching(id) {
             self.write(id, body);

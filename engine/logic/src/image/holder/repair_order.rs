@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::ids::ObjectId;
 
 use crate::io::events::RepairPriority;
-use crate::io::limits::{FETCH_RETRY_US, REPAIR_SCAN_MAX};
+use crate::io::limits::{FETCH_RETRY, REPAIR_SCAN_MAX};
 
 /// A priority queue of repairs, with delayed retries. Each object is in one of the three sets.
 #[derive(Debug, Default)]
@@ -58,7 +58,10 @@ impl RepairQueue {
     /// It comes again after a while.
     pub fn postpone(&mut self, object: ObjectId, now_us: u64) {
         if let Some(entry) = self.remove_entry(object) {
-            self.insert(object, QueuedRepair { due_us: now_us + FETCH_RETRY_US, was_tried: true, ..entry });
+            self.insert(
+                object,
+                QueuedRepair { due_us: now_us + proto::time::micros(FETCH_RETRY), was_tried: true, ..entry },
+            );
         }
     }
 
@@ -119,6 +122,6 @@ mod tests {
         }
         assert_eq!(order(&mut agenda, 0), [4, 3, 2, 1]);
         (5..7).for_each(|number| add(&mut agenda, number, 3, true));
-        assert_eq!(order(&mut agenda, FETCH_RETRY_US), [1, 5, 2, 6, 3, 4]);
+        assert_eq!(order(&mut agenda, proto::time::micros(FETCH_RETRY)), [1, 5, 2, 6, 3, 4]);
     }
 }

@@ -72,14 +72,14 @@ impl ChunkScrubber {
 
     /// For the bookmark.
     pub(super) fn progress(&self) -> ScrubProgress<ScrubCursor> {
-        ScrubProgress { due_ms: self.next.wall_ms, cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
+        ScrubProgress { due_ms: self.next.wall.as_millis(), cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
     }
 
     /// Continues where an earlier process ended.
     pub(super) fn resume(&mut self, progress: &ScrubProgress<ScrubCursor>, now: Now) {
         self.next = progress.due(now, self.periods_us.1);
         let Some(scans) = progress.cursor.clone().filter(|_| self.pass_us > 0).map(DriveScans::Due) else { return };
-        let started_us = now.mono_us;
+        let started_us = now.mono.as_micros();
         let sample = RateSample { started_us, total: u64::MAX, done: 0 };
         self.pass =
             Some(ScrubPass { scans, total: 0, started_us, rate: self.rate_min, charged_until_us: started_us, sample });
@@ -117,7 +117,7 @@ impl ChunkScrubber {
 
     /// Reads the chunks that are due, as far as they are claimed.
     pub(super) fn turn(&mut self, cx: &mut Context<'_>, chunks: &mut ChunkStore, is_claimed: impl Fn(&Slot) -> bool) {
-        let now_us = cx.now.mono_us;
+        let now_us = cx.now.mono.as_micros();
         // It would pass the files that are still being read.
         let Some(pass) = self.pass.as_mut().filter(|_| !chunks.drives.is_loading()) else { return };
         for slot in pass.scans.advance(&chunks.drives, pass.charged_until_us <= now_us, is_claimed) {
@@ -138,13 +138,13 @@ impl ChunkScrubber {
 
     /// `total` is the work of a whole pass now.
     fn plan(&mut self, now: Now, total: u64) {
-        let now_us = now.mono_us;
+        let now_us = now.mono.as_micros();
         let sample = RateSample { started_us: now_us, total, done: 0 };
         // A quarter faster than needed, for the times at which the drives are busy.
         let rate_for = |total| scale(total, 1_250_000, self.pass_us).max(self.rate_min);
         let rate = rate_for(total);
         let Some(pass) = &mut self.pass else {
-            if self.pass_us > 0 && now_us >= self.next.mono_us {
+            if self.pass_us > 0 && now_us >= self.next.mono.as_micros() {
                 self.next = now.after(self.pass_us);
                 self.pass = Some(ScrubPass {
                     scans: DriveScans::Due(ScrubCursor::default()),
@@ -209,7 +209,7 @@ fn scale(value: u64, times: u64, by: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::limits::TICK_US;
+    use crate::io::limits::TICK;
 
     const DAY_US: u64 = 86_400_000_000;
     const TEN_TB: u64 = 10_000_000_000_000;
@@ -217,7 +217,7 @@ mod tests {
     /// Runs a pass over 10 TB for a minute from `from_us`, on a disk that reads so many MiB a tick. Returns the bytes read.
     fn minute(scrub: &mut ChunkScrubber, from_us: u64, chunks_a_tick: u64) -> u64 {
         let mut read = 0;
-        for now_us in (from_us..from_us + 60_000_000).step_by(TICK_US as usize) {
+        for now_us in (from_us..from_us + 60_000_000).step_by(proto::time::micros(TICK) as usize) {
             scrub.plan(Now::default().after(now_us), TEN_TB);
             for _ in 0..chunks_a_tick {
                 if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.charged_until_us <= now_us) {

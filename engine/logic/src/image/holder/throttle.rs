@@ -10,7 +10,7 @@ use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 
 use crate::io::events::RepairPace;
-use crate::io::limits::{COPY_BYTES_PER_SECOND, TICK_US};
+use crate::io::limits::{COPY_BYTES_PER_SECOND, TICK};
 use crate::io::small_map::SmallMap;
 
 /// Weight under way in an idle cluster: one half is read while the other is sent and written.
@@ -20,7 +20,7 @@ const QUEUED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64 / 2;
 /// A chunk weighs its bytes, and at least this much.
 const WEIGHT_MIN: u64 = CHUNK_BYTES_MAX as u64 / 8;
 /// A chunk without news for this long waits for a silent or distant node, and keeps no other one waiting.
-const SILENT_US: u64 = 2 * TICK_US;
+const SILENT_US: u64 = 2 * proto::time::micros(TICK);
 
 /// Delay-based congestion control for the fetches of repairs.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl RepairThrottle {
         }
         // Being ahead earns no credit for later.
         if let Some(cost_us) = cost.checked_div(self.pace.bytes_per_second_min) {
-            self.min_rate_due_us = self.min_rate_due_us.min(now_us + TICK_US);
+            self.min_rate_due_us = self.min_rate_due_us.min(now_us + proto::time::micros(TICK));
             charge(&mut self.min_rate_due_us, now_us, cost_us);
         }
     }
@@ -118,7 +118,7 @@ impl RepairThrottle {
 
 /// On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
 fn charge(until_us: &mut u64, now_us: u64, cost_us: u64) {
-    *until_us = (*until_us).max(now_us.saturating_sub(TICK_US)) + cost_us;
+    *until_us = (*until_us).max(now_us.saturating_sub(proto::time::micros(TICK))) + cost_us;
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use super::upload::IngestUpload;
 use crate::io::context::Context;
 use crate::io::events::{ConnId, Now};
 use crate::io::limits::{
-    FRONT_UPLOADS, QUIET_US_MAX, RETRANSMIT_SPACING_US, RETRANSMIT_TIMEOUT_US, RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
+    FRONT_UPLOADS, QUIET_MAX, RETRANSMIT_SPACING, RETRANSMIT_TIMEOUT, RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
 };
 use crate::io::mutant::Mutant;
 
@@ -38,7 +38,7 @@ struct UploadOrder {
 impl Retransmits {
     /// An upload is accepted, or refused for good.
     pub fn on_decided(&mut self, upload: &IngestUpload, now: Now) {
-        self.flowing_until_us = now.mono_us + RETRANSMIT_TIMEOUT_US;
+        self.flowing_until_us = now.mono.as_micros() + proto::time::micros(RETRANSMIT_TIMEOUT);
         if upload.needed_retransmission() && !Mutant::QuietStayQuiet.is_planted() {
             *self.earned.entry(upload.conn).or_default() += RETRANSMITS_EARNED;
         }
@@ -47,23 +47,24 @@ impl Retransmits {
     /// Time passes. Holders give up an upload of which they have not heard for `idle_us`.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, uploads: &mut BTreeMap<ImageId, Box<IngestUpload>>, idle_us: u64) {
         let mut earned = std::mem::take(&mut self.earned);
-        let is_flowing = cx.now.mono_us < self.flowing_until_us && !Mutant::AllFrontsRepeat.is_planted();
-        let unearned = if is_flowing { usize::from(cx.now.mono_us >= self.next_us) } else { RETRANSMITS_PER_TICK };
+        let is_flowing = cx.now.mono.as_micros() < self.flowing_until_us && !Mutant::AllFrontsRepeat.is_planted();
+        let unearned =
+            if is_flowing { usize::from(cx.now.mono.as_micros() >= self.next_us) } else { RETRANSMITS_PER_TICK };
         let allowed = unearned + earned.values().sum::<usize>();
-        let quiet_us_max = (idle_us / 3).clamp(RETRANSMIT_TIMEOUT_US, QUIET_US_MAX);
+        let quiet_us_max = (idle_us / 3).clamp(proto::time::micros(RETRANSMIT_TIMEOUT), proto::time::micros(QUIET_MAX));
         let mut uploads = Vec::from_iter(uploads.values_mut().map(Box::as_mut));
         let ranks = Vec::from_iter((0..uploads.len()).map(|position| order_of(&uploads, position)));
         let mut due = Vec::new();
         for (position, is_in_front) in in_order(&ranks) {
             let upload = &mut *uploads[position];
             if !is_in_front {
-                upload.quiet_us = cx.now.mono_us;
+                upload.quiet_us = cx.now.mono.as_micros();
             }
             if !upload.is_overdue(cx) {
                 continue;
             }
             let is_quiet = upload.is_quiet(cx.now);
-            let is_expiring = cx.now.mono_us >= upload.retransmitted_us + quiet_us_max;
+            let is_expiring = cx.now.mono.as_micros() >= upload.retransmitted_us + quiet_us_max;
             if is_expiring && !Mutant::QuietIsAbandoned.is_planted() || Mutant::AllRepeat.is_planted() {
                 upload.retransmit(cx);
             } else if is_quiet && let Some(left @ 1..) = earned.get_mut(&upload.conn) {
@@ -74,7 +75,7 @@ impl Retransmits {
             }
         }
         if unearned > 0 && !due.is_empty() {
-            self.next_us = cx.now.mono_us + RETRANSMIT_SPACING_US;
+            self.next_us = cx.now.mono.as_micros() + proto::time::micros(RETRANSMIT_SPACING);
         }
         due.sort_unstable();
         due.into_iter().take(allowed).for_each(|(_, position)| uploads[position].retransmit(cx));

@@ -24,8 +24,7 @@ use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, Now};
 use crate::io::lanes::Suspicion;
 use crate::io::limits::{
-    DISPLACED_MAX, HEDGE_FACTOR, INTENT_TTL_US, QUIET_PROGRESS_US, REQUEST_RETRY_US, RETRANSMIT_TIMEOUT_US,
-    STALL_TIMEOUT_US,
+    DISPLACED_MAX, HEDGE_FACTOR, INTENT_TTL, QUIET_PROGRESS_INTERVAL, REQUEST_RETRY, RETRANSMIT_TIMEOUT, STALL_TIMEOUT,
 };
 use crate::io::mutant::Mutant;
 use crate::io::requests::LeaderCallPurpose;
@@ -90,9 +89,9 @@ impl Replica {
             address,
             planned: address,
             stored_end: 0,
-            last_activity_us: now.mono_us,
+            last_activity_us: now.mono.as_micros(),
             queried_us: None,
-            unconfirmed_since_us: now.mono_us,
+            unconfirmed_since_us: now.mono.as_micros(),
             was_queried: false,
             completed_us: None,
         }
@@ -104,7 +103,7 @@ impl Replica {
     }
 
     fn is_inactive(&self, now: Now) -> bool {
-        now.mono_us >= self.last_activity_us + RETRANSMIT_TIMEOUT_US
+        now.mono.as_micros() >= self.last_activity_us + proto::time::micros(RETRANSMIT_TIMEOUT)
     }
 }
 
@@ -123,9 +122,9 @@ impl IngestUpload {
             quota_owner,
             displaced: Vec::new(),
             request: open_intent(cx, &begin),
-            started_us: cx.now.mono_us,
-            sender_turn_us: cx.now.mono_us,
-            retransmitted_us: cx.now.mono_us,
+            started_us: cx.now.mono.as_micros(),
+            sender_turn_us: cx.now.mono.as_micros(),
+            retransmitted_us: cx.now.mono.as_micros(),
             quiet_us: 0,
             phase: UploadPhase::Receiving,
             placement,
@@ -133,7 +132,7 @@ impl IngestUpload {
             full_cores: Vec::new(),
             received_end: if begin.reuses_input { begin.fingerprint.length } else { 0 },
             reported_end: 0,
-            reported_us: cx.now.mono_us,
+            reported_us: cx.now.mono.as_micros(),
             is_batched,
             hedged: None,
             begin,
@@ -162,14 +161,14 @@ impl IngestUpload {
         self.conn = conn;
         self.quota_owner = quota_owner;
         self.begin = begin;
-        self.sender_turn_us = cx.now.mono_us;
+        self.sender_turn_us = cx.now.mono.as_micros();
         if self.phase == UploadPhase::Withdrawn {
             return; // The answer will come.
         }
         cx.requests.forget(self.request);
         self.request = open_intent(cx, &self.begin);
         self.is_batched = false;
-        self.retransmitted_us = cx.now.mono_us;
+        self.retransmitted_us = cx.now.mono.as_micros();
         self.send_intent(cx);
         self.resume(cx);
     }
@@ -182,13 +181,13 @@ impl IngestUpload {
             return cx.discard(DiscardReason::OutOfOrder);
         }
         self.received_end += u64::from(body.length);
-        self.sender_turn_us = cx.now.mono_us;
+        self.sender_turn_us = cx.now.mono.as_micros();
         let is_batched = self.is_batched;
         let is_outbound = self.placement.receivers(&self.begin).iter().any(|name| links::is_remote(name));
         for replica in &mut self.replicas {
-            replica.last_activity_us = cx.now.mono_us;
+            replica.last_activity_us = cx.now.mono.as_micros();
             if replica.stored_end >= offset {
-                replica.unconfirmed_since_us = cx.now.mono_us;
+                replica.unconfirmed_since_us = cx.now.mono.as_micros();
             }
             let message = PeerMessage::Store { image, fingerprint, offset, crc32: body.crc32, is_outbound, is_batched };
             cx.send_body(Lane::Store, replica.address, message, body);
@@ -214,14 +213,15 @@ impl IngestUpload {
         if !is_reply || stored_end > replica.stored_end || is_whole && replica.completed_us.is_none() {
             cx.lanes.on_advanced(from, self.started_us);
         }
-        replica.completed_us = is_whole.then(|| replica.completed_us.unwrap_or(cx.now.mono_us));
-        replica.last_activity_us = cx.now.mono_us;
+        replica.completed_us = is_whole.then(|| replica.completed_us.unwrap_or(cx.now.mono.as_micros()));
+        replica.last_activity_us = cx.now.mono.as_micros();
         if stored_end > replica.stored_end {
-            replica.unconfirmed_since_us = cx.now.mono_us;
+            replica.unconfirmed_since_us = cx.now.mono.as_micros();
         }
         replica.stored_end = if is_reply { stored_end } else { replica.stored_end.max(stored_end) };
         // On a long or slow line, an answer may be older than the last chunks that were sent.
-        let is_overdue = is_reply && replica.waited_us(cx, replica.unconfirmed_since_us) >= RETRANSMIT_TIMEOUT_US;
+        let is_overdue =
+            is_reply && replica.waited_us(cx, replica.unconfirmed_since_us) >= proto::time::micros(RETRANSMIT_TIMEOUT);
         if let UploadPhase::Resuming { first_ingest: known } = &mut self.phase {
             *known = known.or(first_ingest.filter(|_| stored_end > 0));
             if self.replicas.iter().all(|replica| replica.queried_us.is_none()) {
@@ -281,13 +281,13 @@ impl IngestUpload {
     /// The image is accepted: its holders took no longer than this.
     pub fn on_accepted(&self, cx: &mut Context<'_>, hedging: &mut HedgePolicy) {
         for replica in &self.replicas {
-            hedging.on_accepted(replica.address.node, cx.now.mono_us - self.sender_turn_us);
+            hedging.on_accepted(replica.address.node, cx.now.mono.as_micros() - self.sender_turn_us);
             cx.lanes.on_finished(replica.address.node, cx.now);
             cx.lanes.on_advanced(replica.address, self.started_us);
         }
         if let Some(node) = self.hedged {
             // So a holder that stays late, as behind a crowded line, does not have every image written once more.
-            hedging.on_accepted(node, cx.now.mono_us - self.started_us);
+            hedging.on_accepted(node, cx.now.mono.as_micros() - self.started_us);
         }
     }
 
@@ -334,17 +334,18 @@ impl IngestUpload {
         let Some(position) = self.position_of(node) else { return };
         let replica = &mut self.replicas[position];
         if replica.completed_us.is_none() || replica.queried_us.is_some() {
-            replica.queried_us = replica.queried_us.map(|_| cx.now.mono_us);
+            replica.queried_us = replica.queried_us.map(|_| cx.now.mono.as_micros());
             self.replace(cx, position);
         }
     }
 
     /// Sends what `is_overdue` finds again.
     pub fn retransmit(&mut self, cx: &mut Context<'_>) {
-        self.retransmitted_us = cx.now.mono_us;
+        self.retransmitted_us = cx.now.mono.as_micros();
         cx.requests.retransmit(cx.me, cx.now, self.request, cx.out);
         let is_slow = |replica: &Replica| {
-            replica.is_inactive(cx.now) && replica.waited_us(cx, replica.unconfirmed_since_us) < RETRANSMIT_TIMEOUT_US
+            replica.is_inactive(cx.now)
+                && replica.waited_us(cx, replica.unconfirmed_since_us) < proto::time::micros(RETRANSMIT_TIMEOUT)
         };
         if self.replicas.iter().any(is_slow) {
             self.send_progress(cx);
@@ -359,7 +360,9 @@ impl IngestUpload {
     /// One that does not repeat finds out nothing, so its sender must not take the silence for a loss.
     pub fn keep_sender_alive(&mut self, cx: &mut Context<'_>) {
         let last_activity_us = self.retransmitted_us.max(self.reported_us).max(self.sender_turn_us);
-        if self.phase != UploadPhase::Withdrawn && cx.now.mono_us >= last_activity_us + QUIET_PROGRESS_US {
+        if self.phase != UploadPhase::Withdrawn
+            && cx.now.mono.as_micros() >= last_activity_us + proto::time::micros(QUIET_PROGRESS_INTERVAL)
+        {
             self.send_progress(cx);
         }
     }
@@ -372,7 +375,7 @@ impl IngestUpload {
         };
         if self.is_sent()
             && !self.is_batched
-            && cx.now.mono_us >= self.sender_turn_us + QUEUED_US / 2
+            && cx.now.mono.as_micros() >= self.sender_turn_us + QUEUED_US / 2
             && let Some(position) = self.replicas.iter().position(is_unreported)
         {
             self.query(cx, position);
@@ -429,20 +432,20 @@ impl IngestUpload {
         !self.is_resuming() && !self.is_sent()
     }
 
-    /// Whether it has been behind others of its connection within the last `RETRANSMIT_TIMEOUT_US`.
+    /// Whether it has been behind others of its connection within the last `RETRANSMIT_TIMEOUT`.
     pub fn is_quiet(&self, now: Now) -> bool {
-        self.quiet_us > 0 && now.mono_us < self.quiet_us + RETRANSMIT_TIMEOUT_US
+        self.quiet_us > 0 && now.mono.as_micros() < self.quiet_us + proto::time::micros(RETRANSMIT_TIMEOUT)
     }
 
     /// Whether the leader or a holder has said nothing for so long that a message may have been lost.
     pub fn is_overdue(&self, cx: &Context<'_>) -> bool {
         self.replicas.iter().any(|replica| replica.is_inactive(cx.now))
-            || cx.requests.age_us(cx.now, self.request) >= REQUEST_RETRY_US
+            || cx.requests.age_us(cx.now, self.request) >= proto::time::micros(REQUEST_RETRY)
     }
 
     /// Whether the leader was asked so long ago that it forgets the request, or is about to.
     pub fn is_intent_expiring(&self, cx: &Context<'_>) -> bool {
-        cx.requests.age_us(cx.now, self.request) + REQUEST_RETRY_US >= INTENT_TTL_US
+        cx.requests.age_us(cx.now, self.request) + proto::time::micros(REQUEST_RETRY) >= proto::time::micros(INTENT_TTL)
             && !cx.requests.is_deferred(self.request)
     }
 
@@ -473,10 +476,10 @@ impl IngestUpload {
         self.replicas.iter().filter_map(|replica| Some((replica.address, replica.queried_us?)))
     }
 
-    /// Those of them that have owed it for `STALL_TIMEOUT_US`, while their lanes stood still.
+    /// Those of them that have owed it for `STALL_TIMEOUT`, while their lanes stood still.
     pub fn unresponsive_holders(&self, cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
         let is_silent = |&(at, queried_us): &(CoreAddress, u64)| {
-            cx.lanes.waited_us(at, Lane::Store, queried_us, cx.now) >= STALL_TIMEOUT_US
+            cx.lanes.waited_us(at, Lane::Store, queried_us, cx.now) >= proto::time::micros(STALL_TIMEOUT)
         };
         self.queries().filter(is_silent).map(|(at, _)| at.node)
     }
@@ -582,9 +585,9 @@ impl IngestUpload {
     fn query(&mut self, cx: &mut Context<'_>, position: usize) {
         let Begin { image, fingerprint, .. } = self.begin;
         let replica = &mut self.replicas[position];
-        replica.queried_us.get_or_insert(cx.now.mono_us);
+        replica.queried_us.get_or_insert(cx.now.mono.as_micros());
         replica.was_queried = true;
-        replica.last_activity_us = cx.now.mono_us;
+        replica.last_activity_us = cx.now.mono.as_micros();
         // On the lane of the chunks, so that the answer counts those that were sent before.
         cx.send_on(Lane::Store, replica.address, PeerMessage::StoreQuery { image, fingerprint });
     }
@@ -592,9 +595,9 @@ impl IngestUpload {
     /// Tells the client from where to send.
     fn rewind(&mut self, cx: &mut Context<'_>) {
         self.enter(UploadPhase::Receiving);
-        self.replicas.iter_mut().for_each(|replica| replica.unconfirmed_since_us = cx.now.mono_us);
+        self.replicas.iter_mut().for_each(|replica| replica.unconfirmed_since_us = cx.now.mono.as_micros());
         self.received_end = self.stored_end();
-        self.sender_turn_us = cx.now.mono_us;
+        self.sender_turn_us = cx.now.mono.as_micros();
         cx.reply(self.conn, ClientReply::BeginReply { image: self.begin.image, resume_from: self.received_end });
     }
 
@@ -610,7 +613,7 @@ impl IngestUpload {
 
     /// Without news, the client would begin again and send everything twice.
     fn send_progress(&mut self, cx: &mut Context<'_>) {
-        self.reported_us = cx.now.mono_us;
+        self.reported_us = cx.now.mono.as_micros();
         cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: self.stored_end() });
     }
 }

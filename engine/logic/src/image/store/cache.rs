@@ -10,7 +10,7 @@ use proto::limits::BLOCK_BYTES;
 
 use crate::image::store::slot::blocks_for;
 use crate::io::events::{Body, BufId};
-use crate::io::limits::CACHE_TTL_US;
+use crate::io::limits::CACHE_TTL;
 
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
@@ -41,10 +41,10 @@ impl ChunkCache {
         }
     }
 
-    /// Forgets the chunks that are older than `CACHE_TTL_US`.
+    /// Forgets the chunks that are older than `CACHE_TTL`.
     pub fn expire(&mut self, now_us: u64, released: &mut Vec<BufId>) {
         while let Some((_, &(object, offset, since_us))) = self.ages.first_key_value()
-            && now_us >= since_us + CACHE_TTL_US
+            && now_us >= since_us + proto::time::micros(CACHE_TTL)
         {
             self.remove_one(object, offset, released);
         }
@@ -89,7 +89,7 @@ fn size(body: &Body) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{CACHE_TTL_US, ChunkCache};
+    use super::{CACHE_TTL, ChunkCache};
     use crate::io::events::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
 
@@ -121,9 +121,9 @@ mod tests {
         let (mut cache, mut released) = (ChunkCache::new(1 << 20), Vec::new());
         cache.insert(10, object(1), 0, body(1), &mut released);
         cache.insert(20, object(2), 0, body(2), &mut released);
-        cache.expire(9 + CACHE_TTL_US, &mut released);
+        cache.expire(9 + proto::time::micros(CACHE_TTL), &mut released);
         assert!(released.is_empty());
-        cache.expire(10 + CACHE_TTL_US, &mut released);
+        cache.expire(10 + proto::time::micros(CACHE_TTL), &mut released);
         assert_eq!((released.as_slice(), cache.bytes()), ([BufId(1)].as_slice(), 4096));
     }
 

@@ -7,12 +7,12 @@ use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
 use crate::image::store::space::{DefragAttempts, Draining, DriveSpace};
-use crate::io::limits::TICK_US;
+use crate::io::limits::TICK;
 
 /// A core wants room for so many of the largest chunks, whatever arrives.
 const WANTED_CHUNKS_MIN: u64 = 4;
 /// An image counts as recent for one to two periods of ten minutes.
-const RECENT_TICKS: u64 = 600_000_000 / TICK_US;
+const RECENT_TICKS: u64 = 600_000_000 / proto::time::micros(TICK);
 /// Gaps are joined only at some ticks. At the others, a chunk that waits in vain is refused.
 const DEFRAG_TICKS: u64 = 4;
 /// To join gaps, at most so many of the largest chunks move at a time. That must make room for one more.

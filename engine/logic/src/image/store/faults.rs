@@ -15,7 +15,7 @@ use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::io::context::Context;
 use crate::io::events::{DriveId, DriveScanResult, Effect, Extent, FileId};
-use crate::io::limits::{ABSENT_FORGET_US, PROBE_READS, READ_RETRY_US, RESCAN_US_MAX};
+use crate::io::limits::{ABSENT_TTL, PROBE_READS, READ_RETRY, RESCAN_MAX};
 use crate::io::mutant::Mutant;
 
 impl Drives {
@@ -134,7 +134,7 @@ impl Drives {
         let rescans = self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut());
         for rescan in rescans.filter(|rescan| rescan.is_incomplete && rescan.give_up == GiveUpState::default()) {
             rescan.complete_since_us = rescan.complete_since_us.or(Some(now_us)).filter(|_| lacks_nothing);
-            if rescan.complete_since_us.is_some_and(|since_us| now_us >= since_us + ABSENT_FORGET_US) {
+            if rescan.complete_since_us.is_some_and(|since_us| now_us >= since_us + proto::time::micros(ABSENT_TTL)) {
                 rescan.give_up = GiveUpState::Requested;
             }
         }
@@ -186,7 +186,7 @@ impl Drives {
         for StoreDrive { id, faults, .. } in &mut self.drives {
             let Some(rescan) = &mut faults.rescan else { continue };
             let skips_errors = rescan.give_up == GiveUpState::Requested;
-            if rescan.due_us.take_if(|due_us| skips_errors || cx.now.mono_us >= *due_us).is_some() {
+            if rescan.due_us.take_if(|due_us| skips_errors || cx.now.mono.as_micros() >= *due_us).is_some() {
                 if skips_errors {
                     rescan.give_up = GiveUpState::Scanning;
                 }
@@ -212,7 +212,7 @@ impl Drives {
         if rescan.give_up == GiveUpState::Scanning {
             rescan.give_up = GiveUpState::Done;
         }
-        rescan.wait_us = (rescan.wait_us + READ_RETRY_US).min(RESCAN_US_MAX);
+        rescan.wait_us = (rescan.wait_us + proto::time::micros(READ_RETRY)).min(proto::time::micros(RESCAN_MAX));
         rescan.due_us = Some(if rescan.is_loading { now_us } else { now_us + rescan.wait_us });
         faults.rescan = (scanned != DriveScanResult::All).then_some(rescan);
     }

@@ -363,7 +363,7 @@ impl RaftTestCluster {
     }
 
     pub fn tick(&mut self, node: u64) {
-        self.now.mono_us += 10_000;
+        self.now.mono += std::time::Duration::from_micros(10_000);
         if self.is_up(node) {
             let now = self.now;
             self.node(node).up().on_tick(now);
