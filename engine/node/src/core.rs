@@ -31,6 +31,7 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
 use transport::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
@@ -193,6 +194,12 @@ impl Core {
     /// Runs a task for as long as the core lives. A panic in it ends the node.
     pub(crate) fn spawn_background(self: &Rc<Core>, what: &'static str, task: impl Future<Output = ()> + 'static) {
         self.background.spawn(what, self.shutdown.clone().fail_on_panic(self.me.core, what, Box::pin(task)));
+    }
+
+    /// Waits for the first tick after `duration`. Unlike `sleep`, this sets no timer.
+    pub(crate) async fn sleep_by_ticks(&self, duration: Duration) {
+        let due = self.clock.mono() + duration;
+        self.ticked.until_true(|| self.clock.mono() >= due).await;
     }
 
     /// Ends the node because it can no longer keep a promise.

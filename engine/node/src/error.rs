@@ -61,7 +61,7 @@ pub enum NodeError {
         /// The problem, and the remedy.
         text: String,
     },
-    /// A core did not end within `STOP_SECONDS_MAX` of being asked to.
+    /// A core did not end within `STOP_TIMEOUT` of being asked to.
     #[error("core {core} did not stop within {seconds} s; kill the process (no accepted image is lost)")]
     Stuck {
         /// Which core.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::future;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -25,19 +26,46 @@ pub(crate) struct KeyFile {
     text: String,            // of which the keys in use were made
     refused: Option<String>, // why the file could not be used at the last look
     last_polled: Instant,
-    until_ms: Option<u64>,
-    warned: Option<(Instant, bool)>, // that it expires soon; or, if true, that it has
+    expires_at: Option<SystemTime>,
+    last_warning: Option<ExpiryWarning>,
     keys: TlsKeys,
+}
+
+#[derive(Clone, Copy)]
+struct ExpiryWarning {
+    at: Instant,
+    had_expired: bool,
+}
+
+/// Why a node cannot use its key file.
+#[derive(Debug, thiserror::Error)]
+enum KeyFileError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Malformed(#[from] KeyError),
+    #[error("this key is not of node {0}: make one with `helio keys node {0}`", .node.0)]
+    OtherNode { node: NodeId },
+    #[error("{problem}")]
+    Certificate { problem: String },
 }
 
 impl KeyFile {
     /// Reads the file for the first time. Fails for a key that nobody would accept now.
     pub(crate) fn open(node: NodeId, path: &Path) -> Result<KeyFile, NodeError> {
-        let unusable = |text: String| NodeError::Data { text: format!("key = {}: {text}", path.display()) };
-        let text = read_key_file(path).map_err(|error| unusable(error.to_string()))?;
-        let (pair, until_ms) = parse(node, &text).map_err(unusable)?;
-        let (path, last_polled, keys) = (path.to_owned(), Instant::now(), TlsKeys::new(pair));
-        let mut file = KeyFile { node, path, text, refused: None, last_polled, until_ms, warned: None, keys };
+        let unusable = |error: KeyFileError| NodeError::Data { text: format!("key = {}: {error}", path.display()) };
+        let text = read_key_file(path).map_err(|error| unusable(error.into()))?;
+        let (configs, expires_at) = parse(node, &text).map_err(unusable)?;
+        let mut file = KeyFile {
+            node,
+            path: path.to_owned(),
+            text,
+            refused: None,
+            last_polled: Instant::now(),
+            expires_at,
+            last_warning: None,
+            keys: TlsKeys::new(configs),
+        };
         file.warn();
         Ok(file)
     }
@@ -49,18 +77,18 @@ impl KeyFile {
 
     /// Says once a day that the key expires soon, or has expired.
     fn warn(&mut self) {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let Some(left) = self.until_ms.map(|until_ms| Duration::from_millis(until_ms).saturating_sub(now)) else {
-            return;
-        };
-        let is_due =
-            self.warned.is_none_or(|(at, was_over)| at.elapsed() >= KEY_WARNING_INTERVAL || was_over != left.is_zero());
+        let Some(expires_at) = self.expires_at else { return };
+        let left = expires_at.duration_since(SystemTime::now()).unwrap_or_default();
+        let has_expired = left.is_zero();
+        let is_due = self
+            .last_warning
+            .is_none_or(|last| last.at.elapsed() >= KEY_WARNING_INTERVAL || last.had_expired != has_expired);
         if left >= KEY_EXPIRY_WARNING || !is_due {
             return;
         }
-        self.warned = Some((Instant::now(), left.is_zero()));
+        self.last_warning = Some(ExpiryWarning { at: Instant::now(), had_expired: has_expired });
         let remedy = "make a new one with `helio keys renew`, and copy it over the old one";
-        if left.is_zero() {
+        if has_expired {
             tracing::error!("this node's key has expired, so new connections fail: {remedy}");
         } else {
             tracing::warn!(days = left.as_secs() / 86_400, "this node's key expires soon: {remedy}");
@@ -74,8 +102,10 @@ impl KeyFile {
         }
         self.last_polled = Instant::now();
         // It may be half written, or become valid later, so every look tries again.
-        let refused = self.reload().err();
-        if let Some(error) = refused.as_ref().filter(|_| refused != self.refused) {
+        let refused = self.reload().err().map(|error| error.to_string());
+        if refused != self.refused
+            && let Some(error) = &refused
+        {
             let path = self.path.display();
             tracing::warn!(%path, error, "the key file changed and cannot be used; the former key stays in use");
         }
@@ -84,18 +114,20 @@ impl KeyFile {
     }
 
     /// Compares the text: a file that is moved, copied or linked into place may have any time, size and inode.
-    fn reload(&mut self) -> Result<(), String> {
+    fn reload(&mut self) -> Result<(), KeyFileError> {
         // A pipe can be read only once.
         if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
             return Ok(());
         }
-        let text = read_key_file(&self.path).map_err(|error| error.to_string())?;
+        let text = read_key_file(&self.path)?;
         if text != self.text {
-            let (pair, until_ms) = parse(self.node, &text)?;
+            let (configs, expires_at) = parse(self.node, &text)?;
             let trusted = authorities_in(&text);
             let drops_authority = authorities_in(&self.text).iter().any(|former| !trusted.contains(former));
-            (self.text, self.until_ms, self.warned) = (text, until_ms, None);
-            self.keys.replace(pair);
+            self.text = text;
+            self.expires_at = expires_at;
+            self.last_warning = None;
+            self.keys.replace(configs);
             tracing::info!(path = %self.path.display(), "new connections use the new key");
             if drops_authority {
                 self.keys.on_distrusted();
@@ -138,10 +170,11 @@ pub(crate) fn caller(accepted: &AcceptedConnection, has_keys: bool, token: &[u8]
     }
 }
 
-/// When a certificate expires, in milliseconds since the Unix epoch. `None` if it cannot be read.
-pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
+/// When a certificate expires. `None` if it cannot be read.
+fn expiry_of(certificate: &[u8]) -> Option<SystemTime> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
+    let seconds = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
 fn authorities_in(text: &str) -> Vec<KeyId> {
@@ -149,21 +182,21 @@ fn authorities_in(text: &str) -> Vec<KeyId> {
     credentials.authorities().iter().map(|authority| key_id(authority)).collect()
 }
 
-fn parse(node: NodeId, text: &str) -> Result<(TlsConfigs, Option<u64>), String> {
-    let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
-    let pair = || -> Result<TlsConfigs, KeyError> {
-        Ok(TlsConfigs { server: credentials.server_config()?, client: credentials.client_config()? })
-    };
-    let pair = pair().map_err(|error| error.to_string())?;
+/// Returns the TLS configuration in a key file, and when its certificate expires.
+fn parse(node: NodeId, text: &str) -> Result<(TlsConfigs, Option<SystemTime>), KeyFileError> {
+    let credentials = Credentials::parse(text)?;
+    let configs = TlsConfigs { server: credentials.server_config()?, client: credentials.client_config()? };
     let Some(certificate) = credentials.certificate().filter(|certificate| has_name(certificate, &node_name(node)))
     else {
-        return Err(format!("this key is not of node {0}: make one with `helio keys node {0}`", node.0));
+        return Err(KeyFileError::OtherNode { node });
     };
-    let authority_ms = credentials.authorities().iter().filter_map(|authority| valid_until_ms(authority)).min();
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let warn_from = now + Duration::from_secs(AUTHORITY_DAYS.unsigned_abs() * 86_400);
-    if authority_ms.is_some_and(|until_ms| Duration::from_millis(until_ms) < warn_from) {
+    let authority_expiry = credentials.authorities().iter().filter_map(|authority| expiry_of(authority)).min();
+    let warn_from = SystemTime::now() + Duration::from_secs(AUTHORITY_DAYS.unsigned_abs() * 86_400);
+    if authority_expiry.is_some_and(|expires_at| expires_at < warn_from) {
         tracing::warn!("the certificate authority expires soon, or has expired: see `helio status`");
     }
-    credentials.certificate_problem().map_or(Ok((pair, valid_until_ms(certificate))), Err)
+    if let Some(problem) = credentials.certificate_problem() {
+        return Err(KeyFileError::Certificate { problem });
+    }
+    Ok((configs, expiry_of(certificate)))
 }

@@ -17,7 +17,7 @@ pub const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 pub const TURN_INPUTS_MAX: usize = 256;
 /// A turn of the shard ends after this long, so that sockets and disks are served. That costs about ten system calls. A single
 /// input may take longer.
-pub const TURN_US: u64 = 500;
+pub const TURN_TIME_MAX: Duration = Duration::from_micros(500);
 /// Inputs of a turn that share one reading of the clock.
 pub const CLOCK_INPUTS: usize = 8;
 /// Readers of connections wait while more inputs than this are queued. Completions of operations never wait: logic
@@ -31,7 +31,7 @@ pub const SLOW_CLIENT_BYTES: u64 = 512 << 10;
 /// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in `CLIENT_BUFFER_BYTES`.
 pub const SLOW_CHUNKS_MAX: usize = 1024;
 /// A chunk that was cut off is kept for this long.
-pub const PARTIAL_CHUNK_US: u64 = 600_000_000;
+pub const PARTIAL_CHUNK_TTL: Duration = Duration::from_secs(600);
 /// Longest wait for an older connection to give up a chunk that its client continues on a new one.
 pub const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its connections. The full
@@ -45,15 +45,15 @@ pub const OVERFLOW_BYTES_MAX: u64 = 256 << 20;
 /// Maximum messages that wait for room in the queue of one link: as many small chunks as fit into the buffers of a lane.
 pub const OVERFLOW_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
-pub const SPACE_INTERVAL_US: u64 = 1_000_000;
+pub const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 /// A core that competes with others for the last room of a drive measures it again after this long.
 pub const NEW_FILE_RETRY: Duration = Duration::from_millis(10);
 /// A further drive hangs when writes are under way and none has ended for this long. A read on any drive is late then.
-pub const DRIVE_HANGS_US: u64 = 10_000_000;
+pub const DRIVE_HANG_TIMEOUT: Duration = Duration::from_secs(10);
 /// With so many late reads on a drive, a core begins no further ones there.
 pub const LATE_READS_MAX: usize = 8;
 /// The scan of one chunk file is late after this long. It may read 64 MiB, while all other cores do the same.
-pub const SCAN_HANGS_US: u64 = 60_000_000;
+pub const SCAN_HANG_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes of slot tables that a core reads before it starts. It reads the others while it runs.
 pub const START_TABLE_BYTES: usize = 32 << 20;
 /// Bytes of them that a scan after the start passes on at once.
@@ -63,7 +63,7 @@ pub const SCAN_BATCHES_AHEAD: usize = 8;
 /// Least time between two of them.
 pub const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
-pub const STOP_SECONDS_MAX: u64 = 5;
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time to send the last replies when the node stops.
 pub const REPLY_DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for disk operations to finish when the node stops.
@@ -89,12 +89,13 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the thread that started the cores checks whether one of them has ended.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest time for each step of connecting to another cluster. The relay usually gives up sooner.
-pub const RELAY_CONNECT_TIMEOUT: Duration =
-    Duration::from_micros(proto::time::micros(heliograph::limits::CONNECT_SLOW_MAX));
-/// Shortest and longest time between two looks of a relay.
-pub const RELAY_WAIT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
+pub const RELAY_CONNECT_TIMEOUT: Duration = heliograph::limits::CONNECT_SLOW_MAX;
+/// A relay sleeps at least this long between two ticks.
+pub const RELAY_WAIT_MIN: Duration = Duration::from_millis(1);
+/// A relay without a deadline still gets a tick this often.
+pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(3600);
 /// A relay reports at most this often.
-pub const RELAY_REPORT_US: u64 = 500_000;
+pub const RELAY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile, and must not give up
 /// on this node.
 pub const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -117,6 +118,5 @@ pub const READ_RUN_BLOCKS: u32 = 128;
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);
 const _: () = assert!(CLIENT_BUFFER_BYTES >= UPLOAD_CREDIT_BYTES + DMA_BUFFER_BYTES as u64);
 const _: () = assert!(LANE_BUFFER_BYTES > LANE_CREDIT_BYTES);
-const _: () = assert!(
-    SUM_PIECE_BYTES <= CHUNK_BYTES_MAX && STOP_SECONDS_MAX * 1000 > 10 * REPLY_DRAIN_TIMEOUT.as_millis() as u64
-);
+const _: () = assert!(SUM_PIECE_BYTES <= CHUNK_BYTES_MAX);
+const _: () = assert!(STOP_TIMEOUT.as_millis() > 10 * REPLY_DRAIN_TIMEOUT.as_millis());

@@ -8,7 +8,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use heliograph::connecting::actions::{ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
 use heliograph::{Credentials, KeyError};
@@ -26,10 +25,11 @@ use proto::frame::{FrameKind, FrameLimits};
 use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::links::RelayTask;
+use proto::time::Timestamp;
 
 use crate::core::Core;
 use crate::core::relays::{RelayMailbox, RelayMessage};
-use crate::limits::{RELAY_CONNECT_TIMEOUT, RELAY_REPORT_US, RELAY_WAIT};
+use crate::limits::{RELAY_CONNECT_TIMEOUT, RELAY_REPORT_INTERVAL, RELAY_WAIT_MAX, RELAY_WAIT_MIN};
 
 /// `Effect::Relays`: starts those that are new, and ends those that are not wanted any more.
 pub(crate) fn run(core: &Rc<Core>, wanted: Vec<RelayTask>) {
@@ -47,8 +47,10 @@ struct RunningRelay {
     home: Option<ConnId>,
     remote: Option<(ConnectionId, SendQueue)>,
     encoder: Encoder,
-    reported: RelayStatus, // what logic knows
-    report_us: u64,        // when it hears news; `u64::MAX` if there are none
+    /// The status that logic knows.
+    reported: RelayStatus,
+    /// When the status is next compared with `reported`. `None` if the session has had no input since.
+    report_at: Option<Timestamp>,
 }
 
 /// `Effect::ClientClose` for the connection of a relay, or the relay has closed it.
@@ -59,10 +61,10 @@ pub(crate) fn close(core: &Core, conn: ConnId) {
 }
 
 async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) {
-    let seed = getrandom::u64().unwrap_or_else(|_| core.clock.now().mono.as_micros());
+    let seed = getrandom::u64().unwrap_or_else(|_| core.clock.mono().as_micros());
     let access: Arc<str> = relay.link.access.as_str().into();
     let session = RelaySession::new(relay, seed);
-    let (reported, report_us) = (session.status(), u64::MAX);
+    let reported = session.status();
     let mut relay = RunningRelay {
         core,
         mailbox: mailbox.clone(),
@@ -72,14 +74,15 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
         remote: None,
         encoder: Encoder::new(),
         reported,
-        report_us,
+        report_at: None,
     };
     relay.step(RelayInput::Tick, None);
     while !mailbox.is_stopped.get() {
-        let now_us = relay.core.clock.now().mono.as_micros();
-        relay.report(now_us);
-        let wait_us = relay.session.wake_at().min(relay.report_us).saturating_sub(now_us);
-        let wait = Duration::from_micros(wait_us).clamp(RELAY_WAIT.0, RELAY_WAIT.1);
+        let now = relay.core.clock.mono();
+        relay.report(now);
+        let session_due = Timestamp::from_micros(relay.session.wake_at());
+        let wake_at = session_due.min(relay.report_at.unwrap_or(Timestamp::MAX));
+        let wait = (wake_at - now).clamp(RELAY_WAIT_MIN, RELAY_WAIT_MAX);
         let message = with_timeout(wait, mailbox.messages.next()).await;
         match message {
             None => relay.step(RelayInput::Tick, None),
@@ -102,10 +105,10 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
 impl RunningRelay {
     /// `body` are the bytes of `ClientReply::Chunk`.
     fn step(&mut self, input: RelayInput, body: Option<OutBody>) {
-        let now_us = self.core.clock.now().mono.as_micros();
+        let now = self.core.clock.mono();
         let mut actions = Vec::new();
-        self.session.step(now_us, input, &mut actions);
-        self.report_us = self.report_us.min(now_us + RELAY_REPORT_US);
+        self.session.step(now.as_micros(), input, &mut actions);
+        self.report_at.get_or_insert(now + RELAY_REPORT_INTERVAL);
         for action in actions {
             match action {
                 SessionAction::Connect { connection, address, target, cluster } => {
@@ -174,11 +177,11 @@ impl RunningRelay {
     }
 
     /// Tells logic how it gets on, now and then.
-    fn report(&mut self, now_us: u64) {
-        if now_us < self.report_us {
+    fn report(&mut self, now: Timestamp) {
+        if self.report_at.is_none_or(|report_at| now < report_at) {
             return;
         }
-        self.report_us = u64::MAX;
+        self.report_at = None;
         let status = self.session.status();
         if status != self.reported {
             self.reported.clone_from(&status);

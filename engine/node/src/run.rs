@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use disk::descriptors::{self, ConnectionLimits};
 use disk::log_device::FlushMethod;
@@ -42,9 +42,7 @@ use crate::core::write_watchdog::WriteWatchdog;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::limits::{
-    BIND_PAUSE, BIND_TIMEOUT, PEER_CONNECTIONS_MAX, SHUTDOWN_TIMEOUT, STOP_SECONDS_MAX, WATCH_INTERVAL,
-};
+use crate::limits::{BIND_PAUSE, BIND_TIMEOUT, PEER_CONNECTIONS_MAX, SHUTDOWN_TIMEOUT, STOP_TIMEOUT, WATCH_INTERVAL};
 use crate::setup::{auto_join, first_start, growth, join, preflight, rejoin};
 use crate::stop::StopHandle;
 
@@ -401,11 +399,11 @@ fn supervise(
         }
     }
     shutdown.begin();
-    let deadline = Instant::now() + Duration::from_secs(STOP_SECONDS_MAX);
+    let deadline = Instant::now() + STOP_TIMEOUT;
     for CoreThread { core, handle } in threads {
         while !handle.is_finished() {
             if Instant::now() >= deadline {
-                return Err(NodeError::Stuck { core, seconds: STOP_SECONDS_MAX });
+                return Err(NodeError::Stuck { core, seconds: STOP_TIMEOUT.as_secs() });
             }
             thread::sleep(WATCH_INTERVAL);
         }

@@ -23,7 +23,7 @@ use proto::limits::SECTOR_BYTES;
 use crate::core::buffers::{BufferPurpose, BufferUse};
 use crate::core::file_creations::FileCreation;
 use crate::core::{Core, SmallWrite};
-use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL_US};
+use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -274,8 +274,7 @@ pub(crate) async fn write_bookmarks(core: Rc<Core>) {
 pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
     let mut next = FileId::default();
     while !core.writes.is_retired(drive) {
-        let due_us = core.clock.now().mono.as_micros() + SPACE_INTERVAL_US;
-        core.ticked.until(|| (core.clock.now().mono.as_micros() >= due_us).then_some(())).await;
+        core.sleep_by_ticks(SPACE_INTERVAL).await;
         if let Some(path) = core.chunks.missing(drive, &mut next).await {
             return drives::fail(&core, drive, &format!("{} was deleted, moved or unmounted", path.display()));
         }

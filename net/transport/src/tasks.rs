@@ -61,6 +61,11 @@ impl Notify {
         .await
     }
 
+    /// Waits until `condition` is true. Checks it at once and after each `notify`.
+    pub async fn until_true(&self, mut condition: impl FnMut() -> bool) {
+        self.until(|| if condition() { Some(()) } else { None }).await;
+    }
+
     /// The next `notify` wakes the task that polls now.
     pub(crate) fn register(&self, context: &Context<'_>) {
         let mut waiting = self.waiting.borrow_mut();

@@ -13,7 +13,6 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use transport::{AcceptedConnection, sleep};
 
@@ -39,7 +38,7 @@ pub struct Handover {
 /// Keeps the logic told of `Handover::traffic`.
 pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
     loop {
-        sleep(Duration::from_micros(proto::time::micros(REPORT_INTERVAL) / 2)).await;
+        sleep(REPORT_INTERVAL / 2).await;
         let (received, sent) = traffic();
         if received + sent > 0 {
             core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes: 0, sent }));

@@ -91,8 +91,8 @@ impl<'a> UploadBuffers<'a> {
         };
         let settled = || match slow.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
             Some(SlowChunkState::Arriving(_)) => None,
-            Some(SlowChunkState::Interrupted { prefix, since_us, .. }) => {
-                *since_us = self.core.clock.now().mono.as_micros();
+            Some(SlowChunkState::Interrupted { prefix, since, .. }) => {
+                *since = self.core.clock.mono();
                 Some(Some(*prefix))
             }
             None => Some(None),
@@ -141,7 +141,7 @@ impl BufferSource for UploadBuffers<'_> {
     fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
         let slow = &self.core.slow_chunks;
         if let Some(own) = slow.chunks.borrow_mut().get_mut(&self.conn) {
-            own.state = SlowChunkState::Interrupted { prefix, chunk, since_us: self.core.clock.now().mono.as_micros() };
+            own.state = SlowChunkState::Interrupted { prefix, chunk, since: self.core.clock.mono() };
         }
         self.is_slow.set(false);
         slow.changed.notify();

@@ -11,6 +11,7 @@ use rustix::time::{
 };
 
 use logic::io::events::Now;
+use proto::time::{Timestamp, WallTime};
 
 /// Gives each step its time: monotonic microseconds since the clock was made, and the wall clock.
 #[derive(Clone, Copy, Debug)]
@@ -23,17 +24,16 @@ impl CoreClock {
         CoreClock { start: Instant::now() }
     }
 
+    /// Reads both clocks, for a step of logic.
     pub(crate) fn now(&self) -> Now {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        Now {
-            mono: proto::time::Timestamp::from_micros(micros(self.start.elapsed())),
-            wall: proto::time::WallTime::from_millis(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)),
-        }
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+        Now { mono: self.mono(), wall: WallTime::ZERO + since_epoch }
     }
-}
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+    /// Reads only the monotonic clock.
+    pub(crate) fn mono(&self) -> Timestamp {
+        Timestamp::ZERO + self.start.elapsed()
+    }
 }
 
 /// Ticks at a fixed interval. A core that was paused for long gets one tick, not all that it missed: logic relies on
@@ -94,7 +94,7 @@ mod tests {
         let clock = CoreClock::start();
         let first = clock.now();
         let second = clock.now();
-        assert!(first.mono.as_micros() <= second.mono.as_micros());
+        assert!(first.mono <= second.mono);
         assert!(second.wall.as_millis() > 1_600_000_000_000, "after 2020");
     }
 }

@@ -1,7 +1,8 @@
-//! What a core has under way on each drive, so that it can stop waiting for one that hangs.
+//! What a core has under way on each drive, so that it can stop waiting for one that is_hung.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use disk::chunk_scan::ChunkScan;
 
@@ -10,7 +11,7 @@ use logic::io::limits::TICK;
 
 use crate::core::buffers::BufferUse;
 use crate::core::read_watchdog::ReadWatchdog;
-use crate::limits::DRIVE_HANGS_US;
+use crate::limits::DRIVE_HANG_TIMEOUT;
 
 /// One drive, as one core uses it.
 #[derive(Default)]
@@ -29,7 +30,7 @@ pub(crate) struct CoreDrive {
 #[derive(Default)]
 pub(crate) struct WriteActivity {
     under_way: Cell<u32>,
-    silent_us: Cell<u64>,
+    silent_for: Cell<Duration>,
 }
 
 /// An operation, which ends when this is dropped.
@@ -43,18 +44,18 @@ impl WriteActivity {
 
     pub(crate) fn on_tick(&self) {
         if self.under_way.get() > 0 {
-            self.silent_us.update(|silent_us| silent_us + proto::time::micros(TICK));
+            self.silent_for.update(|silent_for| silent_for + TICK);
         }
     }
 
-    pub(crate) fn hangs(&self) -> bool {
-        self.silent_us.get() >= DRIVE_HANGS_US
+    pub(crate) fn is_hung(&self) -> bool {
+        self.silent_for.get() >= DRIVE_HANG_TIMEOUT
     }
 }
 
 impl Drop for WriteActivityGuard<'_> {
     fn drop(&mut self) {
         self.0.under_way.update(|count| count - 1);
-        self.0.silent_us.set(0);
+        self.0.silent_for.set(Duration::ZERO);
     }
 }

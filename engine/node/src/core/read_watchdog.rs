@@ -1,6 +1,6 @@
 //! The reads that one core has under way on one drive, so that it can stop waiting for those that never end.
 //!
-//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANGS_US`. So a long queue on a slow drive
+//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANG_TIMEOUT`. So a long queue on a slow drive
 //! is waited for, but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the
 //! process is not blamed on the drive.
 //!
@@ -8,12 +8,13 @@
 //! ends, and its result is dropped then: the place may have been given to another chunk.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use logic::io::events::{Extent, SegmentId, SnapshotFile, Ticket};
 use logic::io::limits::TICK;
 
 use crate::core::read_faults::LateRead;
-use crate::limits::{DRIVE_HANGS_US, LATE_READS_MAX};
+use crate::limits::{DRIVE_HANG_TIMEOUT, LATE_READS_MAX};
 
 /// An `Effect::ChunkRead`.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +54,7 @@ pub(crate) struct ReadWatchdog {
 
 struct PendingRead {
     target: ReadTarget,
-    silent_us: u64,
+    silent_for: Duration,
 }
 
 impl ReadTarget {
@@ -82,7 +83,7 @@ impl ReadWatchdog {
         }
         let id = self.next;
         self.next.0 += 1;
-        self.awaited.insert(id, PendingRead { target, silent_us: 0 });
+        self.awaited.insert(id, PendingRead { target, silent_for: Duration::ZERO });
         Ok(id)
     }
 
@@ -99,8 +100,8 @@ impl ReadWatchdog {
         let earliest_ended = self.earliest_ended.take();
         let is_late = |id: &ReadId, read: &mut PendingRead| {
             let has_moved_up = earliest_ended.is_some_and(|ended| ended < *id);
-            read.silent_us = if has_moved_up { 0 } else { read.silent_us + proto::time::micros(TICK) };
-            read.silent_us >= DRIVE_HANGS_US
+            read.silent_for = if has_moved_up { Duration::ZERO } else { read.silent_for + TICK };
+            read.silent_for >= DRIVE_HANG_TIMEOUT
         };
         for (id, PendingRead { target, .. }) in self.awaited.extract_if(.., is_late) {
             self.is_silent = true;
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
     use crate::core::read_faults::ReadFaults;
 
-    const TIMEOUT_TICKS: u64 = DRIVE_HANGS_US / proto::time::micros(TICK);
+    const TIMEOUT_TICKS: u64 = (DRIVE_HANG_TIMEOUT.as_micros() / TICK.as_micros()) as u64;
 
     fn chunk(block: u32) -> ReadTarget {
         let extent = Extent { file: FileId(1), block, blocks: 1 };

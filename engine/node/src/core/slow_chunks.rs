@@ -9,8 +9,9 @@ use transport::{Notify, SendQueue};
 use logic::io::events::{Caller, ConnId};
 use proto::frame::BodyPrefix;
 use proto::ids::ImageId;
+use proto::time::Timestamp;
 
-use crate::limits::{PARTIAL_CHUNK_US, SLOW_CHUNKS_MAX};
+use crate::limits::{PARTIAL_CHUNK_TTL, SLOW_CHUNKS_MAX};
 
 /// The slow chunks of one core: at most one for each connection, open or not.
 pub(crate) struct SlowChunks {
@@ -27,14 +28,14 @@ pub(crate) struct SlowChunk {
 
 pub(crate) enum SlowChunkState {
     Arriving(SendQueue),
-    Interrupted { prefix: BodyPrefix, chunk: ChunkBuffer, since_us: u64 },
+    Interrupted { prefix: BodyPrefix, chunk: ChunkBuffer, since: Timestamp },
 }
 
 impl SlowChunk {
-    fn interrupted_us(&self) -> Option<u64> {
+    fn interrupted_at(&self) -> Option<Timestamp> {
         match self.state {
             SlowChunkState::Arriving(_) => None,
-            SlowChunkState::Interrupted { since_us, .. } => Some(since_us),
+            SlowChunkState::Interrupted { since, .. } => Some(since),
         }
     }
 }
@@ -47,9 +48,9 @@ impl SlowChunks {
     }
 
     /// Drops what nobody has continued.
-    pub(crate) fn expire(&self, now_us: u64) {
+    pub(crate) fn expire(&self, now: Timestamp) {
         self.chunks.borrow_mut().retain(|_, slow| {
-            slow.interrupted_us().is_none_or(|interrupted_us| now_us < interrupted_us + PARTIAL_CHUNK_US)
+            slow.interrupted_at().is_none_or(|interrupted_at| now < interrupted_at + PARTIAL_CHUNK_TTL)
         });
     }
 
@@ -62,7 +63,7 @@ impl SlowChunks {
             return true;
         }
         let others = chunks.iter().filter(|(_, slow)| !is_over || slow.caller == caller);
-        let oldest = others.filter_map(|(conn, slow)| Some((slow.interrupted_us()?, *conn))).min();
+        let oldest = others.filter_map(|(conn, slow)| Some((slow.interrupted_at()?, *conn))).min();
         oldest.is_some_and(|(_, conn)| chunks.remove(&conn).is_some())
     }
 }

@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use logic::io::events::DriveId;
 use logic::io::limits::DISK_HANG_TIMEOUT;
+use proto::time::Timestamp;
 
 use crate::core::clock::CoreClock;
 
@@ -24,7 +26,8 @@ pub(crate) struct WriteWatchdog {
 struct DriveWrites {
     under_way: AtomicU64,
     is_retired: AtomicBool,
-    last_activity_us: AtomicU64, // when one ended, or the first one began
+    /// A `Timestamp`: when a write last ended, or the first of those under way began.
+    last_activity_us: AtomicU64,
 }
 
 /// A write that is under way.
@@ -46,7 +49,8 @@ impl WriteWatchdog {
     pub(crate) fn begin(&self, drive: DriveId) -> WatchedWrite<'_> {
         let write = WatchedWrite { clock: self.clock, drive: &self.drives[&drive] };
         if write.drive.under_way.load(Ordering::Relaxed) == 0 {
-            write.note_activity(); // Before it counts, or another core could take a quiet disk for one that hangs.
+            // Before the write counts, or another core could take an idle disk for a hung one.
+            write.drive.note_activity(self.clock.mono());
         }
         write.drive.under_way.fetch_add(1, Ordering::Release);
         write
@@ -54,22 +58,22 @@ impl WriteWatchdog {
 
     /// Whether a disk hangs.
     pub(crate) fn is_hung(&self) -> bool {
-        self.is_hung_at(self.clock.now().mono.as_micros())
+        self.is_hung_at(self.clock.mono())
     }
 
     /// Whether the disk of the data directory hangs.
     pub(crate) fn is_data_dir_hung(&self) -> bool {
-        self.drives[&DriveId(0)].is_hung_at(self.clock.now().mono.as_micros())
+        self.drives[&DriveId(0)].is_hung_at(self.clock.mono())
     }
 
     /// A file was made on this drive, which shows that it works.
     pub(crate) fn note_new_file(&self, drive: DriveId) {
-        self.drives[&drive].last_activity_us.store(self.clock.now().mono.as_micros(), Ordering::Release);
+        self.drives[&drive].note_activity(self.clock.mono());
     }
 
     /// How long no core has had news of this drive.
-    pub(crate) fn silent_us(&self, drive: DriveId) -> u64 {
-        self.clock.now().mono.as_micros().saturating_sub(self.drives[&drive].last_activity_us.load(Ordering::Acquire))
+    pub(crate) fn silent_for(&self, drive: DriveId) -> Duration {
+        self.clock.mono() - self.drives[&drive].last_activity()
     }
 
     /// No core may confirm a write on this drive any more. Returns whether that is news.
@@ -81,35 +85,37 @@ impl WriteWatchdog {
         self.drives[&drive].is_retired.load(Ordering::Acquire)
     }
 
-    fn is_hung_at(&self, now_us: u64) -> bool {
-        self.drives.values().any(|drive| drive.is_hung_at(now_us))
+    fn is_hung_at(&self, now: Timestamp) -> bool {
+        self.drives.values().any(|drive| drive.is_hung_at(now))
     }
 }
 
 impl DriveWrites {
-    fn is_hung_at(&self, now_us: u64) -> bool {
-        self.under_way.load(Ordering::Acquire) > 0
-            && now_us >= self.last_activity_us.load(Ordering::Acquire) + proto::time::micros(DISK_HANG_TIMEOUT)
-            && !self.is_retired.load(Ordering::Acquire)
+    fn last_activity(&self) -> Timestamp {
+        Timestamp::from_micros(self.last_activity_us.load(Ordering::Acquire))
     }
-}
 
-impl WatchedWrite<'_> {
-    fn note_activity(&self) {
-        self.drive.last_activity_us.store(self.clock.now().mono.as_micros(), Ordering::Release);
+    fn note_activity(&self, now: Timestamp) {
+        self.last_activity_us.store(now.as_micros(), Ordering::Release);
+    }
+
+    fn is_hung_at(&self, now: Timestamp) -> bool {
+        self.under_way.load(Ordering::Acquire) > 0
+            && now >= self.last_activity() + DISK_HANG_TIMEOUT
+            && !self.is_retired.load(Ordering::Acquire)
     }
 }
 
 impl Drop for WatchedWrite<'_> {
     fn drop(&mut self) {
-        self.note_activity();
+        self.drive.note_activity(self.clock.mono());
         self.drive.under_way.fetch_sub(1, Ordering::Release);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering::Relaxed;
+    use std::time::Duration;
 
     use logic::io::events::DriveId;
     use logic::io::limits::DISK_HANG_TIMEOUT;
@@ -121,30 +127,30 @@ mod tests {
     fn work_of_any_core_ends_the_silence_of_a_drive() {
         let writes = WriteWatchdog::new(CoreClock::start(), [DriveId(0), DriveId(1), DriveId(2)]);
         let other_core = writes.clone();
-        std::thread::sleep(std::time::Duration::from_millis(2));
+        std::thread::sleep(Duration::from_millis(2));
         drop(other_core.begin(DriveId(1)));
         other_core.note_new_file(DriveId(2));
-        let [idle, written, extended] = [0, 1, 2].map(|id| writes.drives[&DriveId(id)].last_activity_us.load(Relaxed));
+        let [idle, written, extended] = [0, 1, 2].map(|id| writes.drives[&DriveId(id)].last_activity());
         assert!(idle < written && idle < extended);
-        assert!(writes.silent_us(DriveId(0)) >= 2000);
+        assert!(writes.silent_for(DriveId(0)) >= Duration::from_millis(2));
     }
 
     #[test]
     fn disk_hangs_when_writes_are_under_way_and_none_ends() {
         let writes = WriteWatchdog::new(CoreClock::start(), [DriveId(0), DriveId(3)]);
-        let later_us = || writes.clock.now().mono.as_micros() + proto::time::micros(DISK_HANG_TIMEOUT);
-        assert!(!writes.is_hung_at(later_us()), "nothing is under way");
+        let later = || writes.clock.mono() + DISK_HANG_TIMEOUT;
+        assert!(!writes.is_hung_at(later()), "nothing is under way");
         let (one, other) = (writes.begin(DriveId(3)), writes.begin(DriveId(3)));
         assert!(!writes.is_hung(), "they began just now");
-        let hung_us = later_us();
-        assert!(writes.is_hung_at(hung_us));
-        while writes.clock.now().mono.as_micros() <= hung_us - proto::time::micros(DISK_HANG_TIMEOUT) {}
+        let hung_at = later();
+        assert!(writes.is_hung_at(hung_at));
+        while writes.clock.mono() <= hung_at - DISK_HANG_TIMEOUT {}
         drop(writes.begin(DriveId(0)));
-        assert!(writes.is_hung_at(hung_us), "only another drive works");
+        assert!(writes.is_hung_at(hung_at), "only another drive works");
         drop(one);
-        assert!(!writes.is_hung_at(hung_us), "one ended since");
-        assert!(writes.is_hung_at(later_us()));
+        assert!(!writes.is_hung_at(hung_at), "one ended since");
+        assert!(writes.is_hung_at(later()));
         drop(other);
-        assert!(!writes.is_hung_at(later_us()));
+        assert!(!writes.is_hung_at(later()));
     }
 }

@@ -54,7 +54,7 @@ fn keep_advancing(dir: Arc<DataDir>, drive: DriveId, writes: &WriteWatchdog, sto
     let mut advanced: Option<Instant> = None;
     let mut is_last = false;
     loop {
-        let silent = Duration::from_micros(writes.silent_us(drive));
+        let silent = writes.silent_for(drive);
         if advanced.is_none_or(|at| silent < at.elapsed()) && !writes.is_retired(drive) {
             advanced = Some(Instant::now());
             // The cores find out what is wrong with a drive.

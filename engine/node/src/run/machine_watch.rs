@@ -13,7 +13,7 @@ use proto::condition::FAULTS_MAX;
 
 use crate::core::Core;
 use crate::core::read_faults::ReadFaults;
-use crate::limits::SPACE_INTERVAL_US;
+use crate::limits::SPACE_INTERVAL;
 
 /// Tells logic of every change, for the status. `key` is the node's key file.
 pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
@@ -24,8 +24,7 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     let small: Vec<PathBuf> = small.into_iter().chain(key).collect();
     let mut is_original = false;
     loop {
-        let due_us = core.clock.now().mono.as_micros() + SPACE_INTERVAL_US;
-        core.ticked.until(|| (core.clock.now().mono.as_micros() >= due_us).then_some(())).await;
+        core.sleep_by_ticks(SPACE_INTERVAL).await;
         let own = log_and_snapshot_paths(&core);
         let paths: Vec<PathBuf> = own.iter().chain(&small).cloned().collect();
         if !is_original && core.view().has_leader && !core.view().is_unsettled {

@@ -3,13 +3,12 @@
 //! ```text
 //! wait for an input -> step each, carry out the effects, take new inputs ... -> Turn -> carry out -> again
 //! ```
-//! A turn ends when no input is left, or after `TURN_US`. The executor then handles I/O before the next turn.
+//! A turn ends when no input is left, or after `TURN_TIME_MAX`. The executor then handles I/O before the next turn.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use transport::{SocketTraffic, sleep, yield_to_io};
 
@@ -19,42 +18,49 @@ use logic::io::traffic::NetworkBytes;
 use logic::shard::Shard;
 use proto::discards::{DiscardReason, Discards};
 use proto::ids::CoreId;
+use proto::time::Timestamp;
 
 use crate::core::Core;
 use crate::core::clock::Ticker;
-use crate::limits::{CLOCK_INPUTS, HANG_POLL_INTERVAL, TURN_INPUTS_MAX, TURN_US};
+use crate::limits::{CLOCK_INPUTS, HANG_POLL_INTERVAL, TURN_INPUTS_MAX, TURN_TIME_MAX};
 use crate::run::effects::execute;
 use crate::storage::drives;
 
 /// Runs the shard until the node ends.
 pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
     let (mut taken, mut effects) = (VecDeque::new(), Vec::new());
-    let mut busy_since_us = core.clock.now().mono.as_micros();
+    let mut busy_since = core.clock.mono();
     loop {
         if taken.is_empty() && core.inputs.is_empty() {
             core.inputs.wait().await;
-            busy_since_us = core.clock.now().mono.as_micros();
+            busy_since = core.clock.mono();
         }
         if core.shutdown.is_due() {
             return;
         }
         if core.writes.is_hung() {
             pause(core).await;
-            busy_since_us = core.clock.now().mono.as_micros();
+            busy_since = core.clock.mono();
             continue;
         }
-        turn(core, shard, &mut taken, &mut effects, busy_since_us + TURN_US);
-        let is_late = core.clock.now().mono.as_micros() >= busy_since_us + TURN_US;
+        turn(core, shard, &mut taken, &mut effects, busy_since + TURN_TIME_MAX);
+        let is_late = core.clock.mono() >= busy_since + TURN_TIME_MAX;
         if is_late && !(taken.is_empty() && core.inputs.is_empty()) {
             yield_to_io().await;
-            busy_since_us = core.clock.now().mono.as_micros();
+            busy_since = core.clock.mono();
         }
     }
 }
 
-/// Passes the waiting inputs to logic, and those that they cause at once, until `end_us`. Then lets logic send what it
+/// Passes the waiting inputs to logic, and those that they cause at once, until `deadline`. Then lets logic send what it
 /// gathered.
-fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects: &mut Vec<Effect>, end_us: u64) {
+fn turn(
+    core: &Rc<Core>,
+    shard: &mut Shard,
+    taken: &mut VecDeque<Input>,
+    effects: &mut Vec<Effect>,
+    deadline: Timestamp,
+) {
     core.buffers.collect_loans();
     let mut now = core.clock.now();
     for count in 1.. {
@@ -67,11 +73,11 @@ fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects
         }
         shard.step(now, input, effects);
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
-        // `end_us`.
-        if taken.is_empty() || now.mono.as_micros() >= end_us {
+        // `deadline`.
+        if taken.is_empty() || now.mono >= deadline {
             execute(core, effects);
         }
-        if now.mono.as_micros() >= end_us || core.shutdown.is_due() {
+        if now.mono >= deadline || core.shutdown.is_due() {
             break;
         }
     }
@@ -81,7 +87,7 @@ fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects
 
 /// Waits until the disk works again, or the node must end.
 async fn pause(core: &Core) {
-    let seconds = proto::time::micros(DISK_HANG_TIMEOUT) / 1_000_000;
+    let seconds = DISK_HANG_TIMEOUT.as_secs();
     let logs = core.me.core.0 == 0;
     if logs {
         tracing::error!(
@@ -105,7 +111,7 @@ pub(crate) async fn tick(core: Rc<Core>) {
 }
 
 async fn send_ticks(core: &Core) -> io::Result<Infallible> {
-    let ticks = Ticker::start(Duration::from_micros(proto::time::micros(TICK)))?;
+    let ticks = Ticker::start(TICK)?;
     let mut reported = Discards::default();
     loop {
         ticks.next().await?;
@@ -122,7 +128,7 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
             core.inputs.push(Input::End);
         }
         core.inputs.push(Input::Tick);
-        core.slow_chunks.expire(core.clock.now().mono.as_micros());
+        core.slow_chunks.expire(core.clock.mono());
         core.peers.close_stalled();
         drives::on_tick(core);
         core.ticked.notify();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
 use std::thread;
+use std::time::Duration;
 
 use disk::chunk_files::ChunkOpenError;
 use disk::chunk_scan::ChunkScan;
@@ -15,7 +16,7 @@ use logic::io::limits::TICK;
 use crate::core::Core;
 use crate::core::buffers::BufferUse;
 use crate::core::read_faults::LateRead;
-use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANGS_US, SCAN_PAUSE};
+use crate::limits::{DRIVE_HANG_TIMEOUT, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANG_TIMEOUT, SCAN_PAUSE};
 use crate::storage::reads;
 
 /// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
@@ -56,9 +57,9 @@ pub(crate) fn on_tick(core: &Core) {
         }
         if core.writes.is_retired(id) {
             report_retired(core, id);
-        } else if drive.writing.hangs() && core.writes.silent_us(id) >= DRIVE_HANGS_US {
+        } else if drive.writing.is_hung() && core.writes.silent_for(id) >= DRIVE_HANG_TIMEOUT {
             // One core's wait alone proves nothing: the drive may be busy with the others.
-            fail(core, id, &format!("it has finished no write for {} s", DRIVE_HANGS_US / 1_000_000));
+            fail(core, id, &format!("it has finished no write for {} s", DRIVE_HANG_TIMEOUT.as_secs()));
         }
     }
 }
@@ -76,7 +77,7 @@ struct ScanWatchdog {
     /// Where its thread is; `NO_FILE` while it lists them.
     file: Arc<AtomicU64>,
     seen: u64,
-    silent_us: u64,
+    silent_for: Duration,
     late: Option<LateRead>,
 }
 
@@ -86,11 +87,11 @@ impl ScanWatchdog {
     fn on_tick(&mut self, core: &Core, drive: DriveId) {
         let file = self.file.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.seen, file) != file {
-            self.silent_us = 0;
+            self.silent_for = Duration::ZERO;
             self.late = None;
         }
-        self.silent_us += proto::time::micros(TICK);
-        if self.silent_us >= SCAN_HANGS_US && self.late.is_none() {
+        self.silent_for += TICK;
+        if self.silent_for >= SCAN_HANG_TIMEOUT && self.late.is_none() {
             let path =
                 if file == NO_FILE { core.dir.drive_path(drive).to_owned() } else { core.chunks.path(FileId(file)) };
             self.late = Some(core.read_faults.note_late(drive, path));

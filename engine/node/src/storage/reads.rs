@@ -15,7 +15,7 @@ use proto::checksum::ChunkChecksums;
 use crate::core::Core;
 use crate::core::buffers::FilledBuffer;
 use crate::core::read_watchdog::{ChunkRead, ReadId, ReadTarget};
-use crate::limits::{DRIVE_HANGS_US, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
+use crate::limits::{DRIVE_HANG_TIMEOUT, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
 
 /// Reads chunks. Small ones that follow each other on disk share a request.
 pub(crate) fn chunks(core: &Rc<Core>, reads: &[ChunkRead]) {
@@ -77,7 +77,7 @@ pub(super) fn on_tick(core: &Core, drive: DriveId) {
             tracing::error!(
                 path = %path.display(),
                 "a read has not ended for {} s; using other copies. Check the disk (`dmesg`)",
-                DRIVE_HANGS_US / 1_000_000
+                DRIVE_HANG_TIMEOUT.as_secs()
             );
         }
         fail(core, target);
