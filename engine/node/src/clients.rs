@@ -21,12 +21,12 @@ use std::rc::Rc;
 
 use futures_lite::future::or;
 use transport::{
-    AcceptedConnection, CreditMeter, FrameReader, Listener, PairAcceptor, RawStream, ReadError, ReceivedBody,
-    ReceivedFrame, SendQueue, SendQueueLimits, sleep,
+    AcceptedConnection, CreditMeter, FrameReader, Listener, PairAcceptor, ReadError, ReceivedBody, ReceivedFrame,
+    SendQueue, SendQueueLimits, sleep,
 };
 
 use heliograph::connecting::in_process::InProcessNode;
-use logic::io::events::{Caller, ConnId, Input};
+use logic::io::events::{Body, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::codec::{DecodeError, decode_body_prefix, decode_client_request};
 use proto::discards::DiscardReason;
@@ -36,7 +36,7 @@ use proto::refusal::Refusal;
 use proto::versions::Version;
 
 use self::handover::Handover;
-use self::proxy::Proxy;
+use self::proxy::{Proxy, ProxyClient};
 use self::upload_buffers::{ClientBuffer, UploadBuffers};
 use crate::core::balancer::Assignment;
 use crate::core::buffers::{FilledBuffer, SenderCredit};
@@ -144,7 +144,7 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let distrusted = until_distrusted(core.keys.as_ref(), &accepted);
     let share = match core.shares.take(caller) {
         Ok(share) => share,
-        Err(why) => return refuse(core, accepted, Refusal::Busy, &why).await,
+        Err(error) => return refuse(core, accepted, Refusal::Busy, &error.to_string()).await,
     };
     let connection = match accepted.into_connection() {
         Ok(connection) => connection,
@@ -154,10 +154,13 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let meter = CreditMeter::new(UPLOAD_CREDIT_BYTES);
     let reader = connection.reader(FrameLimits::CLIENT_REQUEST).with_credit(meter.clone());
     let reader = reader.with_keepalive(keepalive(&core, conn, &meter));
-    let upload = UploadBuffers::new(&core, (conn, caller), share, &send_queue);
+    let upload = UploadBuffers::new(&core, conn, caller, share, &send_queue);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
     let registered = RegisteredClient::new(&core, conn, &send_queue, assignment);
-    let proxyable = forwarded.is_none().then(|| (connection.raw(), caller, version));
+    let proxyable = match forwarded {
+        None => Some(ProxyClient { stream: connection.raw(), caller, version }),
+        Some(_) => None,
+    };
     let reading =
         or(read(&core, registered, &send_queue, reader, &upload, proxyable), send_credit(&core, &send_queue, &meter));
     let revoked = async {
@@ -203,94 +206,99 @@ impl Drop for RegisteredClient {
     }
 }
 
-/// Passes the client's messages to logic. Ends when the connection ends. If the client breaks the protocol, sends it a
-/// failure and waits for the connection to be closed.
+/// How a client has broken the protocol. It gets this as a `Failure`.
+struct Violation {
+    refusal: Refusal,
+    text: String,
+}
+
+impl From<DecodeError> for Violation {
+    fn from(error: DecodeError) -> Violation {
+        Violation { refusal: error.refusal(), text: error.to_string() }
+    }
+}
+
+/// Passes the client's messages to logic until the connection ends. A client that breaks the protocol gets a
+/// `Failure`, and its connection is closed.
 ///
-/// `proxyable` is the connection, who made it and its protocol, unless another node has passed it on already.
+/// `proxyable` is `None` if another node is already this connection's proxy.
 async fn read(
     core: &Rc<Core>,
     mut registered: RegisteredClient,
     send_queue: &SendQueue,
     mut reader: FrameReader,
     upload: &UploadBuffers<'_>,
-    mut proxyable: Option<(RawStream, Caller, Version)>,
+    mut proxyable: Option<ProxyClient>,
 ) -> ReadError {
     let conn = registered.conn;
-    loop {
-        let violation = match reader.next(upload).await {
-            Ok(frame) if frame.header.kind() == FrameKind::LinkKept => {
-                match decode_body_prefix(&frame.header, frame.meta) {
-                    Ok(kept) => {
-                        send_queue.omit(kept);
-                        continue;
-                    }
-                    Err(error) => malformed(&error),
-                }
-            }
-            Ok(frame) => match decode_input(core, conn, frame, upload).await {
-                Ok(input) => {
-                    // Only at the first request: after that, logic may have something to say on this connection.
-                    if let Some((client, caller, version)) = proxyable.take()
-                        && core.replies.take_welcome(conn)
-                        && let Input::Client { message: first @ ClientRequest::OpenInbox { name, .. }, .. } = &input
-                        && let Some(proxy) = Box::pin(Proxy::open(core, &client, name, (caller, version))).await
-                    {
-                        drop(registered);
-                        reader = reader.with_keepalive(|_| {}); // Only the home may write from now on.
-                        send_queue.drained_below(1).await;
-                        if !send_queue.is_closed() {
-                            Box::pin(proxy.run(core, (send_queue.body_prefix(), first.clone()), &mut reader, &client))
-                                .await;
-                        }
-                        send_queue.close();
-                        return future::pending().await;
-                    }
-                    if let Input::Client { message: ClientRequest::Peek { .. }, .. } = &input {
-                        // One piece at a time: who does not read must not fill the memory.
-                        send_queue.drained_below(1).await;
-                    } else if let Input::Client { message: ClientRequest::Begin(begin), .. } = &input
-                        && begin.resumes
-                    {
-                        upload.offer_prefix(begin.image).await;
-                    } else if let Input::Client { message: ClientRequest::Locate { name }, .. } = &input {
-                        registered.assignment.on_locate(name);
-                    }
-                    core.inputs.push_bounded(input).await;
-                    if core.replies.take_throttle(conn) {
-                        sleep(CLIENT_THROTTLE).await;
-                    }
-                    continue;
-                }
-                Err(violation) => violation,
-            },
+    let Violation { refusal, text } = loop {
+        let frame = match reader.next(upload).await {
+            Ok(frame) => frame,
             Err(error @ (ReadError::Closed | ReadError::Truncated | ReadError::TimedOut(_) | ReadError::Io(_))) => {
                 return error;
             }
-            Err(error) => (Refusal::BadRequest, error.to_string()),
+            Err(error) => break Violation { refusal: Refusal::BadRequest, text: error.to_string() },
         };
-        let (refusal, text) = violation;
-        core.discarded.count(DiscardReason::Invalid);
-        tracing::debug!(conn = conn.0, ?refusal, text, "a client broke the protocol");
-        // Fails only if the client does not read its replies either.
-        let _ = core.replies.queue(send_queue, &failure(refusal, &text), None);
-        send_queue.close();
-        return future::pending().await;
-    }
+        if frame.header.kind() == FrameKind::LinkKept {
+            match decode_body_prefix(&frame.header, frame.meta) {
+                Ok(prefix) => send_queue.omit(prefix),
+                Err(error) => break error.into(),
+            }
+            continue;
+        }
+        let (message, body) = match decode_request(core, frame, upload).await {
+            Ok(request) => request,
+            Err(violation) => break violation,
+        };
+        // Only at the first request: after that, logic may have something to say on this connection.
+        if let Some(client) = proxyable.take()
+            && core.replies.take_welcome(conn)
+            && let ClientRequest::OpenInbox { name, .. } = &message
+            && let Some(proxy) = Box::pin(Proxy::open(core, &client, name)).await
+        {
+            drop(registered);
+            reader = reader.with_keepalive(|_| {}); // Only the home may write from now on.
+            send_queue.drained_below(1).await;
+            if !send_queue.is_closed() {
+                Box::pin(proxy.run(core, send_queue.body_prefix(), message, &mut reader, &client.stream)).await;
+            }
+            send_queue.close();
+            return future::pending().await;
+        }
+        if let ClientRequest::Peek { .. } = &message {
+            // One chunk at a time, so that a client which does not read cannot fill the memory.
+            send_queue.drained_below(1).await;
+        } else if let ClientRequest::Begin(begin) = &message
+            && begin.resumes
+        {
+            upload.offer_prefix(begin.image).await;
+        } else if let ClientRequest::Locate { name } = &message {
+            registered.assignment.on_locate(name);
+        }
+        core.inputs.push_bounded(Input::Client { conn, message, body }).await;
+        if core.replies.take_throttle(conn) {
+            sleep(CLIENT_THROTTLE).await;
+        }
+    };
+    core.discarded.count(DiscardReason::Invalid);
+    tracing::debug!(conn = conn.0, ?refusal, text, "a client broke the protocol");
+    // Fails only if the client does not read its replies either.
+    let _ = core.replies.queue(send_queue, &failure(refusal, &text), None);
+    send_queue.close();
+    future::pending().await
 }
 
-fn malformed(error: &DecodeError) -> (Refusal, String) {
-    (error.refusal(), error.to_string())
-}
-
-async fn decode_input(
+/// Decodes a frame, and registers its body with the core's buffers.
+async fn decode_request(
     core: &Core,
-    conn: ConnId,
     frame: ReceivedFrame<'_, ClientBuffer>,
     upload: &UploadBuffers<'_>,
-) -> Result<Input, (Refusal, String)> {
-    let message = decode_client_request(&frame.header, frame.meta).map_err(|error| malformed(&error))?;
+) -> Result<(ClientRequest, Option<Body>), Violation> {
+    let message = decode_client_request(&frame.header, frame.meta)?;
     let body = match (&message, frame.body) {
-        (ClientRequest::Hello { .. }, _) => return Err((Refusal::NotMember, "a second hello".to_owned())),
+        (ClientRequest::Hello { .. }, _) => {
+            return Err(Violation { refusal: Refusal::NotMember, text: "a second hello".to_owned() });
+        }
         (ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }, Some(mut body)) => {
             upload.on_complete(&mut body.buffer).await;
             let ReceivedBody { buffer: ClientBuffer { chunk, share }, length, crc32, crc64, credit } = body;
@@ -299,7 +307,7 @@ async fn decode_input(
         // The frame's kind tells whether there is a body, and it matches the message.
         _ => None,
     };
-    Ok(Input::Client { conn, message, body })
+    Ok((message, body))
 }
 
 /// Grants the client new credit as its bytes are freed, and sends its pulses.

@@ -497,7 +497,8 @@ impl NodeConfig {
     }
 
     fn check_cpus(&self) -> Result<(), ConfigError> {
-        let named = cpus::parse(&self.cpus).map_err(|rule| invalid_value("cpus", &self.cpus, &rule))?.len();
+        let named =
+            cpus::parse(&self.cpus).map_err(|error| invalid_value("cpus", &self.cpus, &error.to_string()))?.len();
         if named == 0 && self.poll {
             return Err(invalid_value("poll", true, "needs CPUs that nothing else uses; name them with `cpus`"));
         }

@@ -13,6 +13,7 @@ pub(crate) mod drives;
 pub(crate) mod file_creations;
 pub(crate) mod forwarded_identity;
 pub(crate) mod inputs;
+pub(crate) mod membership;
 pub(crate) mod overflow;
 pub(crate) mod queue;
 pub(crate) mod read_faults;
@@ -37,7 +38,6 @@ use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
 use transport::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
 
 use logic::io::events::{CoreNote, DriveId, SnapshotFile, Ticket};
-use logic::io::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
@@ -54,6 +54,7 @@ use self::drives::CoreDrive;
 use self::file_creations::FileCreations;
 use self::forwarded_identity::ForwardedIdentity;
 use self::inputs::InputQueue;
+use self::membership::CoreMembership;
 use self::overflow::OverflowQueues;
 use self::queue::TaskQueue;
 use self::read_faults::ReadFaults;
@@ -120,25 +121,7 @@ pub(crate) enum SnapshotChange {
     Ballast { bytes: u64 },
 }
 
-/// Who this node is, as needed to check a handshake.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClusterMembership {
-    pub(crate) cluster: ClusterId,
-    pub(crate) incarnation: Incarnation,
-}
-
-/// The other nodes, as this core knows them.
-#[derive(Default)]
-pub(crate) struct KnownPeers {
-    /// Those whose connections are accepted.
-    pub(crate) accepted: Vec<NodeId>,
-    /// The newest one that logic was told.
-    pub(crate) view: Arc<View>,
-    /// Whether another node has opened a connection to this core since the start.
-    pub(crate) has_incoming_peer: bool,
-}
-
-/// One core.
+/// The parts of one core, which all its tasks share.
 pub(crate) struct Core {
     pub(crate) me: CoreAddress,
     pub(crate) cores: u16,
@@ -159,16 +142,13 @@ pub(crate) struct Core {
     pub(crate) balancer: CoreBalancer,
     pub(crate) peers: Peers,
     pub(crate) overflow: Rc<OverflowQueues>, // for room in the queues of `peers`
-    pub(crate) members: RefCell<KnownPeers>,
-    pub(crate) membership: Cell<ClusterMembership>,
-    pub(crate) membership_changed: transport::Notify,
-    pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused connections were reported to the operator
+    pub(crate) membership: CoreMembership,
     pub(crate) chunks: ChunkFiles,
     pub(crate) dir: DataDirView,
     pub(crate) drives: BTreeMap<DriveId, CoreDrive>,
     pub(crate) bookmark: Cell<Option<Vec<u8>>>, // the newest one, if it is still to be written
     pub(crate) group: Option<GroupFiles>,
-    pub(crate) revoked: RefCell<Vec<KeyId>>, // certificates that are not accepted, ascending
+
     pub(crate) shares: ClientShares,
     pub(crate) slow_chunks: SlowChunks,
     /// With keys, all connections are encrypted.
@@ -214,54 +194,20 @@ impl Core {
         }
     }
 
-    /// Whether connections from that node are accepted.
-    pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        self.members.borrow().accepted.contains(&node)
-    }
-
-    /// What logic knows about the cluster.
-    pub(crate) fn view(&self) -> Arc<View> {
-        Arc::clone(&self.members.borrow().view)
-    }
-
-    /// Looks at a note that is on its way to this core's logic.
-    pub(crate) fn on_note(&self, note: &CoreNote) {
-        if let CoreNote::View(view) = note {
-            self.members.borrow_mut().view = Arc::clone(view);
-        }
-    }
-
     /// Sets the address at which peers reach a node. From now on, the node counts as a member.
     pub(crate) fn set_peer_address(&self, node: NodeId, address: &str) {
         if node == self.me.node {
             return self.peers.advertise(address);
         }
         self.peers.set_address(node, address);
-        if !self.is_member(node) {
-            self.members.borrow_mut().accepted.push(node);
-        }
-    }
-
-    /// Connections whose certificate is among these end.
-    pub(crate) fn set_revoked(&self, keys: Vec<KeyId>) {
-        *self.revoked.borrow_mut() = keys;
-        self.membership_changed.notify();
-    }
-
-    /// Whether nodes with this certificate are not accepted any more.
-    pub(crate) fn is_revoked(&self, key: &KeyId) -> bool {
-        self.revoked.borrow().binary_search(key).is_ok()
+        self.membership.add_member(node);
     }
 
     /// The cluster is now known, or the node has a new incarnation: every connection is opened again with it.
     pub(crate) fn set_cluster(&self, cluster: ClusterId, incarnation: Incarnation) {
-        let known = self.membership.get();
-        if known.cluster == cluster && known.incarnation == incarnation {
-            return;
+        if self.membership.set_cluster(cluster, incarnation) {
+            self.peers.reset(cluster, incarnation);
+            self.overflow.forget_all();
         }
-        self.membership.set(ClusterMembership { cluster, incarnation });
-        self.peers.reset(cluster, incarnation);
-        self.overflow.forget_all();
-        self.membership_changed.notify();
     }
 }

@@ -11,20 +11,35 @@ use rustix::io::Errno;
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use transport::yield_to_io;
 
-/// Reads a list as `taskset` takes it, like "2-5,8". The order stays. An error is the rule that the text breaks.
-pub(crate) fn parse(text: &str) -> Result<Vec<usize>, String> {
-    let shape = || format!("must be a list of CPUs below {}, like \"2-5,8\"", CpuSet::MAX_CPU);
-    let number = |text: &str| text.trim().parse().ok().filter(|cpu| *cpu < CpuSet::MAX_CPU).ok_or_else(shape);
+/// Why a text is no list of CPUs. The message is the rule that it breaks.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CpuListError {
+    #[error("must be a list of CPUs below {}, like \"2-5,8\"", CpuSet::MAX_CPU)]
+    Malformed,
+    #[error("names CPU {cpu} twice; each event loop needs its own")]
+    Duplicate { cpu: usize },
+}
+
+/// Parses a list as `taskset` takes it, like "2-5,8", and keeps its order.
+pub(crate) fn parse(text: &str) -> Result<Vec<usize>, CpuListError> {
+    if text.is_empty() {
+        return Ok(Vec::new());
+    }
+    let number = |text: &str| match text.trim().parse::<usize>() {
+        Ok(cpu) if cpu < CpuSet::MAX_CPU => Ok(cpu),
+        _ => Err(CpuListError::Malformed),
+    };
     let mut cpus = Vec::new();
-    for part in text.split(',').filter(|_| !text.is_empty()) {
+    for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (usize, usize) = (number(first)?, number(last)?);
+        let first = number(first)?;
+        let last = number(last)?;
         if first > last {
-            return Err(shape());
+            return Err(CpuListError::Malformed);
         }
         for cpu in first..=last {
             if cpus.contains(&cpu) {
-                return Err(format!("names CPU {cpu} twice; each event loop needs its own"));
+                return Err(CpuListError::Duplicate { cpu });
             }
             cpus.push(cpu);
         }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::future;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -41,9 +40,7 @@ struct ExpiryWarning {
 #[derive(Debug, thiserror::Error)]
 enum KeyFileError {
     #[error(transparent)]
-    Read(#[from] io::Error),
-    #[error(transparent)]
-    Malformed(#[from] KeyError),
+    Invalid(#[from] KeyError),
     #[error("this key is not of node {0}: make one with `helio keys node {0}`", .node.0)]
     OtherNode { node: NodeId },
     #[error("{problem}")]

@@ -28,7 +28,6 @@ use crate::clients;
 use crate::core::buffer_pools;
 use crate::core::{Core, MeshItem};
 use crate::keys::{key_id, until_distrusted};
-use crate::limits::REFUSAL_WARNINGS_MAX;
 
 /// On core 0: passes a new connection to the core that it asks for.
 pub(crate) async fn dispatch(core: Rc<Core>, accepted: AcceptedConnection) {
@@ -53,17 +52,16 @@ pub(crate) async fn dispatch(core: Rc<Core>, accepted: AcceptedConnection) {
 /// Serves a connection on its core until it ends.
 pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
     let peer = accepted.peer;
-    let ours = core.membership.get().cluster;
+    let ours = core.membership.cluster();
     let certificate = accepted.certificate().cloned();
     let key = certificate.as_ref().map(|certificate| key_id(certificate));
-    let is_revoked = || key.is_some_and(|key| core.is_revoked(&key));
     let distrusted = until_distrusted(core.keys.as_ref(), &accepted);
     let check = |hello: &PeerHello| {
         let name = node_name(hello.source.node);
         if core.keys.is_some() && !certificate.is_some_and(|certificate| has_name(&certificate, &name)) {
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text: missing_key_text(hello.source.node) };
         }
-        if is_revoked() {
+        if key.is_some_and(|key| core.membership.is_revoked(&key)) {
             let text = format!(
                 "the key of {} was revoked; `helio keys node {}` makes a new one",
                 hello.source.node, hello.source.node.0
@@ -71,16 +69,16 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text };
         }
         // `clones` asks in this way. Another cluster or incarnation is not the original of whoever asks.
-        let is_other = ours != hello.cluster || core.membership.get().incarnation != hello.incarnation;
+        let is_other = ours != hello.cluster || core.membership.incarnation() != hello.incarnation;
         if hello.source == hello.target && hello.target == core.me && is_other {
             return PeerWelcome::Refused { refusal: Refusal::NotMember, text: "this is another node".to_owned() };
         }
-        check_hello(hello, core.me, (ours, core.view().enabled), core.is_member(hello.source.node))
+        check_hello(hello, core.me, ours, core.membership.view().enabled, core.membership.is_member(hello.source.node))
     };
     let incoming = match IncomingPeer::welcome(accepted, check).await {
-        Ok(link) => link,
+        Ok(incoming) => incoming,
         Err(error @ WelcomeError::Refused { source_address, .. }) => {
-            if is_first_refusal(&core, source_address.node) {
+            if core.membership.note_refusal(source_address.node) {
                 return tracing::warn!(%peer, %error, "refused a link");
             }
             return tracing::debug!(%peer, %error, "refused a link");
@@ -88,13 +86,14 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
         Err(error) => return tracing::debug!(%peer, %error, "lost a new link"),
     };
     let hello = incoming.hello().clone();
-    core.members.borrow_mut().has_incoming_peer = true;
+    core.membership.on_incoming_peer();
     core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
     let pool = core.pools.for_lane(hello.lane);
     let (inputs, at) = (core.inputs.clone(), hello.source);
     let incoming = match hello.lane {
-        Lane::Control if at.core == CoreId(0) => incoming.with_keepalive(|| {}), // Only the dialler waits for these bytes.
+        // Only the dialler waits for these bytes.
+        Lane::Control if at.core == CoreId(0) => incoming.with_keepalive(|| {}),
         Lane::Control => incoming,
         Lane::Store => incoming.with_keepalive(move || inputs.push(Input::StoreQueued { from: at })),
         Lane::Fetch => incoming.with_keepalive(move || inputs.push(Input::PeerKeepalive { at, lane: Lane::Fetch })),
@@ -108,8 +107,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
         }
         tracing::debug!(from = %hello.source, lane = ?hello.lane, ?end, ?stats, "a link ended");
     };
-    let outdated =
-        core.membership_changed.until(|| (core.membership.get().cluster != ours || is_revoked()).then_some(()));
+    let outdated = core.membership.until_outdated(ours, key);
     or(serving, or(outdated, distrusted)).await;
 }
 
@@ -124,23 +122,13 @@ fn announced(address: &str, peer: SocketAddr) -> String {
     }
 }
 
-/// Whether this is the first refusal of that node's connection. The node tries again and again, and so may anyone.
-fn is_first_refusal(core: &Core, node: NodeId) -> bool {
-    let mut refused = core.refused.borrow_mut();
-    let is_first_refusal = !refused.contains(&node) && refused.len() < REFUSAL_WARNINGS_MAX;
-    if is_first_refusal {
-        refused.push(node);
-    }
-    is_first_refusal
-}
-
 async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bootstrap: bool) {
     let IncomingMessage { from, incarnation, connection_number: incoming, message, body } = received;
     // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node was away.
     let is_allowed = matches!(message, PeerMessage::Bootstrap(_))
-        || !only_bootstrap && (core.is_member(from.node) || is_log_message(&message));
+        || !only_bootstrap && (core.membership.is_member(from.node) || is_log_message(&message));
     if !is_allowed {
-        let is_in_ring = !only_bootstrap && core.view().ring.member(from.node).is_some();
+        let is_in_ring = !only_bootstrap && core.membership.view().ring.member(from.node).is_some();
         return core.discarded.count(if is_in_ring { DiscardReason::MemberIgnored } else { DiscardReason::NotMember });
     }
     let body = match (&message, body) {
@@ -178,12 +166,7 @@ fn missing_key_text(node: NodeId) -> String {
     )
 }
 
-fn check_hello(
-    hello: &PeerHello,
-    me: CoreAddress,
-    (ours, enabled): (ClusterId, Version),
-    is_member: bool,
-) -> PeerWelcome {
+fn check_hello(hello: &PeerHello, me: CoreAddress, ours: ClusterId, enabled: Version, is_member: bool) -> PeerWelcome {
     let refused = |refusal, text: String| PeerWelcome::Refused { refusal, text };
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
     if let Some(text) = mismatch(hello.version_min..=hello.version_max, &hello.source.node.to_string()) {
@@ -254,7 +237,7 @@ mod tests {
     }
 
     fn check(hello: PeerHello, ours: ClusterId, is_member: bool, expected: &str) {
-        let said = match check_hello(&hello, ME, (ours, Version::CURRENT), is_member) {
+        let said = match check_hello(&hello, ME, ours, Version::CURRENT, is_member) {
             PeerWelcome::Welcome { version, cluster, credit } => {
                 assert_eq!((version, cluster), (PROTOCOL_VERSION_MAX, ours));
                 assert!(credit > 0);

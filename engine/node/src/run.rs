@@ -188,7 +188,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     let shutdown = NodeShutdown::new(stop);
     let clock = CoreClock::start();
     let writes = WriteWatchdog::new(clock, dir.view().drives().map(|(drive, _)| drive));
-    let handles = start_cores(&config, &dir, listeners, &params, (clock, &writes), &shutdown)?;
+    let handles = start_cores(&config, &dir, listeners, &params, clock, &writes, &shutdown)?;
     last_start::record(dir.view(), config.rejoin);
     if config.auto_join && begins && config.join.is_empty() {
         auto_join::end_if_cluster_exists(config.clone(), shutdown.clone());
@@ -204,19 +204,19 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
 #[derive(Clone)]
 struct NodeStartParams {
     keys: Option<TlsKeys>,
-    beginning: StartMode,
+    mode: StartMode,
     entropy: [u64; 4], // of core 0; a new data directory takes its nonce from it
 }
 
 impl NodeStartParams {
     fn new(config: &NodeConfig, keys: Option<TlsKeys>) -> Result<NodeStartParams, NodeError> {
-        let beginning = match (config.rejoin, config.join.is_empty()) {
+        let mode = match (config.rejoin, config.join.is_empty()) {
             (true, _) if config.lose => StartMode::ForceRejoin,
             (true, _) => StartMode::Rejoin,
             (false, true) => StartMode::Bootstrap,
             (false, false) => StartMode::Join,
         };
-        Ok(NodeStartParams { keys, beginning, entropy: random_seed()? })
+        Ok(NodeStartParams { keys, mode, entropy: random_seed()? })
     }
 }
 
@@ -229,12 +229,11 @@ fn ask_to_rejoin(
     stop: &StopHandle,
 ) -> Result<(), NodeError> {
     let config = NodeConfig { cpus: Default::default(), ..config.clone() };
-    let params = NodeStartParams { beginning: StartMode::RequestRejoin, ..params.clone() };
+    let params = NodeStartParams { mode: StartMode::RequestRejoin, ..params.clone() };
     let shutdown = NodeShutdown::new(stop.clone());
     let clock = CoreClock::start();
     let writes = WriteWatchdog::new(clock, scratch.view().drives().map(|(drive, _)| drive));
-    let threads =
-        start_cores(&config, &Arc::new(scratch), listeners.try_clone()?, &params, (clock, &writes), &shutdown)?;
+    let threads = start_cores(&config, &Arc::new(scratch), listeners.try_clone()?, &params, clock, &writes, &shutdown)?;
     let ended = supervise(threads, None, &shutdown);
     shutdown.take_failure().map_or(ended, Err)
 }
@@ -290,11 +289,12 @@ fn start_cores(
     dir: &Arc<DataDir>,
     listeners: Listeners,
     params: &NodeStartParams,
-    (clock, writes): (CoreClock, &WriteWatchdog),
+    clock: CoreClock,
+    writes: &WriteWatchdog,
     shutdown: &NodeShutdown,
 ) -> Result<Vec<CoreThread>, NodeError> {
     let cores = dir.view().cores();
-    let start = random_seed()?[0];
+    let boot_id = random_seed()?[0];
     let directory = last_start::detect_copy(dir.view());
     if directory == 0 {
         last_start::record_original(dir.view());
@@ -334,8 +334,8 @@ fn start_cores(
             new_files: new_files.clone(),
             read_faults: read_faults.clone(),
             shutdown: shutdown.clone(),
-            endpoint,
-            start,
+            mesh: endpoint,
+            boot_id,
             listeners: listeners.take(),
             keys: params.keys.clone(),
             key_file: config.key_file().map(Path::to_owned),
@@ -450,7 +450,7 @@ fn shard_config(
         scrub_stretches: config.scrub_seconds.is_none(),
         drives_only: config.drives_only,
         copy_bytes_per_second: config.copy_bytes_per_second,
-        start_mode: params.beginning,
+        start_mode: params.mode,
     })
 }
 

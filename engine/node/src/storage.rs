@@ -230,7 +230,7 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
             SmallWrite::Identity(ticket, bytes) => match files.write_identity(bytes.clone()).await {
                 // A member only raises its floor. That can wait, and the node must go on to free space.
-                Err(error) if is_shortage(&error) && core.membership.get().cluster != ClusterId::UNKNOWN => {
+                Err(error) if is_shortage(&error) && core.membership.cluster() != ClusterId::UNKNOWN => {
                     tracing::warn!(%error, "cannot note a newer version in the data directory; trying again");
                     core.spawn_background("identity", write_later(core.clone(), SmallWrite::Identity(ticket, bytes)));
                     continue;

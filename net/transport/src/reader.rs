@@ -170,7 +170,7 @@ impl FrameReader {
             0 => None,
             length => {
                 self.large_bodies = length > BODY_COPIED_BYTES_MAX;
-                Some(self.take_body((&header, meta_at), buffers, credit).await?)
+                Some(self.take_body(&header, meta_at, buffers, credit).await?)
             }
         };
         self.stats.frames += 1;
@@ -240,7 +240,8 @@ impl FrameReader {
 
     async fn take_body<S: BufferSource>(
         &mut self,
-        (header, meta_at): (&FrameHeader, Option<usize>),
+        header: &FrameHeader,
+        meta_at: Option<usize>,
         source: &S,
         credit: Option<CreditGuard>,
     ) -> Result<ReceivedBody<S::Buffer>, ReadError> {

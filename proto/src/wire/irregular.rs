@@ -33,14 +33,14 @@ stored! {
     [u64; HISTOGRAM_BUCKETS]: |buckets, encoder| -> Offset<Vector<'static, u64>> { Item::list(buckets, encoder) },
         |found: Vector<'_, u64>| Ok(std::array::from_fn(|at| if at < found.len() { found.get(at) } else { 0 }));
     CoreSelector: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
-        |found: (Option<u16>, Option<&str>)| take_target(found);
+        |found: (Option<u16>, Option<&str>)| take_target(found.0, found.1);
     Ring: |ring, encoder| -> Offset<ids::Ring<'static>> { put_ring(ring, encoder) },
         |found: ids::Ring<'_>| take_ring(found);
     ClusterChange: |change, encoder| -> Offset<ids::ClusterChange<'static>> { put_change(change, encoder) },
         |found: ids::ClusterChange<'_>| take_change(found);
     Option<Origin>: |origin, encoder| -> (Option<Text>, Option<ids::ImageId>) {
         origin.as_ref().map(|origin| (origin.sender.put(encoder), origin.image.put(encoder))).unzip()
-    }, |found: (Option<&str>, Option<&ids::ImageId>)| take_origin(found);
+    }, |found: (Option<&str>, Option<&ids::ImageId>)| take_origin(found.0, found.1);
     WaitingPage: |page, encoder| -> (Offset<ids::InboxStatus<'static>>, Offset<Images<'static>>) {
         let images: Vec<_> = page.images.iter().map(|image| image.put(encoder)).collect();
         (page.inbox.put(encoder), encoder.builder.create_vector(&images))
@@ -48,7 +48,7 @@ stored! {
         Ok(WaitingPage { inbox: Take::take(found.0)?, images: Take::take(found.1)? })
     };
     Vec<RaftEntry>: |entries, encoder| -> (Offset<Heads<'static>>, with::Bytes) { put_entries(entries, encoder) },
-        |found: (Heads<'_>, Vector<'_, u8>)| take_entries(found);
+        |found: (Heads<'_>, Vector<'_, u8>)| take_entries(found.0, found.1);
 }
 
 fn bad(error: DetailsError) -> DecodeError {
@@ -63,8 +63,8 @@ fn put_target(target: &CoreSelector, encoder: &mut Encoder) -> (Option<u16>, Opt
     }
 }
 
-fn take_target(found: (Option<u16>, Option<&str>)) -> Result<CoreSelector, DecodeError> {
-    match found {
+fn take_target(core: Option<u16>, client: Option<&str>) -> Result<CoreSelector, DecodeError> {
+    match (core, client) {
         (None, None) => Ok(CoreSelector::Any),
         (Some(core), None) => Ok(CoreSelector::Core(CoreId(core))),
         (None, Some(name)) => Ok(CoreSelector::Client(name.to_owned())),
@@ -114,8 +114,8 @@ fn take_change(found: ids::ClusterChange<'_>) -> Result<ClusterChange, DecodeErr
     })
 }
 
-fn take_origin(found: (Option<&str>, Option<&ids::ImageId>)) -> Result<Option<Origin>, DecodeError> {
-    match found {
+fn take_origin(sender: Option<&str>, image: Option<&ids::ImageId>) -> Result<Option<Origin>, DecodeError> {
+    match (sender, image) {
         (Some(sender), Some(image)) => Ok(Some(Origin { sender: sender.to_owned(), image: Take::take(image)? })),
         (None, None) => Ok(None),
         _ => Err(DecodeError::Contradiction { field: "origin" }),
@@ -132,7 +132,7 @@ fn put_entries(entries: &[RaftEntry], encoder: &mut Encoder) -> (Offset<Heads<'s
     (encoder.builder.create_vector_from_iter(heads), data)
 }
 
-fn take_entries((heads, data): (Heads<'_>, Vector<'_, u8>)) -> Result<Vec<RaftEntry>, DecodeError> {
+fn take_entries(heads: Heads<'_>, data: Vector<'_, u8>) -> Result<Vec<RaftEntry>, DecodeError> {
     let wrong = || DecodeError::Contradiction { field: "entries.data" };
     let (mut entries, mut rest) = (Vec::with_capacity(heads.len()), data.bytes());
     for head in heads {

@@ -62,8 +62,17 @@ impl ForwardedIdentity {
     }
 
     fn is_valid(&self, core: &Core, key: Option<KeyId>) -> bool {
-        core.view().ring.member(self.node).is_some() && !key.is_some_and(|key| core.is_revoked(&key))
+        core.membership.view().ring.member(self.node).is_some()
+            && !key.is_some_and(|key| core.membership.is_revoked(&key))
     }
+}
+
+/// A client whose connection this node may proxy.
+pub(crate) struct ProxyClient {
+    pub(crate) stream: RawStream,
+    pub(crate) caller: Caller,
+    /// The protocol that it speaks with this node.
+    pub(crate) version: Version,
 }
 
 /// A connection to the home of a receiver, which has welcomed it.
@@ -73,23 +82,18 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Connects to the home of `name` for `caller`. `None` if that is this node, or it cannot be reached.
-    pub(crate) async fn open(
-        core: &Core,
-        client: &RawStream,
-        name: &str,
-        (caller, version): (Caller, Version),
-    ) -> Option<Proxy> {
-        let home = home_elsewhere(&core.view(), core.me.node, name)?;
+    /// Connects to the home of `name` for `client`. `None` if that is this node, or it cannot be reached.
+    pub(crate) async fn open(core: &Core, client: &ProxyClient, name: &str) -> Option<Proxy> {
+        let home = home_elsewhere(&core.membership.view(), core.me.node, name)?;
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
-            version_max: version.0, // The replies of the home reach the client unchanged.
-            cluster: core.membership.get().cluster,
+            version_max: client.version.0, // The replies of the home reach the client unchanged.
+            cluster: core.membership.cluster(),
             target: CoreSelector::Client(name.to_owned()),
-            credentials: ForwardedIdentity { node: core.me.node, caller }.encode(),
+            credentials: ForwardedIdentity { node: core.me.node, caller: client.caller }.encode(),
         };
         let connect = async {
-            let connection = core.peers.connect_for(client, home, PROXY_CONNECT_TIMEOUT).await?;
+            let connection = core.peers.connect_for(&client.stream, home, PROXY_CONNECT_TIMEOUT).await?;
             // The home says nothing after its welcome until it is asked, so the reader takes no further byte.
             let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
             match requests::ask(&connection, &mut reader, &hello).await {
@@ -107,12 +111,13 @@ impl Proxy {
         with_timeout(PROXY_CONNECT_TIMEOUT, or(connect, given_up)).await.flatten()
     }
 
-    /// Carries what the client has `prefix`, its `first` request, further requests and all replies, until either end closes or the home counts as down. Nothing else may write to
-    /// `client` meanwhile.
+    /// Forwards the `prefix` that the client already has, its `first` request, all further requests and all replies,
+    /// until either end closes or the home counts as down. Nothing else may write to `client` meanwhile.
     pub(crate) async fn run(
         self,
         core: &Core,
-        (prefix, first): (Option<BodyPrefix>, ClientRequest),
+        prefix: Option<BodyPrefix>,
+        first: ClientRequest,
         reader: &mut FrameReader,
         client: &RawStream,
     ) {
@@ -120,14 +125,10 @@ impl Proxy {
             let end = self.connection.raw().copy_to(client, PROXY_STALL_TIMEOUT).await;
             tracing::debug!(home = %self.home, ?end, "a connection that was passed on ended");
         };
-        or(or(replies, self.forward_requests((prefix, first), reader)), until_down(core, self.home)).await;
+        or(or(replies, self.forward_requests(prefix, first, reader)), until_down(core, self.home)).await;
     }
 
-    async fn forward_requests(
-        &self,
-        (prefix, mut request): (Option<BodyPrefix>, ClientRequest),
-        reader: &mut FrameReader,
-    ) {
+    async fn forward_requests(&self, prefix: Option<BodyPrefix>, mut request: ClientRequest, reader: &mut FrameReader) {
         if let Some(prefix) = prefix {
             let mut bytes = Vec::new();
             encode_body_prefix(&mut Encoder::new(), prefix, &mut bytes);
@@ -159,13 +160,19 @@ async fn next_request(reader: &mut FrameReader) -> Result<ClientRequest, ReadErr
 
 /// The home of `name`, if it is another node. Without a leader, the ring may be out of date.
 fn home_elsewhere(view: &View, own: NodeId, name: &str) -> Option<NodeId> {
-    let home = view.ring.home(name).filter(|_| view.has_leader && !is_outbox(name))?;
-    (home.node != own && !view.unreachable.contains(&home.node)).then_some(home.node)
+    if !view.has_leader || is_outbox(name) {
+        return None;
+    }
+    let home = view.ring.home(name)?.node;
+    if home == own || view.unreachable.contains(&home) {
+        return None;
+    }
+    Some(home)
 }
 
 /// A machine that loses power closes no connection.
 async fn until_down(core: &Core, node: NodeId) {
-    while core.view().ring.member(node).is_some_and(|member| member.up) {
+    while core.membership.view().ring.member(node).is_some_and(|member| member.up) {
         sleep(PROXY_POLL_INTERVAL).await;
     }
 }

@@ -22,7 +22,6 @@ use proto::ids::ImageId;
 
 use crate::core::Core;
 use crate::core::shares::ClientShare;
-use crate::core::slow_chunks::{SlowChunk, SlowChunkState};
 use crate::limits::TAKE_OVER_TIMEOUT;
 
 /// A buffer that counts as part of a share until its bytes are on disk.
@@ -51,7 +50,8 @@ pub(crate) struct UploadBuffers<'a> {
 impl<'a> UploadBuffers<'a> {
     pub(crate) fn new(
         core: &'a Core,
-        (conn, caller): (ConnId, Caller),
+        conn: ConnId,
+        caller: Caller,
         share: Option<ClientShare>,
         send_queue: &'a SendQueue,
     ) -> UploadBuffers<'a> {
@@ -74,30 +74,15 @@ impl<'a> UploadBuffers<'a> {
         }
     }
 
-    /// The connection that brought the chunk may seem open, since a line can die without a word. It is ended.
+    /// Takes a partial chunk of `image` from an earlier connection. That one may still seem open, since a network can
+    /// fail silently, so it is aborted.
     async fn take_over(&self, image: ImageId) -> Option<BodyPrefix> {
-        let slow = &self.core.slow_chunks;
-        let conn = {
-            let chunks = slow.chunks.borrow();
-            if self.offered.get().and_then(|conn| chunks.get(&conn)).is_some_and(|other| other.image != image) {
-                return None; // One at a time, and images are continued in their order.
-            }
-            let found = chunks.iter().filter(|(_, slow)| (slow.caller, slow.image) == (self.caller, image));
-            let (&conn, found) = found.max_by_key(|(conn, _)| **conn)?;
-            if let SlowChunkState::Arriving(send_queue) = &found.state {
-                send_queue.abort();
-            }
-            conn
-        };
-        let settled = || match slow.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
-            Some(SlowChunkState::Arriving(_)) => None,
-            Some(SlowChunkState::Interrupted { prefix, since, .. }) => {
-                *since = self.core.clock.mono();
-                Some(Some(*prefix))
-            }
-            None => Some(None),
-        };
-        let prefix = with_timeout(TAKE_OVER_TIMEOUT, slow.changed.until(settled)).await??;
+        let slow_chunks = &self.core.slow_chunks;
+        if self.offered.get().and_then(|conn| slow_chunks.image_of(conn)).is_some_and(|offered| offered != image) {
+            return None; // One at a time, and images are continued in their order.
+        }
+        let conn = slow_chunks.interrupt_newest(self.caller, image)?;
+        let prefix = with_timeout(TAKE_OVER_TIMEOUT, slow_chunks.claim_prefix(conn, self.core.clock)).await??;
         self.offered.set(Some(conn));
         Some(prefix)
     }
@@ -107,15 +92,13 @@ impl<'a> UploadBuffers<'a> {
     }
 
     fn begin_slow(&self, image: ImageId) {
-        let slow = SlowChunk { caller: self.caller, image, state: SlowChunkState::Arriving(self.send_queue.clone()) };
-        self.core.slow_chunks.chunks.borrow_mut().insert(self.conn, slow);
+        self.core.slow_chunks.begin(self.conn, self.caller, image, self.send_queue.clone());
         self.is_slow.set(true);
     }
 
     fn end_slow(&self) {
         if self.is_slow.take() {
-            self.core.slow_chunks.chunks.borrow_mut().remove(&self.conn);
-            self.core.slow_chunks.changed.notify();
+            self.core.slow_chunks.end(self.conn);
         }
     }
 }
@@ -139,23 +122,14 @@ impl BufferSource for UploadBuffers<'_> {
     }
 
     fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
-        let slow = &self.core.slow_chunks;
-        if let Some(own) = slow.chunks.borrow_mut().get_mut(&self.conn) {
-            own.state = SlowChunkState::Interrupted { prefix, chunk, since: self.core.clock.mono() };
-        }
         self.is_slow.set(false);
-        slow.changed.notify();
+        self.core.slow_chunks.on_interrupted(self.conn, prefix, chunk, self.core.clock.mono());
     }
 
     fn take_partial(&self, omitted: BodyPrefix) -> Option<ClientBuffer> {
-        let found = self.core.slow_chunks.chunks.borrow_mut().remove(&self.offered.take()?)?;
-        match found.state {
-            SlowChunkState::Interrupted { prefix, chunk, .. } if prefix == omitted => {
-                self.begin_slow(found.image);
-                Some(ClientBuffer { chunk, share: None })
-            }
-            _ => None,
-        }
+        let (image, chunk) = self.core.slow_chunks.take_partial(self.offered.take()?, omitted)?;
+        self.begin_slow(image);
+        Some(ClientBuffer { chunk, share: None })
     }
 }
 

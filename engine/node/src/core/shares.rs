@@ -34,6 +34,13 @@ pub(crate) struct ClientShare {
     connections: ConnectionCounts,
 }
 
+/// A client has all the connections that it may have.
+#[derive(Debug, thiserror::Error)]
+#[error("more than {max} connections of one client; close some, or raise client_percent on the nodes")]
+pub(crate) struct TooManyConnections {
+    max: usize,
+}
+
 impl ConnectionCounts {
     pub(crate) fn new(client_max: usize) -> ConnectionCounts {
         ConnectionCounts { client_max, counts: Arc::default() }
@@ -74,15 +81,12 @@ impl ClientShares {
         self.restrictions.replace(restrictions);
     }
 
-    /// The share of a new connection, or why there is none.
-    pub(crate) fn take(&self, caller: Caller) -> Result<Option<ClientShare>, String> {
+    /// Counts a new connection, and returns its share. A client without a key has none.
+    pub(crate) fn take(&self, caller: Caller) -> Result<Option<ClientShare>, TooManyConnections> {
         let (Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key)) = caller else { return Ok(None) };
         let key = self.restrictions.borrow().get(&key).and_then(|restrictions| restrictions.parent).unwrap_or(key);
         if !self.connections.add(key) {
-            return Err(format!(
-                "more than {} connections of one client; close some, or raise client_percent on the nodes",
-                self.connections.client_max.max(1)
-            ));
+            return Err(TooManyConnections { max: self.connections.client_max.max(1) });
         }
         Ok(Some(ClientShare { memory: self.memory_of(key), key, connections: self.connections.clone() }))
     }
@@ -109,7 +113,7 @@ mod tests {
         let (one, other) = (Caller::Client(KeyId([1; 32])), Caller::Client(KeyId([2; 32])));
         let held: Vec<_> = (0..2).map(|_| shares.take(one)).collect();
         assert!(held.iter().all(Result::is_ok));
-        assert!(shares.take(one).is_err_and(|why| why.starts_with("more than 2 connections")));
+        assert!(shares.take(one).is_err_and(|error| error.to_string().starts_with("more than 2 connections")));
         assert!(shares.take(other).is_ok_and(|share| share.is_some()));
         assert!(shares.take(Caller::Anyone).is_ok_and(|share| share.is_none()));
         let derived = proto::key_restrictions::KeyRestrictions {

@@ -11,22 +11,23 @@ use proto::frame::BodyPrefix;
 use proto::ids::ImageId;
 use proto::time::Timestamp;
 
+use crate::core::clock::CoreClock;
 use crate::limits::{PARTIAL_CHUNK_TTL, SLOW_CHUNKS_MAX};
 
 /// The slow chunks of one core: at most one for each connection, open or not.
 pub(crate) struct SlowChunks {
-    pub(crate) chunks: RefCell<HashMap<ConnId, SlowChunk>>,
+    chunks: RefCell<HashMap<ConnId, SlowChunk>>,
     client_max: usize, // of one key
-    pub(crate) changed: Notify,
+    changed: Notify,
 }
 
-pub(crate) struct SlowChunk {
-    pub(crate) caller: Caller,
-    pub(crate) image: ImageId,
-    pub(crate) state: SlowChunkState,
+struct SlowChunk {
+    caller: Caller,
+    image: ImageId,
+    state: SlowChunkState,
 }
 
-pub(crate) enum SlowChunkState {
+enum SlowChunkState {
     Arriving(SendQueue),
     Interrupted { prefix: BodyPrefix, chunk: ChunkBuffer, since: Timestamp },
 }
@@ -45,6 +46,63 @@ impl SlowChunks {
     pub(crate) fn new(client_percent: u8) -> SlowChunks {
         let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
         SlowChunks { chunks: RefCell::default(), client_max, changed: Notify::new() }
+    }
+
+    /// The chunk that is arriving on `conn` counts here from now on. `reserve` must have allowed it.
+    pub(crate) fn begin(&self, conn: ConnId, caller: Caller, image: ImageId, send_queue: SendQueue) {
+        self.chunks.borrow_mut().insert(conn, SlowChunk { caller, image, state: SlowChunkState::Arriving(send_queue) });
+    }
+
+    /// The chunk of `conn` is complete, or will never be continued.
+    pub(crate) fn end(&self, conn: ConnId) {
+        self.chunks.borrow_mut().remove(&conn);
+        self.changed.notify();
+    }
+
+    /// The connection ended in the middle of a chunk. Keeps what has arrived, if that chunk counts here.
+    pub(crate) fn on_interrupted(&self, conn: ConnId, prefix: BodyPrefix, chunk: ChunkBuffer, now: Timestamp) {
+        if let Some(slow) = self.chunks.borrow_mut().get_mut(&conn) {
+            slow.state = SlowChunkState::Interrupted { prefix, chunk, since: now };
+        }
+        self.changed.notify();
+    }
+
+    /// The image that the chunk of `conn` belongs to.
+    pub(crate) fn image_of(&self, conn: ConnId) -> Option<ImageId> {
+        Some(self.chunks.borrow().get(&conn)?.image)
+    }
+
+    /// Finds the newest connection with a chunk of this image and caller, and aborts it if it is still open.
+    pub(crate) fn interrupt_newest(&self, caller: Caller, image: ImageId) -> Option<ConnId> {
+        let chunks = self.chunks.borrow();
+        let matching = chunks.iter().filter(|(_, slow)| slow.caller == caller && slow.image == image);
+        let (&conn, newest) = matching.max_by_key(|(conn, _)| **conn)?;
+        if let SlowChunkState::Arriving(send_queue) = &newest.state {
+            send_queue.abort();
+        }
+        Some(conn)
+    }
+
+    /// Waits until `conn` has ended, and returns what it left. The time for which that is kept starts again.
+    pub(crate) async fn claim_prefix(&self, conn: ConnId, clock: CoreClock) -> Option<BodyPrefix> {
+        let settled = || match self.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
+            Some(SlowChunkState::Arriving(_)) => None,
+            Some(SlowChunkState::Interrupted { prefix, since, .. }) => {
+                *since = clock.mono();
+                Some(Some(*prefix))
+            }
+            None => Some(None),
+        };
+        self.changed.until(settled).await
+    }
+
+    /// Removes the chunk of `conn`. Returns it if it has exactly what the client has `omitted`.
+    pub(crate) fn take_partial(&self, conn: ConnId, omitted: BodyPrefix) -> Option<(ImageId, ChunkBuffer)> {
+        let slow = self.chunks.borrow_mut().remove(&conn)?;
+        match slow.state {
+            SlowChunkState::Interrupted { prefix, chunk, .. } if prefix == omitted => Some((slow.image, chunk)),
+            SlowChunkState::Interrupted { .. } | SlowChunkState::Arriving(_) => None,
+        }
     }
 
     /// Drops what nobody has continued.

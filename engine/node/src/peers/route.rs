@@ -49,11 +49,11 @@ pub(crate) fn send(core: &Core, to: CoreAddress, lane: Lane, message: PeerMessag
 }
 
 /// A node may have rejoined with fewer cores. It would refuse a connection to one that is gone, and so seem to be down.
-fn exists(core: &Core, CoreAddress { node, core: CoreId(number) }: CoreAddress) -> bool {
-    if node == core.me.node {
-        return number < core.cores;
+fn exists(core: &Core, address: CoreAddress) -> bool {
+    if address.node == core.me.node {
+        return address.core.0 < core.cores;
     }
-    number == 0 || core.members.borrow().view.ring.member(node).is_none_or(|member| number < member.cores)
+    address.core == CoreId(0) || core.membership.may_have_core(address)
 }
 
 fn send_to_node(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessage) {
@@ -91,7 +91,7 @@ pub(crate) async fn drain_overflow(core: Rc<Core>) {
 /// `Effect::Notify`.
 pub(crate) fn send_note(core: &Core, to: CoreId, note: CoreNote) {
     if to == core.me.core {
-        core.on_note(&note);
+        core.membership.on_note(&note);
         core.inputs.push(Input::Core { from: to, note });
     } else {
         assert!(to.0 < core.cores, "core {} of {}", to.0, core.cores);
@@ -102,7 +102,7 @@ pub(crate) fn send_note(core: &Core, to: CoreId, note: CoreNote) {
 /// Turns a message from a shard of this node into an input for this one.
 pub(crate) fn from_own_node(core: &Core, from: CoreId, message: PeerMessage, body: Option<Body>) -> Input {
     let from = CoreAddress { node: core.me.node, core: from };
-    Input::Peer { from, incarnation: core.membership.get().incarnation, connection: 0, message, body }
+    Input::Peer { from, incarnation: core.membership.incarnation(), connection: 0, message, body }
 }
 
 /// The payload of a chunk buffer, for sending. The buffer lives until the last byte was written to the socket.

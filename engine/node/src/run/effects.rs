@@ -106,7 +106,7 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         // Core 0 knows them from the start, and connections may come before the first view.
         Effect::Revoked { keys } if core.me.core == CoreId(0) => {
             broadcast(core, || MeshItem::Revoked(keys.clone()));
-            core.set_revoked(keys);
+            core.membership.set_revoked(keys);
         }
         Effect::Revoked { .. } => {}
         Effect::ClusterKnown { cluster, incarnation } => {

@@ -27,7 +27,7 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
         core.sleep_by_ticks(SPACE_INTERVAL).await;
         let own = log_and_snapshot_paths(&core);
         let paths: Vec<PathBuf> = own.iter().chain(&small).cloned().collect();
-        if !is_original && core.view().has_leader && !core.view().is_unsettled {
+        if !is_original && core.membership.view().has_leader && !core.membership.view().is_unsettled {
             let dir = core.dir.clone();
             executor::blocking(move || last_start::record_original(&dir)).await;
             is_original = true;

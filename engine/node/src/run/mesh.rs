@@ -45,7 +45,7 @@ pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
 async fn on_item(core: &Rc<Core>, from: CoreId, item: MeshItem) {
     match item {
         MeshItem::Note(note) => {
-            core.on_note(&note);
+            core.membership.on_note(&note);
             core.inputs.push_bounded(Input::Core { from, note }).await;
         }
         MeshItem::Peer(message) => {
@@ -62,7 +62,7 @@ async fn on_item(core: &Rc<Core>, from: CoreId, item: MeshItem) {
         }
         MeshItem::Client(client) => core.connections.spawn("client", clients::serve(core.clone(), *client)),
         MeshItem::Connection(accepted) => core.connections.spawn("link", peers::serve(core.clone(), *accepted)),
-        MeshItem::Revoked(keys) => core.set_revoked(keys),
+        MeshItem::Revoked(keys) => core.membership.set_revoked(keys),
         MeshItem::Discover(address) => core.spawn_background("seek", join::discover(core.clone(), address)),
         MeshItem::Cluster(cluster, incarnation) => core.set_cluster(cluster, incarnation),
         MeshItem::PeerAddress(node, address) => core.set_peer_address(node, &address),

@@ -19,7 +19,7 @@ const FILES_PER_CONNECTION: usize = 8;
 pub(super) async fn watch(core: Rc<Core>, peers_max: usize) {
     loop {
         sleep(POLL_INTERVAL).await;
-        let view = core.view();
+        let view = core.membership.view();
         let others = view.ring.members().iter().filter(|member| member.node != core.me.node);
         let their_cores: usize = others.map(|member| usize::from(member.cores)).sum();
         let needed = their_cores * usize::from(core.cores) * Lane::ALL.len();

@@ -41,6 +41,7 @@ use crate::core::discards::DiscardCounter;
 use crate::core::drives::CoreDrive;
 use crate::core::file_creations::FileCreations;
 use crate::core::inputs::InputQueue;
+use crate::core::membership::CoreMembership;
 use crate::core::overflow::OverflowQueues;
 use crate::core::queue::TaskQueue;
 use crate::core::read_faults::ReadFaults;
@@ -50,7 +51,7 @@ use crate::core::shares::{ClientShares, ConnectionCounts};
 use crate::core::shutdown::NodeShutdown;
 use crate::core::slow_chunks::SlowChunks;
 use crate::core::write_watchdog::WriteWatchdog;
-use crate::core::{ClusterMembership, Core, GroupFiles, MeshItem};
+use crate::core::{Core, GroupFiles, MeshItem};
 use crate::cpus;
 use crate::error::NodeError;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, OPERATIONS_DRAIN_TIMEOUT, REPLY_DRAIN_TIMEOUT};
@@ -77,9 +78,9 @@ pub(crate) struct CoreStart {
     pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
     pub(crate) shutdown: NodeShutdown,
-    pub(crate) endpoint: MeshEndpoint<MeshItem>,
+    pub(crate) mesh: MeshEndpoint<MeshItem>,
     /// A random number, drawn at the start of the process.
-    pub(crate) start: u64,
+    pub(crate) boot_id: u64,
     /// Only for core 0.
     pub(crate) listeners: Option<CoreListeners>,
     pub(crate) keys: Option<TlsKeys>,
@@ -122,8 +123,8 @@ pub(crate) async fn run_core(start: CoreStart) {
         new_files,
         read_faults,
         shutdown,
-        endpoint: mesh,
-        start: boot_id,
+        mesh,
+        boot_id,
         listeners,
         keys,
         key_file,
@@ -188,16 +189,13 @@ pub(crate) async fn run_core(start: CoreStart) {
         balancer: CoreBalancer::new(config.cores),
         peers,
         overflow,
-        members: RefCell::default(),
-        membership: Cell::new(ClusterMembership { cluster: ClusterId::UNKNOWN, incarnation: Incarnation::default() }),
-        membership_changed: transport::Notify::new(),
-        refused: RefCell::default(),
+        membership: CoreMembership::default(),
         chunks: files.chunks,
         dir: dir.view().clone(),
         drives: dir.view().drives().map(|(drive, _)| (drive, CoreDrive::default())).collect(),
         bookmark: Cell::default(),
         group: files.group,
-        revoked: RefCell::default(),
+
         shares,
         slow_chunks: SlowChunks::new(client_percent),
         keys,

@@ -31,7 +31,7 @@ pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: R
 
 /// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
 async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes) {
-    let has_incoming_peer = || core.members.borrow().has_incoming_peer;
+    let has_incoming_peer = || core.membership.has_incoming_peer();
     while !has_incoming_peer() {
         let other = reached.borrow().iter().copied().find(|node| *node != core.me.node);
         sleep(FIRST_WARNING).await;
@@ -49,7 +49,7 @@ async fn warn_of_missing(core: &Core, members: &[InitialMember], reached: &Reach
     let mut wait = FIRST_WARNING;
     loop {
         sleep(wait).await;
-        let is_formed = core.membership.get().cluster != ClusterId::UNKNOWN;
+        let is_formed = core.membership.cluster() != ClusterId::UNKNOWN;
         let text = if is_admitted && !is_formed {
             Some(
                 "waiting for the leader to admit this node: if none answers, check that a majority of the voters run"

@@ -35,17 +35,17 @@ pub(crate) fn choose(config: &mut NodeConfig) {
 }
 
 /// Ends a node that tries to form a cluster which exists. Its next start chooses again.
-pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: NodeShutdown) {
+pub(crate) fn end_if_cluster_exists(config: NodeConfig, shutdown: NodeShutdown) {
     thread::spawn(move || {
         let mut found_at = None;
-        while !ending.is_due() && !first_start::is_member(&config.data) {
+        while !shutdown.is_due() && !first_start::is_member(&config.data) {
             match found_at {
                 None => found_at = find_cluster(&config).map(|_| Instant::now()),
                 Some(at) if at.elapsed() < FORMING => {}
                 Some(_) => {
                     let text =
                         "--auto-join: the cluster exists, but did not answer when this node started: start it again";
-                    return ending.fail(NodeError::Data { text: text.to_owned() });
+                    return shutdown.fail(NodeError::Data { text: text.to_owned() });
                 }
             }
             thread::sleep(PAUSE);

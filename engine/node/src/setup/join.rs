@@ -92,7 +92,7 @@ pub(crate) fn schedule_discovery(config: &NodeConfig, endpoint: &MeshEndpoint<Me
 pub(crate) async fn discover(core: Rc<Core>, address: String) {
     loop {
         sleep(DISCOVERY_INTERVAL).await;
-        let (view, cluster) = (core.view(), core.membership.get().cluster);
+        let (view, cluster) = (core.membership.view(), core.membership.cluster());
         if view.has_leader || cluster == ClusterId::UNKNOWN {
             continue;
         }
