@@ -90,7 +90,7 @@ impl WorkerActivity {
     /// The mean time for an image, with fetching it and committing its end. If no job has ended within `span_ms`, it
     /// is the mean of the last ones before. `None` until one has ended.
     pub fn job_time(&self) -> Option<Duration> {
-        (self.job_us > 0).then(|| Duration::from_micros(self.job_us))
+        if self.job_us > 0 { Some(Duration::from_micros(self.job_us)) } else { None }
     }
 
     /// `working` while it has images, `idle` while it asks for some, and otherwise `absent`.

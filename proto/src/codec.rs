@@ -125,7 +125,8 @@ pub fn encode_record_with<'e>(encoder: &'e mut Encoder, record: &Record) -> &'e 
     if let Err(error) = record.check() {
         panic!("{error} in {record:?}");
     }
-    write(encoder, record, matches!(record.body, RecordBody::Voters { .. }).then_some(VOTERS_IDENTIFIER))
+    let identifier = if matches!(record.body, RecordBody::Voters { .. }) { Some(VOTERS_IDENTIFIER) } else { None };
+    write(encoder, record, identifier)
 }
 
 /// The record in `bytes`.
@@ -187,7 +188,8 @@ fn decode<M: Message>(header: &FrameHeader, meta: &[u8], check: CheckFn<M>) -> R
     if header.meta_bytes() != meta.len() {
         return Err(DecodeError::MetaLength { expected: header.meta_bytes(), found: meta.len() });
     }
-    let (expected, found) = (header.meta_crc32(), crc32(meta));
+    let expected = header.meta_crc32();
+    let found = crc32(meta);
     if expected != found {
         return Err(DecodeError::MetaChecksum { expected, found });
     }

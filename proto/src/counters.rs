@@ -22,7 +22,7 @@ pub struct Histogram {
 impl Histogram {
     /// The upper bound of a bucket; `None` for the last one.
     pub fn bound_us(bucket: usize) -> Option<u64> {
-        (bucket + 1 < HISTOGRAM_BUCKETS).then(|| FIRST_BUCKET_US << bucket)
+        if bucket + 1 < HISTOGRAM_BUCKETS { Some(FIRST_BUCKET_US << bucket) } else { None }
     }
 
     /// Counts one that took so long.
@@ -33,7 +33,9 @@ impl Histogram {
     }
 
     fn merge(&mut self, other: &Histogram) {
-        self.buckets.iter_mut().zip(other.buckets).for_each(|(own, more)| *own += more);
+        for (own, more) in self.buckets.iter_mut().zip(other.buckets) {
+            *own += more;
+        }
         self.sum_us += other.sum_us;
     }
 }
@@ -73,7 +75,9 @@ impl NodeCounters {
         self.accepted_bytes += other.accepted_bytes;
         self.delivered_images += other.delivered_images;
         self.delivered_bytes += other.delivered_bytes;
-        other.refused.iter().for_each(|&(refusal, times)| self.count_refusals(refusal, times));
+        for &(refusal, times) in &other.refused {
+            self.count_refusals(refusal, times);
+        }
         self.acceptance.merge(&other.acceptance);
         self.commit.merge(&other.commit);
     }

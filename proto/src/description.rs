@@ -83,7 +83,9 @@ impl Description {
         put(b't', content_type.as_deref());
         put(b'e', etag.as_deref());
         put(b'o', origin.as_deref());
-        labels.iter().for_each(|label| put(b'l', Some(label)));
+        for label in labels {
+            put(b'l', Some(label));
+        }
     }
 
     /// The inverse of `pack`; `None` for other bytes.
@@ -92,7 +94,7 @@ impl Description {
         let mut details = Details::default();
         for field in str::from_utf8(bytes).ok()?.split_terminator('\0') {
             match field.split_at_checked(1)? {
-                ("n", text) => name = check_file_name(text).is_ok().then_some(text)?,
+                ("n", text) if check_file_name(text).is_ok() => name = text,
                 ("p", text) => details = details.with_path(text).ok()?,
                 ("m", text) => details = details.with_modified_ns(text.parse().ok()?),
                 ("t", text) => details = details.with_content_type(text).ok()?,

@@ -85,13 +85,17 @@ impl Discards {
 
     /// Adds those of another core.
     pub fn merge(&mut self, other: &Discards) {
-        other.iter().for_each(|(reason, messages)| self.add(reason, messages));
+        for (reason, messages) in other.iter() {
+            self.add(reason, messages);
+        }
     }
 
     /// From the counts in the order of the codes. Reasons of a later program are left out.
     pub fn from_counts(counts: impl IntoIterator<Item = u64>) -> Discards {
         let mut discards = Discards::default();
-        DiscardReason::ALL.into_iter().zip(counts).for_each(|(reason, messages)| discards.add(reason, messages));
+        for (reason, messages) in DiscardReason::ALL.into_iter().zip(counts) {
+            discards.add(reason, messages);
+        }
         discards
     }
 }

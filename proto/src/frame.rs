@@ -316,7 +316,8 @@ impl FrameHeader {
         if layout.version.get() != FRAME_VERSION {
             return Err(FrameError::Version { found: layout.version.get() });
         }
-        let (expected, found) = (layout.header_crc32.get(), crc32(&bytes[..CHECKED_BYTES]));
+        let expected = layout.header_crc32.get();
+        let found = crc32(&bytes[..CHECKED_BYTES]);
         if expected != found {
             return Err(FrameError::Checksum { expected, found });
         }
@@ -382,7 +383,7 @@ impl FrameHeader {
     /// What the reader has if the first `bytes` of the body arrived; `None` if that is nothing or everything.
     pub fn body_prefix(&self, bytes: usize) -> Option<BodyPrefix> {
         let prefix = BodyPrefix { length: self.body_bytes, crc32: self.body_crc32, bytes: bytes as u32 };
-        (1..self.body_bytes()).contains(&bytes).then_some(prefix)
+        if (1..self.body_bytes()).contains(&bytes) { Some(prefix) } else { None }
     }
 
     /// The beginning of the body, if it does not follow because the reader has it.
@@ -417,7 +418,8 @@ impl FrameHeader {
 
     /// Checks that `body` did not change on its way. Reads all its bytes.
     pub fn check_body(&self, body: &[u8]) -> Result<(), BodyMismatch> {
-        let (expected, found) = (self.body_crc32, crc32(body));
+        let expected = self.body_crc32;
+        let found = crc32(body);
         if body.len() != self.body_bytes() || expected != found {
             return Err(BodyMismatch { expected, found });
         }

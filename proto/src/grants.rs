@@ -123,7 +123,9 @@ impl Grant {
     #[must_use]
     pub fn with_reading(mut self, patterns: &[String], may_audit: bool) -> Grant {
         self.receive.extend(patterns.iter().map(|pattern| format!("{READ_ONLY}{pattern}")));
-        self.receive.extend(may_audit.then(|| AUDIT.to_owned()));
+        if may_audit {
+            self.receive.push(AUDIT.to_owned());
+        }
         self
     }
 }

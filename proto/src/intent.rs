@@ -52,12 +52,18 @@ impl Intent {
 
     /// The image of a pool that it finishes.
     pub fn finishes(&self) -> Option<(InboxId, InboxSeq)> {
-        self.input.as_ref().filter(|_| self.output == 0).map(|input| (input.inbox, input.place))
+        if self.output > 0 {
+            return None;
+        }
+        self.input.as_ref().map(|input| (input.inbox, input.place))
     }
 
     /// For `Ready::output`.
     pub fn as_output(&self) -> Option<Box<OutputRef>> {
-        let input = self.input.as_ref().filter(|_| self.output > 0)?;
+        if self.output == 0 {
+            return None;
+        }
+        let input = self.input.as_ref()?;
         Some(Box::new(OutputRef { input: (input.inbox, input.place), number: self.output }))
     }
 }

@@ -53,7 +53,8 @@ impl IntentRun {
 
     /// Whether an image can be its next one.
     pub fn is_continued_by(&self, next: &Intent) -> bool {
-        let (first, last) = (&self.intent, self.last());
+        let first = &self.intent;
+        let last = self.last();
         first.is_plain()
             && next.is_plain()
             && (next.image.session, next.image.sequence.0 - 1) == (last.session, last.sequence.0)
@@ -64,20 +65,25 @@ impl IntentRun {
     /// Adds an image by which it `is_continued_by`.
     pub fn push(&mut self, request: RequestId, next: &Intent, holders: Vec<Holder>) {
         self.intent.low_water = self.intent.low_water.max(next.low_water);
-        let (fingerprint, description) = (next.fingerprint, next.description.clone());
+        let fingerprint = next.fingerprint;
+        let description = next.description.clone();
         self.rest.push(IntentRunImage { request, fingerprint, description, holders });
     }
 
     /// No core of this node counts as a holder any more.
     pub fn forget_holders_on(&mut self, node: NodeId) {
         let all = [&mut self.holders].into_iter().chain(self.rest.iter_mut().map(|image| &mut image.holders));
-        all.for_each(|holders| holders.retain(|holder| holder.address.node != node));
+        for holders in all {
+            holders.retain(|holder| holder.address.node != node);
+        }
     }
 
     /// The shared intent, and all images with their ids.
     pub fn into_images(self) -> (Intent, impl Iterator<Item = (ImageId, IntentRunImage)>) {
         let IntentRun { intent, request, holders, rest } = self;
-        let (fingerprint, description, image) = (intent.fingerprint, intent.description.clone(), intent.image);
+        let fingerprint = intent.fingerprint;
+        let description = intent.description.clone();
+        let image = intent.image;
         let ids = (0..).map(move |step| ImageId { sequence: Sequence(image.sequence.0 + step), ..image });
         (intent, ids.zip([IntentRunImage { request, fingerprint, description, holders }].into_iter().chain(rest)))
     }

@@ -119,7 +119,7 @@ impl Query {
     pub fn path_probes(&self) -> Option<[Query; 2]> {
         let part = Query { path: format!("*{}*", self.path), ..self.clone() };
         let whole = Query { path: self.path.clone(), seen: self.seen, ..Query::of(&self.name) };
-        (self.has_plain_path() && part.path.len() <= PATH_BYTES_MAX).then_some([part, whole])
+        if self.has_plain_path() && part.path.len() <= PATH_BYTES_MAX { Some([part, whole]) } else { None }
     }
 
     /// Why a search is refused whose path is only a part of some paths, with the remedy.

@@ -257,7 +257,7 @@ impl RecordBody {
     pub fn batch(&self) -> Option<u64> {
         let RecordBody::ChangeInbox(change, Some(worker)) = self else { return None };
         let InboxAction::Lease { lease, .. } = change.body else { return None };
-        (worker.batch > 0).then_some(lease)
+        if worker.batch > 0 { Some(lease) } else { None }
     }
 
     /// Whether it is a mark: a node that has applied it has applied everything committed before the mark was requested.

@@ -119,10 +119,12 @@ impl Ring {
         };
         let seats: Vec<u32> = seats.iter().map(place).collect::<Option<_>>()?;
         let mut counts = vec![0u32; ring.members.len()];
-        seats.iter().filter(|&&place| place != FREE).for_each(|&place| counts[place as usize] += 1);
+        for &place in seats.iter().filter(|&&place| place != FREE) {
+            counts[place as usize] += 1;
+        }
         let is_right = ring.members.iter().zip(counts).all(|(member, count)| u32::from(member.weight) == count);
         ring.seats = Arc::new(seats);
-        is_right.then_some(ring)
+        if is_right { Some(ring) } else { None }
     }
 
     /// The ring in which `member` takes the place of the one with its id, or is new.
@@ -137,10 +139,14 @@ impl Ring {
         let mut ring = Ring { epoch, ..self.clone() };
         if let Ok(place) = ring.place(node) {
             let seats = ring.members[place].weight;
-            (0..seats).for_each(|_| ring.remove_seat(place as u32));
+            for _ in 0..seats {
+                ring.remove_seat(place as u32);
+            }
             Arc::make_mut(&mut ring.members).remove(place);
             let seats = Arc::make_mut(&mut ring.seats).iter_mut();
-            seats.filter(|seat| **seat != FREE && **seat > place as u32).for_each(|seat| *seat -= 1);
+            for seat in seats.filter(|seat| **seat != FREE && **seat > place as u32) {
+                *seat -= 1;
+            }
             ring.is_zoned = ring.members.iter().any(|member| member.zone != ring.members[0].zone);
         }
         ring
@@ -188,7 +194,8 @@ impl Ring {
             let all = Successors { walk: SeatWalk::new(self, client), choice: Vec::new(), zones: Vec::new() };
             all.filter(move |member| member.slow == slow)
         };
-        let (fast, slow) = (seated(false), seated(true));
+        let fast = seated(false);
+        let slow = seated(true);
         let first = hash(client, NAME_SEED) as usize % self.members.len().max(1);
         let all = self.members[first..].iter().chain(&self.members[..first]).map(|member| &**member);
         // The second walk is long, and few rings need it.
@@ -266,7 +273,9 @@ impl Ring {
             Err(place) => {
                 if place < members.len() {
                     let seats = Arc::make_mut(&mut self.seats).iter_mut();
-                    seats.filter(|seat| **seat != FREE && **seat >= place as u32).for_each(|seat| *seat += 1);
+                    for seat in seats.filter(|seat| **seat != FREE && **seat >= place as u32) {
+                        *seat += 1;
+                    }
                 }
                 members.insert(place, Arc::new(member));
                 (place, 0)
@@ -275,8 +284,12 @@ impl Ring {
         if !keeps_zone {
             self.is_zoned = self.members.iter().any(|member| member.zone != self.members[0].zone);
         }
-        (had..weight).for_each(|_| self.add_seat(place as u32));
-        (weight..had).for_each(|_| self.remove_seat(place as u32));
+        for _ in had..weight {
+            self.add_seat(place as u32);
+        }
+        for _ in weight..had {
+            self.remove_seat(place as u32);
+        }
     }
 
     /// Takes a free seat, or a new one at the end.
@@ -393,7 +406,10 @@ fn hash(client: &str, seed: u64) -> u64 {
 ///
 /// The things are cut at the powers of two. From the last piece on, a draw says whether the thing is in that piece or before it.
 fn pick(hash: u64, count: u32) -> Option<u32> {
-    let mut end = count.checked_next_power_of_two().filter(|_| count > 0)?;
+    if count == 0 {
+        return None;
+    }
+    let mut end = count.checked_next_power_of_two()?;
     while end > 1 {
         let begin = end / 2;
         let mut draw = mix(hash ^ u64::from(end)); // One for each piece: the others must not matter.

@@ -135,7 +135,7 @@ impl Route {
         let candidate = RouteInput { sender, description, enabled, path: OnceCell::new() };
         let fit_of = |(position, rule): (usize, &RouteRule)| {
             let fit = rule.fit(&candidate)?;
-            rule.to.iter().any(|target| is_reached(&target)).then_some((position, fit))
+            if rule.to.iter().any(|target| is_reached(&target)) { Some((position, fit)) } else { None }
         };
         let fits: Vec<(usize, MatchQuality)> = self.rules.iter().enumerate().filter_map(fit_of).collect();
         let exact =
@@ -206,8 +206,9 @@ impl RouteInput<'_> {
         match own {
             Some(own) if is_same_value(own, value) => Some(MatchQuality::Exact),
             Some(own) if other_spelling(own) == Some(value) => Some(MatchQuality::OtherSpelling),
-            Some(own) => is_same_but_for_case(own, value).then_some(other_case),
-            None => details.labels().any(is_near).then_some(other_case),
+            Some(own) if is_same_but_for_case(own, value) => Some(other_case),
+            None if details.labels().any(is_near) => Some(other_case),
+            Some(_) | None => None,
         }
     }
 
@@ -238,7 +239,7 @@ impl RouteRule {
         for (key, value) in self.labels.labels() {
             fit = fit.max(image.match_label(key, value)?);
         }
-        self.admits_file(image).then_some(fit)
+        if self.admits_file(image) { Some(fit) } else { None }
     }
 
     /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
@@ -273,7 +274,7 @@ fn match_name(pattern: &str, name: &str) -> Option<MatchQuality> {
     if pattern.is_empty() || matches(pattern, name) {
         return Some(MatchQuality::Exact);
     }
-    glob_matches(pattern, name).then_some(MatchQuality::OtherCase)
+    if glob_matches(pattern, name) { Some(MatchQuality::OtherCase) } else { None }
 }
 
 /// Whether a pattern is empty, or fits a content type without its parameters, in upper or lower case.

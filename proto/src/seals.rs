@@ -11,7 +11,8 @@ pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
 /// Stands for the seals of an image's receivers, in their order. 0 if nobody has one: then the image is sent as it is.
 pub fn digest<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {
-    let (mut text, mut is_sealed) = (Vec::new(), false);
+    let mut text = Vec::new();
+    let mut is_sealed = false;
     for seal in seals {
         is_sealed |= !seal.is_empty();
         text.extend_from_slice(seal.as_bytes());

@@ -52,7 +52,10 @@ impl Timelines {
     pub fn position_of(&self, index: LogIndex) -> Option<TimelinePosition> {
         let timeline = self.list.iter().rfind(|timeline| timeline.start <= index)?;
         let position = TimelinePosition { timeline: timeline.id, index };
-        (!self.has_lost(position)).then_some(position)
+        if self.has_lost(position) {
+            return None;
+        }
+        Some(position)
     }
 
     /// Whether the cluster has gone back to before this entry. It must have been known before the cluster was asked.

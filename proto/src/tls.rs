@@ -52,9 +52,8 @@ pub fn node_name(node: NodeId) -> String {
 
 /// Whether a certificate has this name.
 pub fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(certificate), ServerName::try_from(name)) else {
-        return false;
-    };
+    let Ok(parsed) = ParsedCertificate::try_from(certificate) else { return false };
+    let Ok(name) = ServerName::try_from(name) else { return false };
     verify_server_name(&parsed, &name).is_ok()
 }
 
@@ -327,7 +326,8 @@ impl TlsBuffer {
     fn rest(&mut self) -> &mut [u8] {
         if self.start > 0 {
             self.bytes.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+            self.end -= self.start;
+            self.start = 0;
         }
         &mut self.bytes[self.end..]
     }
@@ -344,7 +344,8 @@ impl TlsBuffer {
         self.start += count;
         assert!(self.start <= self.end, "{count} bytes discarded of fewer");
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
     }
 }

@@ -41,7 +41,8 @@ pub fn duration(text: &str, plain: Duration) -> Result<Duration, String> {
         let seconds = Some(number * plain.as_secs_f64()).filter(|seconds| *seconds >= 0.0).ok_or_else(wrong)?;
         return Ok(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
     }
-    let (mut rest, mut nanos) = (text.trim(), 0_u128);
+    let mut rest = text.trim();
+    let mut nanos = 0_u128;
     loop {
         let (number, unit, more) = split(rest).ok_or_else(wrong)?;
         let unit = match unit.to_ascii_lowercase().as_str() {
@@ -132,7 +133,10 @@ fn split(text: &str) -> Option<(&str, &str, &str)> {
     let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
     let rest = rest.trim_start();
     let (unit, rest) = rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len()));
-    (!number.is_empty()).then_some((number, unit, rest.trim_start()))
+    if number.is_empty() {
+        return None;
+    }
+    Some((number, unit, rest.trim_start()))
 }
 
 /// A decimal number of `unit`, rounded up. No floats: they lose the last digits of a large size.

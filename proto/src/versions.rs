@@ -95,9 +95,12 @@ const REPORT_MAGIC: &[u8] = b"HELIOVER";
 impl VersionReport {
     /// The payload of its probe.
     pub fn encode(&self) -> Vec<u8> {
-        let (node, incarnation) = (self.node.0.to_le_bytes(), self.incarnation.0.to_le_bytes());
-        let (min_version, running) = (self.versions.min_version.0.to_le_bytes(), self.versions.running.0.to_le_bytes());
-        [REPORT_MAGIC, &node, &incarnation, &min_version, &running].concat()
+        let mut payload = REPORT_MAGIC.to_vec();
+        payload.extend(self.node.0.to_le_bytes());
+        payload.extend(self.incarnation.0.to_le_bytes());
+        payload.extend(self.versions.min_version.0.to_le_bytes());
+        payload.extend(self.versions.running.0.to_le_bytes());
+        payload
     }
 
     /// The report in the payload of a probe, if it is one.
@@ -107,12 +110,13 @@ impl VersionReport {
         let (min_version, rest) = rest.split_first_chunk()?;
         let [min_version, running] =
             [min_version, rest.first_chunk()?].map(|bytes| Version(u16::from_le_bytes(*bytes)));
-        let (node, incarnation) = (NodeId(u64::from_le_bytes(*node)), Incarnation(u32::from_le_bytes(*incarnation)));
-        (Version::FIRST..=running).contains(&min_version).then_some(VersionReport {
-            node,
-            incarnation,
-            versions: VersionRange { min_version, running },
-        })
+        let node = NodeId(u64::from_le_bytes(*node));
+        let incarnation = Incarnation(u32::from_le_bytes(*incarnation));
+        if (Version::FIRST..=running).contains(&min_version) {
+            Some(VersionReport { node, incarnation, versions: VersionRange { min_version, running } })
+        } else {
+            None
+        }
     }
 }
 

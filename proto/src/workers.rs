@@ -64,5 +64,8 @@ impl RetryPolicy {
 /// Why a user's text cannot name a worker; `None` if it can.
 pub fn name_error(name: &str) -> Option<String> {
     let is_valid = (1..=WORKER_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
-    (!is_valid).then(|| format!("a worker's name has 1 to {WORKER_NAME_BYTES_MAX} bytes, and no control characters"))
+    if is_valid {
+        return None;
+    }
+    Some(format!("a worker's name has 1 to {WORKER_NAME_BYTES_MAX} bytes, and no control characters"))
 }

@@ -168,7 +168,8 @@ pub fn durable_bandwidths(dir: &Path, bytes: u64, in_flight: usize) -> io::Resul
     let scratch = ScratchDir::new(dir)?;
     let pieces = bytes.div_ceil(TRANSFER_BYTES as u64);
     let file = |name| direct_file(&scratch.path.join(name), pieces * TRANSFER_BYTES as u64);
-    let (source, target) = (file("source")?, file("target")?);
+    let source = file("source")?;
+    let target = file("target")?;
     let write = |offset, buffer: &mut AlignedBytes| write_durable(&source, buffer.bytes(), offset);
     let copy = |offset, buffer: &mut AlignedBytes| {
         source.read_exact_at(buffer.bytes_mut(), offset)?;

@@ -193,7 +193,8 @@ impl ChunkBuffer {
             BufferMemory::Read(..) => None,
             BufferMemory::Borrowed(borrowed) => borrowed.alias.as_ref(),
         };
-        writable.filter(|_| self.has_header.take())
+        let dma = writable?;
+        if self.has_header.take() { Some(dma) } else { None }
     }
 
     /// Header, payload and padding; whole blocks.

@@ -84,7 +84,7 @@ impl ChunkFileHeader {
             node: NodeId(u64::from_le_bytes(sector[24..32].try_into().expect("eight bytes"))),
             signature: u64::from_le_bytes(sector[32..40].try_into().expect("eight bytes")),
             is_open: sector[14] != 0,
-            list: (version == VERSION_WITH_LIST).then(|| (word(40), word(44))),
+            list: if version == VERSION_WITH_LIST { Some((word(40), word(44))) } else { None },
         })
     }
 }

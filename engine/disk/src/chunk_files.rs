@@ -175,7 +175,9 @@ impl ChunkFiles {
     /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before the file is used.
     pub fn repair(dir: &DataDir, core: CoreId, found: &ChunkFileIndex) -> Result<(), ChunkOpenError> {
         let path = dir.view().chunk_path(core, found.file);
-        let (node, file, signature) = (dir.view().node(), found.file, found.signature);
+        let node = dir.view().node();
+        let file = found.file;
+        let signature = found.signature;
         let header = ChunkFileHeader { node, core, file, signature, is_open: false, list: None }.encode();
         repair(&path, &header, &found.table).map_err(system_error(&path, "repair it"))
     }
@@ -331,7 +333,7 @@ impl ChunkFiles {
             let _unit = self.inner.write_permit(file).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
-        let list = is_list.then(|| ((table.len() / SLOT_BYTES) as u32, crc32fast::hash(table)));
+        let list = if is_list { Some(((table.len() / SLOT_BYTES) as u32, crc32fast::hash(table))) } else { None };
         self.write_header(ChunkFileHeader { is_open: false, list, ..self.inner.header(file, signature) }).await?;
         self.inner.open.borrow_mut().remove(file);
         let evicted = self.inner.open.borrow_mut().keep_readable(file, opened);
@@ -412,11 +414,16 @@ impl ChunkFiles {
         *next = files.get(CHECKED_FILES_MAX - 1).copied().unwrap_or_default();
         let folders = dir.core_dirs(self.inner.core).filter(|(other, _)| *other == drive).map(|(_, path)| path);
         let mut paths: Vec<PathBuf> = folders.chain(files.iter().map(|file| self.path(*file))).collect();
-        paths.extend((drive == DriveId(0)).then(|| dir.log_dir()));
+        if drive == DriveId(0) {
+            paths.push(dir.log_dir());
+        }
         let path =
             executor::blocking(move || paths.into_iter().find(|path| matches!(path.try_exists(), Ok(false)))).await?;
         let was_removed = |file: &FileId| self.path(*file) == path && !self.inner.known.borrow().contains(file);
-        (!files.iter().any(was_removed)).then_some(path)
+        if files.iter().any(was_removed) {
+            return None;
+        }
+        Some(path)
     }
 
     /// Room for new files on a drive.
@@ -430,7 +437,9 @@ impl ChunkFiles {
         let found = executor::blocking(look).await;
         let mut without_inodes = self.inner.without_inodes.borrow_mut();
         without_inodes.remove(&drive);
-        without_inodes.extend(matches!(found, Ok((_, true))).then_some(drive));
+        if matches!(found, Ok((_, true))) {
+            without_inodes.insert(drive);
+        }
         found.map(|(space, _)| space)
     }
 
@@ -601,7 +610,9 @@ fn read_inline_slots(file: &File, length: u64, skips: &mut u32) -> io::Result<Ve
     for offset in (DATA_OFFSET..FILE_BYTES).step_by(SCAN_PIECE_BYTES) {
         piece.fill(0);
         read_skipping(file, length, &mut piece, offset, skips)?;
-        piece.chunks_exact(BLOCK_BYTES).for_each(|block| fronts.extend_from_slice(&block[..SLOT_BYTES]));
+        for block in piece.chunks_exact(BLOCK_BYTES) {
+            fronts.extend_from_slice(&block[..SLOT_BYTES]);
+        }
     }
     Ok(fronts)
 }
@@ -610,9 +621,9 @@ fn read_inline_slots(file: &File, length: u64, skips: &mut u32) -> io::Result<Ve
 fn most_frequent_signature(file: FileId, table: &[u8], front: &[u8]) -> u64 {
     let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
     let slots = entries_in(table).chain(front.chunks_exact(SLOT_BYTES).zip(0..));
-    slots
-        .filter_map(|(slot, block)| signature_at(slot, file, block))
-        .for_each(|found| *counts.entry(found).or_default() += 1);
+    for found in slots.filter_map(|(slot, block)| signature_at(slot, file, block)) {
+        *counts.entry(found).or_default() += 1;
+    }
     counts.into_iter().max_by_key(|&(_, count)| count).map_or(0, |(signature, _)| signature)
 }
 

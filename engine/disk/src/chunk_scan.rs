@@ -104,10 +104,14 @@ impl ChunkScan {
     /// Brings the inventory up to date with the files that were listed. With `forgets`, nothing is absent afterwards.
     pub fn update_inventory(&mut self, forgets: bool) {
         let entry = |file| inventory::entry_of_file(self.dir.view(), self.core, file);
-        self.not_in_inventory.drain(..).for_each(|file| _ = inventory::add(&entry(file)));
+        for file in self.not_in_inventory.drain(..) {
+            _ = inventory::add(&entry(file));
+        }
         if forgets {
             let entries = std::mem::take(&mut self.absent).into_iter().map(entry).chain(self.absent_drives.drain(..));
-            entries.for_each(|entry| _ = fs::remove_file(entry));
+            for entry in entries {
+                _ = fs::remove_file(entry);
+            }
         }
     }
 

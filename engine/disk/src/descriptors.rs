@@ -95,11 +95,13 @@ pub(crate) fn check_limit(limit: u64, cores: u16, clients: u32) -> Option<Machin
         );
         return Some(MachineIssue::warning(what, REMEDY));
     }
-    (fitting < u64::from(clients)).then(|| {
-        let what =
-            format!("the limit of open files is {limit}: {fitting} clients may connect at a time, not {clients} (connections_max)");
-        MachineIssue::warning(what, format!("{REMEDY}, or lower connections_max"))
-    })
+    if fitting < u64::from(clients) {
+        let what = format!(
+            "the limit of open files is {limit}: {fitting} clients may connect at a time, not {clients} (connections_max)"
+        );
+        return Some(MachineIssue::warning(what, format!("{REMEDY}, or lower connections_max")));
+    }
+    None
 }
 
 fn needed(cores: u16) -> u64 {

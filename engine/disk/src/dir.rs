@@ -185,7 +185,9 @@ pub struct DataDir {
 impl Drop for DataDir {
     fn drop(&mut self) {
         // Closing is not enough while another thread starts a process, which shares the descriptors for a moment.
-        self.locks.iter().for_each(|lock| _ = lock.unlock());
+        for lock in &self.locks {
+            _ = lock.unlock();
+        }
     }
 }
 
@@ -549,7 +551,8 @@ impl DirMarker {
         if ![FORMAT, FORMAT_WITH_DRIVES].contains(&format) {
             return Some(Err(format));
         }
-        let (node, cores) = (value("node")?.parse().ok()?, value("cores")?.parse().ok()?);
+        let node = value("node")?.parse().ok()?;
+        let cores = value("cores")?.parse().ok()?;
         let count: usize = if format == FORMAT { 0 } else { value("drives")?.parse().ok()? };
         let mut drives: Vec<ListedDrive> = Vec::new();
         for _ in 0..count {
@@ -642,7 +645,7 @@ fn has_first_format(dir: &Path) -> bool {
         file_reads::open(path).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
         let (content, crc) = bytes.split_last_chunk()?;
         let version = u16::from_le_bytes(*content.get(8..)?.first_chunk()?);
-        (crc32fast::hash(content) == u32::from_le_bytes(*crc)).then_some(version)
+        if crc32fast::hash(content) == u32::from_le_bytes(*crc) { Some(version) } else { None }
     };
     let of_log = || segments_in(&dir.join(LOG)).ok()?.iter().find_map(|(_, path)| version(path, SECTOR_BYTES as u64));
     version(&dir.join(IDENTITY), IDENTITY_BYTES_MAX).or_else(of_log) == Some(1)

@@ -187,7 +187,9 @@ pub fn relocate(view: &mut DataDirView, paths: &[PathBuf]) {
             None => unplaced.push(drive),
         }
     }
-    unplaced.into_iter().zip(unknown).for_each(|(drive, path)| drive.path = path);
+    for (drive, path) in unplaced.into_iter().zip(unknown) {
+        drive.path = path;
+    }
 }
 
 /// The small files of further drives that are missing or damaged, or are not theirs. Blocking.
@@ -311,7 +313,8 @@ fn plan(
     options: DriveOptions<'_>,
 ) -> Result<DrivePlan, DriveError> {
     let listed = view.map_or(&[][..], DataDirView::listed);
-    let (mut kept, mut new) = (Vec::<ListedDrive>::new(), Vec::new());
+    let mut kept = Vec::<ListedDrive>::new();
+    let mut new = Vec::new();
     let mut returning = view.map(absent_drives).unwrap_or_default();
     returning.retain(|drive| listed.iter().all(|other| other.number != drive.number));
     let mut seen = vec![data.to_owned()];
@@ -350,7 +353,8 @@ fn plan(
     for ListedDrive { id, path, .. } in
         kept.iter().filter(|drive| !options.rejoins && !options.accept.contains(&drive.id))
     {
-        let (id, path) = (id.clone(), path.clone());
+        let id = id.clone();
+        let path = path.clone();
         match view.and_then(|view| generations::compare(view, &id, &path)) {
             Some(Outdated::Drive) => return Err(DriveError::Outdated { path, id }),
             Some(Outdated::DataDirectory) => return Err(DriveError::DataOutdated { data: data.to_owned(), path, id }),
@@ -390,7 +394,8 @@ fn overlap(one: &Path, other: &Path) -> bool {
     };
     // A bind mount has another real path.
     let inode = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
-    let (one, other) = (real(one), real(other));
+    let one = real(one);
+    let other = real(other);
     one.starts_with(&other) || other.starts_with(&one) || inode(&one).is_some_and(|found| inode(&other) == Some(found))
 }
 

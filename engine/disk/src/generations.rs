@@ -31,7 +31,7 @@ pub(crate) enum Outdated {
 pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outdated> {
     // No version that counts generations has used this directory, so none may have used its drive.
     if dir.identity_path().exists() && matches!(dir.path().join(INVENTORY).try_exists(), Ok(false)) {
-        return read(&drive.join(GENERATION)).is_ok().then_some(Outdated::DataDirectory);
+        return if read(&drive.join(GENERATION)).is_ok() { Some(Outdated::DataDirectory) } else { None };
     }
     let (lowest, highest) = read(&expectation(dir, id)).ok()?;
     match read(&drive.join(GENERATION)) {
@@ -54,7 +54,8 @@ pub(crate) fn unusable(dir: &DataDirView, id: &str, drive: &Path) -> Vec<PathBuf
 /// The data directory itself has a `stamp` in place of a generation.
 pub fn advance(dir: &DataDirView, drive: DriveId) -> io::Result<()> {
     let Some(id) = dir.drive_id(drive) else { return stamp::renew(dir) };
-    let (own, expected) = (dir.drive_path(drive).join(GENERATION), expectation(dir, id));
+    let own = dir.drive_path(drive).join(GENERATION);
+    let expected = expectation(dir, id);
     let found = read(&own).map_or(0, |(found, _)| found);
     let next = found.max(read(&expected).map_or(0, |(_, highest)| highest)) + 1;
     make_part(&dir.path().join(INVENTORY)).map_err(io::Error::other)?;
@@ -87,5 +88,8 @@ fn write(path: &Path, lowest: u64, highest: u64) -> io::Result<()> {
     file.write_all_at(text.as_bytes(), 0)?;
     file.set_len(text.len() as u64)?;
     file.sync_data()?;
-    path.parent().filter(|_| is_new).map_or(Ok(()), sync_dir)
+    if is_new && let Some(parent) = path.parent() {
+        sync_dir(parent)?;
+    }
+    Ok(())
 }

@@ -72,7 +72,9 @@ impl<G> Drop for Lender<G> {
     fn drop(&mut self) {
         self.collect();
         // The node is ending, and the borrowers may still use these.
-        self.loans.take().into_values().for_each(|loan| mem::forget(loan.chunk));
+        for loan in self.loans.take().into_values() {
+            mem::forget(loan.chunk);
+        }
     }
 }
 

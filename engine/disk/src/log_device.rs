@@ -180,8 +180,11 @@ impl LogDevice {
     pub fn paths(&self) -> Vec<PathBuf> {
         let device = &*self.device;
         let segments = device.segments.borrow();
-        let rounds = device.has_rounds.get().then(|| device.dir.rounds_path());
-        segments.iter().map(|segment| device.dir.segment_path(*segment)).chain(rounds).collect()
+        let mut paths: Vec<PathBuf> = segments.iter().map(|segment| device.dir.segment_path(*segment)).collect();
+        if device.has_rounds.get() {
+            paths.push(device.dir.rounds_path());
+        }
+        paths
     }
 
     /// Removes the segments below `end`, which are not needed any more, but keeps one for reuse. The oldest go first, so that a
@@ -282,7 +285,8 @@ impl LogDevice {
                 Some(map) => map,
                 None => Arc::new(SegmentMap::open(&path)?),
             };
-            let (start, end) = (offset as usize, offset as usize + length as usize);
+            let start = offset as usize;
+            let end = offset as usize + length as usize;
             if end > map.len() {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "past the end of the segment"));
             }

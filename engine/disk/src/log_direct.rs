@@ -257,7 +257,8 @@ fn merged(writes: &[&LogWrite]) -> Vec<Range<u64>> {
     let mut ranges: Vec<Range<u64>> = writes
         .iter()
         .map(|write| {
-            let (start, end) = (u64::from(write.offset), u64::from(write.offset) + write.bytes.len() as u64);
+            let start = u64::from(write.offset);
+            let end = u64::from(write.offset) + write.bytes.len() as u64;
             start - start % BLOCK..end.next_multiple_of(BLOCK)
         })
         .collect();
@@ -276,7 +277,8 @@ fn merged(writes: &[&LogWrite]) -> Vec<Range<u64>> {
 fn partly_covered(writes: &[&LogWrite]) -> Vec<u64> {
     let mut blocks = Vec::new();
     for write in writes {
-        let (start, end) = (u64::from(write.offset), u64::from(write.offset) + write.bytes.len() as u64);
+        let start = u64::from(write.offset);
+        let end = u64::from(write.offset) + write.bytes.len() as u64;
         for edge in [start, end] {
             if edge % BLOCK != 0 {
                 blocks.push(edge - edge % BLOCK);

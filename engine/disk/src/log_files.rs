@@ -52,7 +52,8 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
     let Some(last) = dir.segments()?.into_iter().max() else { return Ok(None) };
     let path = dir.segment_path(last);
     // Usually the header alone shows that the segment can be used.
-    let (mut header, file) = (Vec::new(), file_reads::open(&path)?);
+    let mut header = Vec::new();
+    let file = file_reads::open(&path)?;
     let length = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
     if SegmentReader::new(&header).is_ok_and(|reader| length >= u64::from(reader.header().segment_bytes)) {
@@ -65,12 +66,13 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
         Err(HeaderError::Version { .. }) => false,
         Err(_) => true,
     };
-    Ok((is_unused && is_unusable).then_some(last))
+    if is_unused && is_unusable { Ok(Some(last)) } else { Ok(None) }
 }
 
 /// The length of the segment and the one in its header, if the segment is shorter than that.
 fn cut_off(path: &Path) -> io::Result<Option<(u64, u32)>> {
-    let (mut header, file) = (Vec::new(), file_reads::open(path)?);
+    let mut header = Vec::new();
+    let file = file_reads::open(path)?;
     let found = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
     let stated = SegmentReader::new(&header).ok().map(|reader| reader.header().segment_bytes);

@@ -45,7 +45,9 @@ pub(crate) struct FileSpec<'a> {
 pub(crate) async fn create(path: &Path, file: FileSpec<'_>) -> io::Result<()> {
     let target = path.to_owned();
     let new = path.with_extension("new");
-    let (target_seen, new_old, spare) = (target.clone(), new.clone(), file.spare.map(Path::to_owned));
+    let target_seen = target.clone();
+    let new_old = new.clone();
+    let spare = file.spare.map(Path::to_owned);
     let is_recycled = blocking(move || {
         if target_seen.exists() {
             // Never overwritten: it may be part of the log.

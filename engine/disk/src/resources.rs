@@ -101,12 +101,16 @@ impl MachineResources {
         let memlock = 2 * wanted * MEMLOCK_PER_CORE_BYTES;
         let descriptors = wanted * wanted * DESCRIPTORS_PER_CORE_PAIR;
         let disk = wanted * DISK_PER_CORE_BYTES;
-        let needs = [
-            (self.memlock_bytes < memlock, format!("`ulimit -l {0}` (`LimitMEMLOCK={0}K`)", memlock >> 10)),
-            (self.descriptors < descriptors, format!("`ulimit -n {descriptors}` (`LimitNOFILE={descriptors}`)")),
-            (self.disk_bytes < disk, format!("{} GiB of free disk space", disk.div_ceil(1 << 30))),
-        ];
-        let lacking: Vec<String> = needs.into_iter().filter_map(|(lacks, need)| lacks.then_some(need)).collect();
+        let mut lacking = Vec::new();
+        if self.memlock_bytes < memlock {
+            lacking.push(format!("`ulimit -l {0}` (`LimitMEMLOCK={0}K`)", memlock >> 10));
+        }
+        if self.descriptors < descriptors {
+            lacking.push(format!("`ulimit -n {descriptors}` (`LimitNOFILE={descriptors}`)"));
+        }
+        if self.disk_bytes < disk {
+            lacking.push(format!("{} GiB of free disk space", disk.div_ceil(1 << 30)));
+        }
         let what = format!("limits give a new node {cores} cores, although its CPUs and memory would serve {wanted}");
         let remedy = format!("before the first start, give it {}, or set `cores`", lacking.join(" and "));
         Some(MachineIssue::warning(what, remedy))
@@ -116,12 +120,13 @@ impl MachineResources {
     #[must_use]
     pub fn check_memory(&self, cores: u16, core_bytes: u64) -> Option<MachineIssue> {
         let needed = u64::from(cores) * core_bytes + FIXED_BYTES;
-        (cores > 1 && needed > self.memory_bytes).then(|| {
-            let (needed, allowed) = (needed >> 20, self.memory_bytes >> 20);
-            let what =
-                format!("{cores} busy cores take up to {needed} MiB of memory, and this process may use {allowed}");
-            MachineIssue::warning(what, "give it more memory, or lower `cache_bytes`, or `cores` of a new node")
-        })
+        if cores <= 1 || needed <= self.memory_bytes {
+            return None;
+        }
+        let needed = needed >> 20;
+        let allowed = self.memory_bytes >> 20;
+        let what = format!("{cores} busy cores take up to {needed} MiB of memory, and this process may use {allowed}");
+        Some(MachineIssue::warning(what, "give it more memory, or lower `cache_bytes`, or `cores` of a new node"))
     }
 
     /// Warns if a node with so many cores and `clients` cannot accept all connections of two equal nodes.
@@ -129,13 +134,14 @@ impl MachineResources {
     pub fn check_peers(&self, cores: u16, clients: u32) -> Option<MachineIssue> {
         let pairs = u64::from(cores).pow(2);
         let fitting = descriptors::connections(self.descriptors, cores, clients).peers;
-        (u64::from(cores) > CORES_USUAL && fitting < pairs * PEERS_PER_CORE_PAIR).then(|| {
-            let (limit, needed) = (self.descriptors, pairs * DESCRIPTORS_PER_CORE_PAIR);
-            let what = format!(
-                "the limit of open files is {limit}: too few for the connections between nodes with {cores} cores"
-            );
-            MachineIssue::warning(what, format!("raise it with `ulimit -n {needed}` or `LimitNOFILE={needed}`"))
-        })
+        if u64::from(cores) <= CORES_USUAL || fitting >= pairs * PEERS_PER_CORE_PAIR {
+            return None;
+        }
+        let limit = self.descriptors;
+        let needed = pairs * DESCRIPTORS_PER_CORE_PAIR;
+        let what =
+            format!("the limit of open files is {limit}: too few for the connections between nodes with {cores} cores");
+        Some(MachineIssue::warning(what, format!("raise it with `ulimit -n {needed}` or `LimitNOFILE={needed}`")))
     }
 
     /// Client connections of a node with so many cores. They grow only into descriptors that peers do not need.

@@ -41,9 +41,11 @@ impl DataDir {
         for part in &parts {
             is_empty &= !has_entries(part)?;
         }
-        let folder = (!is_empty).then(|| make_folder(view.path())).transpose()?;
+        let folder = if is_empty { None } else { Some(make_folder(view.path())?) };
         for part in &parts {
-            if let Some(folder) = folder.as_ref().filter(|_| part.exists()) {
+            if let Some(folder) = &folder
+                && part.exists()
+            {
                 move_into(folder, part)?;
             }
             make_part(part)?;

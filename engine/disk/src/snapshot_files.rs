@@ -127,7 +127,8 @@ impl SnapshotFiles {
         let result = match self.try_write(which, offset, &bytes).await {
             // A write that fits in part is short.
             Err(error) if is_no_space(&error) || error.kind() == io::ErrorKind::WriteZero => {
-                let (dir, wanted) = (self.dir.clone(), bytes.len() as u64);
+                let dir = self.dir.clone();
+                let wanted = bytes.len() as u64;
                 blocking(move || shorten_ballast(&dir, wanted)).await?;
                 self.try_write(which, offset, &bytes).await
             }

@@ -109,7 +109,7 @@ fn inode_generation(file: &File) -> Option<libc::c_long> {
     let mut generation: libc::c_long = 0;
     // SAFETY: the descriptor is open, and this request writes at most one `long`.
     let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_GETVERSION, &raw mut generation) };
-    (result == 0 && generation != 0).then_some(generation)
+    if result == 0 && generation != 0 { Some(generation) } else { None }
 }
 
 fn path(dir: &DataDirView) -> PathBuf {

@@ -133,7 +133,8 @@ fn failure(refusal: Refusal, text: &str) -> ClientReply {
 /// Serves a connection on its core until it ends.
 pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let NewClient { accepted, hello, forwarded, assignment } = client;
-    let (conn, peer) = (ConnId(accepted.number), accepted.peer);
+    let conn = ConnId(accepted.number);
+    let peer = accepted.peer;
     let token = if let ClientRequest::Hello { credentials, .. } = &hello { &credentials[..] } else { &[] };
     let version = match hello {
         ClientRequest::Hello { version_max, .. } => Version(version_max).min(Version::CURRENT),
@@ -176,7 +177,8 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
 
 /// Tells a slow client, and logic, that its bytes are arriving: both would otherwise hear nothing for a whole chunk.
 fn keepalive(core: &Core, conn: ConnId, meter: &CreditMeter) -> impl Fn(u64) + 'static {
-    let (inputs, meter) = (core.inputs.clone(), meter.clone());
+    let inputs = core.inputs.clone();
+    let meter = meter.clone();
     move |bytes| {
         if bytes < SLOW_CLIENT_BYTES {
             meter.keepalive();

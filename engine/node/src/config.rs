@@ -388,8 +388,9 @@ impl NodeConfig {
         if flags.contains_id("http_names") {
             self.http_names.splice(..0, file.http_names);
         }
-        let own = self.members.iter().find(|member| member.node == self.node).filter(|_| flags.contains_id("members"));
-        if let Some(own) = own {
+        if flags.contains_id("members")
+            && let Some(own) = self.members.iter().find(|member| member.node == self.node)
+        {
             self.client = flags.get_one("client").unwrap_or(&own.client).clone();
             self.peer = flags.get_one("peer").unwrap_or(&own.peer).clone();
         }
@@ -623,10 +624,11 @@ pub(crate) fn resolve(address: &str) -> std::io::Result<Vec<SocketAddr>> {
 /// The remedy for a line like `cache_bytes = 64M`, which is not TOML.
 fn missing_quotes(line: &str) -> Option<String> {
     let (key, value) = line.split('#').next()?.split_once('=')?;
-    let (key, value) = (key.trim(), value.trim());
+    let key = key.trim();
+    let value = value.trim();
     let has_unit = value.parse::<f64>().is_err()
         && (proto::units::size::<u64>(value).is_ok() || proto::units::seconds(value).is_ok());
-    has_unit.then(|| format!("a value with a unit needs quotes: {key} = \"{value}\""))
+    if has_unit { Some(format!("a value with a unit needs quotes: {key} = \"{value}\"")) } else { None }
 }
 
 fn line_of(text: &str, position: usize) -> usize {

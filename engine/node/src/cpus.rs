@@ -118,6 +118,8 @@ fn others(loops: &[usize]) -> io::Result<Vec<usize>> {
 
 fn set_of(cpus: &[usize]) -> CpuSet {
     let mut set = CpuSet::new();
-    cpus.iter().for_each(|&cpu| set.set(cpu));
+    for &cpu in cpus {
+        set.set(cpu);
+    }
     set
 }

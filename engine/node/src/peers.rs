@@ -90,7 +90,8 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
     core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
     let pool = core.pools.for_lane(hello.lane);
-    let (inputs, at) = (core.inputs.clone(), hello.source);
+    let inputs = core.inputs.clone();
+    let at = hello.source;
     let incoming = match hello.lane {
         // Only the dialler waits for these bytes.
         Lane::Control if at.core == CoreId(0) => incoming.with_keepalive(|| {}),
@@ -183,7 +184,8 @@ fn check_hello(hello: &PeerHello, me: CoreAddress, ours: ClusterId, enabled: Ver
     // One that names this cluster is about to join it, or has joined and this node does not know yet.
     let is_expected = ours != ClusterId::UNKNOWN && hello.cluster == ours;
     if !is_member && !is_expected {
-        let (us, them) = (me.node, hello.source.node);
+        let us = me.node;
+        let them = hello.source.node;
         let text = match ours {
             ClusterId::UNKNOWN => {
                 format!("{them} is not among the members that {us} was started with; name the same on every node")

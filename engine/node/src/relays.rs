@@ -99,7 +99,9 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
         }
     }
     relay.close_home();
-    relay.remote.into_iter().for_each(|(_, send_queue)| send_queue.abort());
+    if let Some((_, send_queue)) = relay.remote {
+        send_queue.abort();
+    }
 }
 
 impl RunningRelay {
@@ -122,20 +124,22 @@ impl RunningRelay {
                     );
                 }
                 SessionAction::Close { connection } => {
-                    let closed = self.remote.take_if(|(open, _)| *open == connection);
-                    closed.into_iter().for_each(|(_, send_queue)| send_queue.abort());
+                    if let Some((_, send_queue)) = self.remote.take_if(|(open, _)| *open == connection) {
+                        send_queue.abort();
+                    }
                 }
                 SessionAction::Send { connection, request } => self.send(connection, &request, None),
-                SessionAction::Event(RelayEvent::Forward(link, head)) => {
-                    self.send(link, &ClientRequest::Chunk(head), body.clone());
+                SessionAction::Event(RelayEvent::Forward(connection, head)) => {
+                    self.send(connection, &ClientRequest::Chunk(head), body.clone());
                 }
                 SessionAction::Event(RelayEvent::Open) => {
                     self.open_home();
                 }
                 SessionAction::Event(RelayEvent::Close) => self.close_home(),
                 SessionAction::Event(RelayEvent::Ask(message)) => {
-                    let ask = |conn| Input::Client { conn, message, body: None };
-                    self.home.map(ask).into_iter().for_each(|input| self.core.inputs.push(input));
+                    if let Some(conn) = self.home {
+                        self.core.inputs.push(Input::Client { conn, message, body: None });
+                    }
                 }
                 SessionAction::Event(RelayEvent::FullThere(receivers)) => {
                     self.core.inputs.push(Input::RemoteInboxesFull { receivers });
@@ -149,8 +153,8 @@ impl RunningRelay {
     }
 
     /// A connection whose queue is full is closed: the session starts over.
-    fn send(&mut self, link: ConnectionId, request: &ClientRequest, body: Option<OutBody>) {
-        let Some((_, send_queue)) = self.remote.as_ref().filter(|(open, _)| *open == link) else {
+    fn send(&mut self, connection: ConnectionId, request: &ClientRequest, body: Option<OutBody>) {
+        let Some((_, send_queue)) = self.remote.as_ref().filter(|(open, _)| *open == connection) else {
             return self.core.discarded.count(DiscardReason::Unreachable);
         };
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
@@ -173,7 +177,9 @@ impl RunningRelay {
     }
 
     fn close_home(&mut self) {
-        self.home.take().into_iter().for_each(|conn| close(&self.core, conn));
+        if let Some(conn) = self.home.take() {
+            close(&self.core, conn);
+        }
     }
 
     /// Tells logic how it gets on, now and then.
@@ -276,6 +282,11 @@ async fn next_reply(reader: &mut FrameReader, send_queue: &SendQueue) -> Result<
 }
 
 fn hello(target: CoreSelector, cluster: ClusterId) -> ClientRequest {
-    let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
-    ClientRequest::Hello { version_min, version_max, cluster, target, credentials: Vec::new() }
+    ClientRequest::Hello {
+        version_min: PROTOCOL_VERSION_MIN,
+        version_max: PROTOCOL_VERSION_MAX,
+        cluster,
+        target,
+        credentials: Vec::new(),
+    }
 }

@@ -81,7 +81,8 @@ impl Listeners {
 
 impl fmt::Debug for Listeners {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (client, peer) = (self.client_address(), self.peer_address());
+        let client = self.client_address();
+        let peer = self.peer_address();
         f.debug_struct("Listeners").field("client", &client).field("peer", &peer).finish()
     }
 }
@@ -142,7 +143,9 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
             tracing::warn!(address, "whoever reaches this address can read and delete all images: the node has no key");
         }
     }
-    config.address_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in config.address_warnings() {
+        tracing::warn!("{warning}");
+    }
     disk::machine::raise_memlock();
     if let Err(error) = descriptors::raise() {
         tracing::warn!(%error, "the limit of open files cannot be raised");
@@ -307,7 +310,7 @@ fn start_cores(
     let client_counts = ConnectionCounts::new(connections_per_client(config, connections.clients));
     let own_cpus = config.pinned_cpus();
     let other_cpus =
-        (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::from_affinity)?;
+        if own_cpus.is_empty() { None } else { Some(cpus::vacate(&own_cpus).map_err(NodeError::from_affinity)?) };
     let (ready_sender, ready) = mpsc::channel();
     let mut listeners = Some(CoreListeners {
         client: listeners.client,
@@ -317,7 +320,8 @@ fn start_cores(
         clients_max: usize::try_from(connections.clients).unwrap_or(usize::MAX),
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });
-    let (mut threads, mut go_senders) = (Vec::new(), Vec::new());
+    let mut threads = Vec::new();
+    let mut go_senders = Vec::new();
     let endpoints = transport::mesh(cores);
     join::schedule_discovery(config, &endpoints[0]);
     for (endpoint, core) in endpoints.into_iter().zip(0..) {

@@ -20,7 +20,7 @@ use logic::io::events::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWri
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
-use crate::core::buffers::{BufferPurpose, BufferUse};
+use crate::core::buffers::BufferPurpose;
 use crate::core::file_creations::FileCreation;
 use crate::core::{Core, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL};
@@ -35,7 +35,10 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
     let id = drive_of(extent.file);
     if core.writes.is_retired(id) {
         // Logic is about to hear of it.
-        return used.iter().for_each(BufferUse::set_stored);
+        for buffer in &used {
+            buffer.set_stored();
+        }
+        return;
     }
     core.drives[&id].writes.borrow_mut().insert(ticket, used);
     core.spawn_operation("chunk write", async move {
@@ -46,7 +49,9 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
             // A failed flush for another write may have lost this one.
             Ok(()) if own.writes.is_retired(id) => {}
             Ok(()) => {
-                drive.writes.borrow_mut().remove(&ticket).iter().flatten().for_each(BufferUse::set_stored);
+                for buffer in drive.writes.borrow_mut().remove(&ticket).iter().flatten() {
+                    buffer.set_stored();
+                }
                 own.inputs.push(Input::ChunkWritten { ticket });
             }
             Err(error) => failed_in(&own, extent.file, "write a chunk", &error),
@@ -64,7 +69,8 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
             // Logic is about to hear of it.
             Ok(_) if own.writes.is_retired(id) => return,
             Ok(dirty) => {
-                let _write = (!dirty.is_empty()).then(|| (own.writes.begin(id), own.drives[&id].writing.begin()));
+                let _write =
+                    if dirty.is_empty() { None } else { Some((own.writes.begin(id), own.drives[&id].writing.begin())) };
                 match dirty.overwrite().await {
                     Err(error) if !is_no_space(&error) => {
                         return failed_in(&own, file, "overwrite erased bytes", &error);

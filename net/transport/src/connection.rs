@@ -142,7 +142,8 @@ async fn first_to_end(
     writing: impl Future<Output = Result<WriteEnd, WriteError>>,
     reading: impl Future<Output = ReadError>,
 ) -> ConnectionEnd {
-    let (mut writing, mut reading) = (pin!(writing), pin!(reading));
+    let mut writing = pin!(writing);
+    let mut reading = pin!(reading);
     poll_fn(|context| {
         if let Poll::Ready(written) = writing.as_mut().poll(context) {
             return Poll::Ready(match written {

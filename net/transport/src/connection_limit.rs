@@ -12,7 +12,7 @@ impl ConnectionLimit {
     pub(crate) fn take(self: &Arc<ConnectionLimit>) -> Option<ConnectionPermit> {
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
         let slot = ConnectionPermit { limit: Arc::clone(self) };
-        (taken < self.max).then_some(slot)
+        if taken < self.max { Some(slot) } else { None }
     }
 }
 

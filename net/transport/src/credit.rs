@@ -81,7 +81,8 @@ impl CreditMeter {
     /// Counts a received body. Keep the guard for as long as the bytes are kept.
     pub fn on_body(&self, bytes: u64) -> Result<CreditGuard, CreditExceeded> {
         let account = &self.account;
-        let (received, announced) = (account.received.get() + bytes, account.announced.get());
+        let received = account.received.get() + bytes;
+        let announced = account.announced.get();
         if received > announced {
             return Err(CreditExceeded { received, announced });
         }
@@ -105,18 +106,20 @@ impl CreditMeter {
     /// Waits until a new total is worth announcing, or a pulse is due. The total then counts as announced.
     pub async fn grant(&self) -> u64 {
         let account = &self.account;
-        let keepalive = || account.is_keepalive_due.take().then(|| account.announced.get());
+        let keepalive = || if account.is_keepalive_due.take() { Some(account.announced.get()) } else { None };
         account.changed.until(|| account.take_grant().or_else(keepalive)).await
     }
 }
 
 impl CreditAccount {
     fn take_grant(&self) -> Option<u64> {
-        let (announced, received) = (self.announced.get(), self.received.get());
+        let announced = self.announced.get();
+        let received = self.received.get();
         let permitted = self.window + self.freed.get();
         assert!(received <= announced, "received {received} announced {announced}");
         assert!(announced <= permitted, "announced {announced} permitted {permitted}");
-        let (gain, left) = (permitted - announced, announced - received);
+        let gain = permitted - announced;
+        let left = announced - received;
         let is_worth_sending = gain >= GRANT_BYTES_MIN.min(self.window / 4);
         let starved = left < CHUNK_BYTES_MAX as u64;
         if gain == 0 || !(is_worth_sending || starved) {

@@ -139,7 +139,8 @@ impl IncomingPeer {
                     Ok(frame) => frame,
                     Err(error) => break error,
                 };
-                let (source_address, target_address) = (frame.header.source(), frame.header.target());
+                let source_address = frame.header.source();
+                let target_address = frame.header.target();
                 let message = match decode_peer_message(&frame.header, frame.meta) {
                     Ok(message) => message,
                     Err(error) => break error.into(),
@@ -147,7 +148,9 @@ impl IncomingPeer {
                 if (source_address, target_address) != (hello.source, hello.target) {
                     break ReadError::Misrouted { source_address, target_address };
                 }
-                let (from, incarnation, body) = (hello.source, hello.incarnation, frame.body);
+                let from = hello.source;
+                let incarnation = hello.incarnation;
+                let body = frame.body;
                 on_message(IncomingMessage { from, incarnation, connection_number: number, message, body }).await;
                 stats = reader.stats();
             }

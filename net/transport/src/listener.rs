@@ -214,7 +214,8 @@ impl Listener {
                 });
                 continue;
             };
-            let (handle, keys) = (Rc::clone(&handle), self.keys.clone());
+            let handle = Rc::clone(&handle);
+            let keys = self.keys.clone();
             let handshake = PendingHandshake::begin(&self.pending_handshakes);
             let timeout =
                 if handshake.count() > self.slots.max / 4 { HANDSHAKE_TIMEOUT_UNDER_LOAD } else { HANDSHAKE_TIMEOUT };
@@ -329,7 +330,7 @@ impl AcceptedConnection {
 
     /// The bare socket, unless it is encrypted. It no longer counts as one of the listener's connections.
     pub fn into_plain(self) -> Option<TcpStream> {
-        self.tls.is_none().then_some(self.stream)
+        if self.tls.is_none() { Some(self.stream) } else { None }
     }
 
     /// Whether its listener has more than half of the connections that it may have.

@@ -231,7 +231,8 @@ impl Peers {
     /// Opens a connection to the port for peers of `node` that is not a link, on behalf of `client`. It counts as one more connection of
     /// the listener that accepted the client. `None` if that is full, or the node cannot be reached.
     pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<Connection> {
-        let (slot, address) = (client.take_slot()?, self.inner.address_of(node)?);
+        let slot = client.take_slot()?;
+        let address = self.inner.address_of(node)?;
         let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));
         let connected = connect_with(&address, timeout, expected.as_ref(), self.inner.packets_for(node)).await;
         connected
@@ -288,7 +289,9 @@ impl Peers {
         let identity = PeerIdentity { cluster, incarnation, ..self.inner.identity.get() };
         self.inner.identity.set(identity);
         let connections = self.inner.connections.take();
-        connections.values().for_each(|peer| self.inner.abort(peer));
+        for peer in connections.values() {
+            self.inner.abort(peer);
+        }
     }
 
     /// Closes the links that carry bytes to `node`, and drops their queues. The next message dials again.
@@ -351,7 +354,9 @@ impl Peers {
             let unfinished = peer.state().filter(|state| state.backlog != TcpBacklog::None);
             if let Some(state) = unfinished {
                 tracing::debug!(%to, ?lane, ?state, "closed a link with bytes on their way");
-                peer.stream.borrow().iter().for_each(SharedStream::reset_on_close);
+                if let Some(stream) = &*peer.stream.borrow() {
+                    stream.reset_on_close();
+                }
             }
             self.inner.abort(&peer);
             (self.inner.on_event)(PeerEvent::Writable { to, lane });
@@ -505,7 +510,8 @@ async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
                 inner_now.on_dial_failed(&peer, error);
             }
             Ok(opened) => {
-                (was_connected, pause) = (true, Duration::ZERO);
+                was_connected = true;
+                pause = Duration::ZERO;
                 if let Some(known) = inner_now.addresses.borrow_mut().get_mut(&peer.to.node) {
                     known.on_reached(&address);
                 }
@@ -517,9 +523,16 @@ async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
                 let is_wrong = |inner: Rc<PeersInner>| {
                     inner.addresses.borrow().get(&peer.to.node).is_some_and(|known| known.rules_out(&address))
                 };
-                let moved = announced.until(|| inner.upgrade().is_some_and(is_wrong).then_some(ReadError::Closed));
+                let moved = async {
+                    announced.until_true(|| inner.upgrade().is_some_and(is_wrong)).await;
+                    ReadError::Closed
+                };
                 let keepalive = PeerEvent::Keepalive { to: peer.to, lane: peer.lane };
-                let on_keepalive = || inner.upgrade().into_iter().for_each(|inner| (inner.on_event)(keepalive.clone()));
+                let on_keepalive = || {
+                    if let Some(inner) = inner.upgrade() {
+                        (inner.on_event)(keepalive.clone());
+                    }
+                };
                 let end = serve_connection(opened, &peer, moved, on_keepalive).await;
                 if begun.elapsed() < REDIAL_PAUSE_MAX {
                     // Do not dial in a tight loop if the other end welcomes and closes at once.
@@ -541,7 +554,8 @@ async fn serve_connection(
     on_keepalive: impl Fn(),
 ) -> ConnectionEnd {
     let DialedConnection { connection, mut reader, credit } = opened;
-    let (stream, send_queue) = (connection.stream(), &peer.send_queue);
+    let stream = connection.stream();
+    let send_queue = &peer.send_queue;
     peer.stream.replace(Some(stream.clone()));
     send_queue.restart(credit);
     let end = connection

@@ -20,7 +20,8 @@ pub struct RawStream {
 impl RawStream {
     /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for `timeout`.
     pub async fn copy_to(&self, target: &RawStream, timeout: Duration) -> io::Result<()> {
-        let (mut buffer, mut yield_budget) = (vec![0; ENCRYPTED_BYTES_MAX], YieldBudget::default());
+        let mut buffer = vec![0; ENCRYPTED_BYTES_MAX];
+        let mut yield_budget = YieldBudget::default();
         loop {
             let read = self.stream.read(&mut buffer).await?;
             if read == 0 {

@@ -186,11 +186,13 @@ impl FrameReader {
     async fn fill(&mut self, bytes: usize) -> Result<(), ReadError> {
         assert!(bytes <= self.ahead.len(), "{bytes} bytes do not fit");
         if self.head == self.tail {
-            (self.head, self.tail) = (0, 0);
+            self.head = 0;
+            self.tail = 0;
         }
         if self.head + bytes > self.ahead.len() {
             self.ahead.copy_within(self.head..self.tail, 0);
-            (self.head, self.tail) = (0, self.tail - self.head);
+            self.tail -= self.head;
+            self.head = 0;
         }
         while self.tail - self.head < bytes {
             let most = if self.large_bodies { READ_AHEAD_CHUNK_BYTES.max(bytes) } else { self.ahead.len() };
@@ -212,7 +214,8 @@ impl FrameReader {
         }
         self.meta.clear();
         self.meta.extend_from_slice(&self.ahead[self.head..self.tail]);
-        (self.head, self.tail) = (0, 0);
+        self.head = 0;
+        self.tail = 0;
         let mut filled = self.meta.len();
         while filled < bytes {
             // The memory grows with what has arrived, so that a header alone cannot claim it.
@@ -245,7 +248,8 @@ impl FrameReader {
         source: &S,
         credit: Option<CreditGuard>,
     ) -> Result<ReceivedBody<S::Buffer>, ReadError> {
-        let (length, omitted) = (header.body_bytes(), header.omitted().map_or(0, |prefix| prefix.bytes as usize));
+        let length = header.body_bytes();
+        let omitted = header.omitted().map_or(0, |prefix| prefix.bytes as usize);
         let buffer = Some(self.buffer_for(header, source).await?);
         let copied = (length - omitted).min(self.tail - self.head);
         let mut body = IncompleteBody { source, header, buffer, filled: omitted + copied };

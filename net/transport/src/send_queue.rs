@@ -199,7 +199,9 @@ impl SendQueue {
                 body.omitted = body_prefix.bytes;
                 inner.body_prefix.set(None);
             }
-            copied.iter().for_each(|body| entry.bytes.extend_from_slice(body.payload()));
+            if let Some(body) = &copied {
+                entry.bytes.extend_from_slice(body.payload());
+            }
             entry.body = body;
             entry.body_bytes += body_bytes;
             entry.frames += 1;
@@ -286,12 +288,12 @@ impl SendQueue {
 
     /// Waits until there is a frame to write or the queue is closed.
     pub(crate) async fn wait_for_frame(&self) {
-        self.inner.changed.until(|| (self.inner.frames.get() > 0 || self.is_closed()).then_some(())).await;
+        self.inner.changed.until_true(|| self.inner.frames.get() > 0 || self.is_closed()).await;
     }
 
     /// Waits until fewer than `bytes_max` bytes are queued, or the queue is closed.
     pub async fn drained_below(&self, bytes_max: u64) {
-        self.inner.drained.until(|| (self.inner.bytes.get() < bytes_max || self.is_closed()).then_some(())).await;
+        self.inner.drained.until_true(|| self.inner.bytes.get() < bytes_max || self.is_closed()).await;
     }
 
     /// Calls `hook` with the bytes still queued once the queue is less than half full again after it refused a frame as
@@ -335,7 +337,11 @@ impl SendQueueInner {
             (None, SendQueueState::Closing) => Some(WriterAction::End(WriteEnd::Finished)),
             (None, SendQueueState::Open) => None,
             (Some(first), SendQueueState::Open | SendQueueState::Closing) => {
-                self.has_credit(first).then_some(WriterAction::Write)
+                if self.has_credit(first) {
+                    Some(WriterAction::Write)
+                } else {
+                    None
+                }
             }
         }
     }
@@ -434,7 +440,8 @@ impl SendQueueInner {
 
 /// Fills `slices` with the next bytes of the batch, at most `CALL_BYTES_MAX`. Returns the number of slices.
 fn gather<'a>(batch: &'a VecDeque<QueuedFrames>, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
-    let (mut count, mut bytes_left) = (0, CALL_BYTES_MAX);
+    let mut count = 0;
+    let mut bytes_left = CALL_BYTES_MAX;
     for entry in batch {
         let head_written = entry.written.min(entry.bytes.len());
         let body = entry.body.as_ref().map_or(&[][..], OutBody::payload);

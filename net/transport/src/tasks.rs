@@ -42,7 +42,9 @@ impl Notify {
             return;
         }
         let mut woken = self.waiting.take();
-        woken.drain(..).for_each(Waker::wake);
+        for waker in woken.drain(..) {
+            waker.wake();
+        }
         // Keeps the memory for the next wait.
         let mut waiting = self.waiting.borrow_mut();
         woken.append(&mut waiting);
@@ -98,13 +100,15 @@ pub async fn yield_to_io() {
     }
     // A timer is ready whenever it is polled after its time, whether or not the executor has polled its I/O. So it gets a task
     // that nothing else wakes, and it must not be due at its first poll.
-    let (mut timer, mut time) = (None, Duration::from_micros(1));
+    let mut timer = None;
+    let mut time = Duration::from_micros(1);
     let sleep = poll_fn(move |context| {
         while timer.is_none() {
             if Pin::new(timer.insert(Timer::new(time))).poll(context).is_pending() {
                 return Poll::Pending;
             }
-            (timer, time) = (None, 2 * time);
+            timer = None;
+            time *= 2;
         }
         Poll::Ready(())
     });

@@ -76,7 +76,8 @@ impl TimedReader {
             self.check = None;
             return Poll::Pending;
         }
-        let (interval, received) = (READER_KEEPALIVE_INTERVAL.min(self.timeout), self.stream.received());
+        let interval = READER_KEEPALIVE_INTERVAL.min(self.timeout);
+        let received = self.stream.received();
         let next = |idle| ProgressCheck { due: Deadline::after(interval), received, idle };
         let check = self.check.get_or_insert_with(|| next(Duration::ZERO));
         ready!(check.due.poll(context));
@@ -85,7 +86,9 @@ impl TimedReader {
         if check.idle >= self.timeout {
             return Poll::Ready(Err(ReadError::TimedOut(self.timeout)));
         }
-        if let Some(on_keepalive) = self.on_keepalive.as_ref().filter(|_| arrived > 0) {
+        if arrived > 0
+            && let Some(on_keepalive) = &self.on_keepalive
+        {
             on_keepalive(arrived);
         }
         Poll::Ready(Ok(()))

@@ -109,7 +109,8 @@ fn derive(input: &DeriveInput) -> Result<TokenStream> {
 
 fn variants(data: &DataEnum, namespace: &Ident) -> Result<Vec<(Options, Table)>> {
     let variant = |variant: &syn::Variant| {
-        let (name, options) = (&variant.ident, Options::parse(&variant.attrs)?);
+        let name = &variant.ident;
+        let options = Options::parse(&variant.attrs)?;
         let table = options.table.as_ref().map_or(name, |table| &table.segments[0].ident);
         let table = Table::new(quote!(Self::#name), &variant.fields, parse_quote!(#namespace::#table), options.body)?;
         Ok((options, table))
@@ -129,7 +130,8 @@ fn frames(name: &Ident, tables: &[(&Options, &Table)]) -> Result<TokenStream> {
         }
         let code = options.kind.as_ref().ok_or_else(|| Error::new_spanned(path, "a frame needs `kind`"))?;
         let text: String = path.segments.iter().map(|part| part.ident.to_string().to_upper_camel_case()).collect();
-        let (kind, has_body) = (format_ident!("{text}"), options.body);
+        let kind = format_ident!("{text}");
+        let has_body = options.body;
         let crc32 = if has_body { quote!(*crc32) } else { quote!(0) };
         let doc = format!("A frame with a `{name}`.");
         constants.push(quote!(#[doc = #doc] pub const #kind: FrameKind = FrameKind(#code);));
@@ -151,7 +153,8 @@ fn frames(name: &Ident, tables: &[(&Options, &Table)]) -> Result<TokenStream> {
 
 /// A union is written as its type and its table, and read from the table whose `body` it is.
 fn union(name: &Ident, variants: &[(Options, Table)], union: &Path, parent: &Path) -> TokenStream {
-    let (mut puts, mut takes) = (Vec::new(), Vec::new());
+    let mut puts = Vec::new();
+    let mut takes = Vec::new();
     for (_, Table { path, pattern, put, take }) in variants {
         let table = &path.segments[1].ident;
         let accessor = format_ident!("body_as_{}", table.to_string().to_snake_case());

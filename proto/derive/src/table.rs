@@ -30,7 +30,8 @@ impl Table {
     pub fn new(owner: TokenStream, fields: &Fields, path: Path, has_body: bool) -> Result<Table> {
         let is_plain = |field: &Field| !field.attrs.iter().any(|attribute| attribute.path().is_ident("wire"));
         if matches!(fields, Fields::Unnamed(_)) && fields.iter().all(is_plain) {
-            let (put, take) = (quote!(value.put(encoder)), quote!(#owner(Take::take(found)?)));
+            let put = quote!(value.put(encoder));
+            let take = quote!(#owner(Take::take(found)?));
             return Ok(Table { path, pattern: quote!(#owner(value)), put, take });
         }
         let mut stored = Vec::new();
@@ -55,7 +56,8 @@ impl Table {
             args.push(quote!(#(#names: #outs.arg(),)*));
             takes.push(quote!(let (#(#values),*) = #take(#found)?;));
         }
-        let (namespace, arguments) = (&path.segments[0], format_ident!("{}Args", path.segments[1].ident));
+        let namespace = &path.segments[0];
+        let arguments = format_ident!("{}Args", path.segments[1].ident);
         let arguments = quote!(crate::generated::#namespace::#arguments { #(#args)* });
         let put = quote!(({ #(#puts)* crate::generated::#path::create(&mut encoder.builder, &#arguments) }));
         Ok(Table { take: quote!({ #(#takes)* #pattern }), path, pattern, put })
@@ -65,7 +67,8 @@ impl Table {
 /// Returns the pattern for a field, and adds to `stored` what it binds.
 fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStream> {
     let value = field.ident.clone().unwrap_or_else(|| format_ident!("value_{at}"));
-    let (mut own, mut flat) = (Stored::plain(&value), Vec::new());
+    let mut own = Stored::plain(&value);
+    let mut flat = Vec::new();
     for attribute in field.attrs.iter().filter(|attribute| attribute.path().is_ident("wire")) {
         attribute.parse_nested_meta(|meta| {
             let list = || {
@@ -78,7 +81,10 @@ fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStrea
                 "with" => own.with = Some(meta.value()?.parse()?),
                 "flat" => flat = list()?,
                 "parts" => own.names = list()?,
-                "union" => (own.names, own.is_union) = (vec![format_ident!("body_type"), format_ident!("body")], true),
+                "union" => {
+                    own.names = vec![format_ident!("body_type"), format_ident!("body")];
+                    own.is_union = true;
+                }
                 _ => return Err(meta.error("unknown option")),
             }
             Ok(())

@@ -164,7 +164,7 @@ impl RaftMessage {
         node("from", self.from)?;
         node("to", self.to)?;
         length("context", self.context.len(), 0, RAFT_CONTEXT_BYTES_MAX)?;
-        let first = (self.kind == RAFT_KIND_APPEND).then(|| self.index.0.saturating_add(1));
+        let first = if self.kind == RAFT_KIND_APPEND { Some(self.index.0.saturating_add(1)) } else { None };
         entries(&self.entries, first)
     }
 }

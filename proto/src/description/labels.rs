@@ -21,8 +21,10 @@ impl Details {
 
     /// The value of the label with this key.
     pub fn label(&self, key: &str) -> Option<&str> {
-        let value = self.texts().iter().find_map(|label| label.strip_prefix(key)?.strip_prefix('='));
-        value.filter(|_| !key.contains('='))
+        if key.contains('=') {
+            return None;
+        }
+        self.texts().iter().find_map(|label| label.strip_prefix(key)?.strip_prefix('='))
     }
 
     /// With one more label of its sender. Repeating one with the same value changes nothing.

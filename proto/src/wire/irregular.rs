@@ -80,7 +80,8 @@ fn put_ring(ring: &Ring, encoder: &mut Encoder) -> Offset<ids::Ring<'static>> {
 
 /// Checks the members before it makes the `Ring`, which hides duplicates.
 fn take_ring(found: ids::Ring<'_>) -> Result<Ring, DecodeError> {
-    let (epoch, members) = (RingEpoch(found.epoch()), Vec::<Member>::take(found.members())?);
+    let epoch = RingEpoch(found.epoch());
+    let members = Vec::<Member>::take(found.members())?;
     check::members(&members, 0)?;
     let Some(seats) = found.seats() else { return Ok(Ring::new(epoch, members)) };
     Ring::with_seats(epoch, members, &Vec::<NodeId>::take(seats)?).ok_or(DecodeError::Contradiction { field: "seats" })
@@ -95,13 +96,18 @@ fn put_change(change: &ClusterChange, encoder: &mut Encoder) -> Offset<ids::Clus
         ClusterChange::Grant(grant) => args.grant = Some(grant.put(encoder)),
         ClusterChange::Revoke(key) => args.revoke = Some(key.put(encoder)),
         ClusterChange::Require(version) => args.require = version.0,
-        ClusterChange::Leave(node, leaving) => (args.leave, args.leaving) = (node.0, leaving.put(encoder)),
+        ClusterChange::Leave(node, leaving) => {
+            args.leave = node.0;
+            args.leaving = leaving.put(encoder);
+        }
     }
     ids::ClusterChange::create(&mut encoder.builder, &args)
 }
 
 fn take_change(found: ids::ClusterChange<'_>) -> Result<ClusterChange, DecodeError> {
-    let (gone, leave, require) = (found.gone(), found.leave(), found.require());
+    let gone = found.gone();
+    let leave = found.leave();
+    let require = found.require();
     Ok(match (gone, leave, require, found.settings(), found.seat(), found.grant(), found.revoke()) {
         (_, 0, 0, None, None, None, None) => ClusterChange::Gone(NodeId(gone)),
         (0, _, 0, None, None, None, None) => ClusterChange::Leave(NodeId(leave), Take::take(found.leaving())?),
@@ -125,7 +131,9 @@ fn take_origin(sender: Option<&str>, image: Option<&ids::ImageId>) -> Result<Opt
 /// The data of all entries is one list of bytes.
 fn put_entries(entries: &[RaftEntry], encoder: &mut Encoder) -> (Offset<Heads<'static>>, with::Bytes) {
     encoder.bytes.clear();
-    entries.iter().for_each(|entry| encoder.bytes.extend_from_slice(&entry.data));
+    for entry in entries {
+        encoder.bytes.extend_from_slice(&entry.data);
+    }
     let data = Offset::new(encoder.builder.create_byte_string(&encoder.bytes).value());
     // At most RAFT_MESSAGE_BYTES_MAX, which fits.
     let heads = entries.iter().map(|entry| peer::RaftEntry::new(entry.term.0, entry.index.0, entry.data.len() as u32));
@@ -134,7 +142,8 @@ fn put_entries(entries: &[RaftEntry], encoder: &mut Encoder) -> (Offset<Heads<'s
 
 fn take_entries(heads: Heads<'_>, data: Vector<'_, u8>) -> Result<Vec<RaftEntry>, DecodeError> {
     let wrong = || DecodeError::Contradiction { field: "entries.data" };
-    let (mut entries, mut rest) = (Vec::with_capacity(heads.len()), data.bytes());
+    let mut entries = Vec::with_capacity(heads.len());
+    let mut rest = data.bytes();
     for head in heads {
         let data = rest.split_off(..head.bytes() as usize).ok_or_else(wrong)?.to_vec();
         entries.push(RaftEntry { term: Take::take(head.term())?, index: Take::take(head.index())?, data });

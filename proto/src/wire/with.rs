@@ -54,7 +54,10 @@ pub(crate) mod sparse {
     use super::{Encoder, Put};
 
     pub fn put<T: Put + Default + PartialEq>(value: &T, encoder: &mut Encoder) -> Option<T::Out> {
-        (*value != T::default()).then(|| value.put(encoder))
+        if *value == T::default() {
+            return None;
+        }
+        Some(value.put(encoder))
     }
 }
 
@@ -67,7 +70,7 @@ pub(crate) mod zero {
     }
 
     pub fn take<Found: Default + PartialEq, T: Take<Found>>(found: Found) -> Taken<Option<T>> {
-        (found != Found::default()).then(|| T::take(found)).transpose()
+        if found == Found::default() { Ok(None) } else { T::take(found).map(Some) }
     }
 }
 
@@ -93,6 +96,6 @@ pub(crate) mod key {
     }
 
     pub fn take(found: Vector<'_, u8>) -> Taken<Option<KeyId>> {
-        (!found.is_empty()).then(|| KeyId::take(found)).transpose()
+        if found.is_empty() { Ok(None) } else { KeyId::take(found).map(Some) }
     }
 }

@@ -51,7 +51,7 @@ impl ForwardedIdentity {
             (Some(_), _) => accepted.certificate().is_some_and(|shown| has_name(shown, &node_name(forwarded.node))),
         };
         let key = accepted.certificate().map(|shown| key_id(shown));
-        (is_proven && forwarded.is_valid(core, key)).then_some(forwarded)
+        if is_proven && forwarded.is_valid(core, key) { Some(forwarded) } else { None }
     }
 
     /// Ends when its node is removed, or that node's `key` is revoked.

@@ -79,7 +79,8 @@ impl ListenPort<'_> {
     }
 
     fn warning(&self, config: &NodeConfig) -> Option<String> {
-        let (ListenPort { key, listens, named }, reached_at) = (self, self.reached_at(config));
+        let ListenPort { key, listens, named } = self;
+        let reached_at = self.reached_at(config);
         if wildcard(named).is_some() && wildcard(listens).is_some() {
             return Some(format!(
                 "{key} = {listens} stands for all addresses of this machine, so others are told to reach it at {reached_at}. If they \
@@ -133,7 +134,8 @@ fn route_targets(table: &str) -> Vec<Ipv4Addr> {
     let address = |hex: &str| u32::from_str_radix(hex, 16).ok().map(|raw| u32::from_be_bytes(raw.to_ne_bytes()));
     let route = |line: &str| {
         let mut columns = line.split_whitespace().skip(1).map(address);
-        let (network, gateway) = (columns.next()??, columns.next()??);
+        let network = columns.next()??;
+        let gateway = columns.next()??;
         Some((network != 0, Ipv4Addr::from(if gateway == 0 { network | 1 } else { gateway })))
     };
     let mut routes: Vec<_> = table.lines().filter_map(route).collect();

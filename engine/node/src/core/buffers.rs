@@ -38,7 +38,9 @@ struct BufIdHasher(u64);
 
 impl Hasher for BufIdHasher {
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
+        for &byte in bytes {
+            self.write_u64(byte.into());
+        }
     }
 
     fn write_u64(&mut self, number: u64) {
@@ -122,7 +124,8 @@ impl Buffers {
         self.table.next.set(buf.0);
         trace(buf, &chunk, "held");
         let looks_sealed = chunk.payload(length as usize).starts_with(proto::seals::MAGIC);
-        let (sender_credit, chunk) = (Some((sender_credit.into(), chunk.take_permit())), Rc::new(chunk));
+        let sender_credit = Some((sender_credit.into(), chunk.take_permit()));
+        let chunk = Rc::new(chunk);
         let entry = BufferEntry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, sender_credit };
         let before = self.table.entries.borrow_mut().insert(buf, entry);
         assert!(before.is_none(), "{buf:?} was added twice");

@@ -33,14 +33,14 @@ impl InputQueue {
     /// Appends when there is room.
     pub(crate) async fn push_bounded(&self, input: Input) {
         if self.len() >= QUEUED_INPUTS_MAX {
-            self.drained.until(|| (self.len() < QUEUED_INPUTS_MAX).then_some(())).await;
+            self.drained.until_true(|| self.len() < QUEUED_INPUTS_MAX).await;
         }
         self.push(input);
     }
 
     /// Waits until there is at least one input.
     pub(crate) async fn wait(&self) {
-        self.filled.until(|| (!self.is_empty()).then_some(())).await;
+        self.filled.until_true(|| !self.is_empty()).await;
     }
 
     /// Moves the first `max` inputs to the end of `taken`.

@@ -124,9 +124,9 @@ impl OverflowQueues {
     }
 
     fn discard(&self, queues: impl IntoIterator<Item = OverflowQueue>) {
-        queues
-            .into_iter()
-            .for_each(|queue| self.discarded.count_many(DiscardReason::Unreachable, queue.messages.len()));
+        for queue in queues {
+            self.discarded.count_many(DiscardReason::Unreachable, queue.messages.len());
+        }
     }
 }
 

@@ -51,7 +51,9 @@ impl ReadFaults {
     }
 
     pub(crate) fn forget_forbidden(&self, permitted: &[PathBuf]) {
-        self.lock().values_mut().for_each(|files| files.forbidden.retain(|file| !permitted.contains(file)));
+        for files in self.lock().values_mut() {
+            files.forbidden.retain(|file| !permitted.contains(file));
+        }
     }
 
     /// See `MachineFaults::failed_reads`.

@@ -41,7 +41,8 @@ impl ClientReplies {
         }
         let queued = self.queue(&send_queue, &reply, body);
         if queued == Err(SendQueueError::Full) {
-            let (bytes, frames) = (send_queue.queued_bytes(), send_queue.queued_frames());
+            let bytes = send_queue.queued_bytes();
+            let frames = send_queue.queued_frames();
             tracing::warn!(conn = conn.0, bytes, frames, "closed a client that does not read its answers");
             send_queue.abort();
         }
@@ -92,7 +93,9 @@ impl ClientReplies {
     /// The node stops: every connection ends once all its replies are sent.
     pub(crate) fn close_all(&self) {
         let open: Vec<SendQueue> = self.open.borrow().values().cloned().collect();
-        open.iter().for_each(SendQueue::close);
+        for send_queue in &open {
+            send_queue.close();
+        }
     }
 
     pub(crate) fn count(&self) -> usize {

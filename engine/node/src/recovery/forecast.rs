@@ -39,7 +39,9 @@ pub fn forecast(path: &Path) -> Result<DirForecast, DirError> {
     };
     let mut forecast = DirForecast::from_log(&dir, None);
     for core in (0..dir.cores()).map(CoreId) {
-        ChunkFiles::inspect(&dir, core).for_each(|file| forecast.add_chunk_file(&dir, core, &file));
+        for file in ChunkFiles::inspect(&dir, core) {
+            forecast.add_chunk_file(&dir, core, &file);
+        }
     }
     Ok(forecast)
 }
@@ -65,7 +67,7 @@ impl DirForecast {
                     repairs: found.repairs().to_vec(),
                     unusable_snapshots: judged.unusable_snapshots,
                     log: Some(found.log),
-                    expected: (!matches!(judged.plan, RecoveryPlan::Refuse(_))).then_some(expected),
+                    expected: if matches!(judged.plan, RecoveryPlan::Refuse(_)) { None } else { Some(expected) },
                     ..DirForecast::new(judged.plan)
                 }
             }

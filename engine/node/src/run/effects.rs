@@ -130,6 +130,8 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
 /// Tells the other cores what core 0 learned about the cluster, since their connections need it, too.
 fn broadcast(core: &Core, item: impl Fn() -> MeshItem) {
     if core.me.core == CoreId(0) {
-        (1..core.cores).for_each(|other| core.send_to_core(CoreId(other), item()));
+        for other in 1..core.cores {
+            core.send_to_core(CoreId(other), item());
+        }
     }
 }

@@ -28,7 +28,9 @@ impl GenerationThreads {
         let spawned = dir.view().drives().try_for_each(|(drive, _)| {
             let (running, stop) = mpsc::channel();
             generations.running.push(running);
-            let (dir, writes, alive) = (dir.clone(), writes.clone(), alive.clone());
+            let dir = dir.clone();
+            let writes = writes.clone();
+            let alive = alive.clone();
             let run = move || {
                 keep_advancing(dir, drive, &writes, &stop);
                 drop(alive);

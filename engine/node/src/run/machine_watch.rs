@@ -41,7 +41,9 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
         let name = |drive: &DriveId| format!("inodes on the filesystem of {}", core.dir.drive_path(*drive).display());
         let mut shortages: Vec<String> = core.chunks.drives_without_inodes().iter().map(name).collect();
         shortages.truncate(FAULTS_MAX - 1);
-        shortages.extend(lacks_descriptors.then(|| "file descriptors".to_owned()));
+        if lacks_descriptors {
+            shortages.push("file descriptors".to_owned());
+        }
         lasting.extend(small.iter().filter(|path| !absent.contains(*path)).cloned());
         // The node itself may have removed some meanwhile.
         let needed = log_and_snapshot_paths(&core);
@@ -73,7 +75,9 @@ fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
     let is_refused = |path: &PathBuf| disk::file_reads::is_refused(path, !own.contains(path));
     let permitted: Vec<PathBuf> = faults.forbidden().into_iter().filter(|path| !is_refused(path)).collect();
     faults.forget_forbidden(&permitted);
-    own.iter().filter(|path| is_refused(path)).for_each(|path| faults.note_forbidden(DriveId(0), path.clone()));
+    for path in own.iter().filter(|path| is_refused(path)) {
+        faults.note_forbidden(DriveId(0), path.clone());
+    }
 }
 
 /// Blocking.

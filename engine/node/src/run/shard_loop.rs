@@ -28,7 +28,8 @@ use crate::storage::drives;
 
 /// Runs the shard until the node ends.
 pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
-    let (mut taken, mut effects) = (VecDeque::new(), Vec::new());
+    let mut taken = VecDeque::new();
+    let mut effects = Vec::new();
     let mut busy_since = core.clock.mono();
     loop {
         if taken.is_empty() && core.inputs.is_empty() {

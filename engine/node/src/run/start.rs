@@ -144,10 +144,13 @@ pub(crate) async fn run_core(start: CoreStart) {
         Err(error) => return drop(ready.send(Err(error))),
     };
     if let Some(((cluster, incarnation, members), listeners)) = shard.membership().zip(listeners.as_ref()) {
-        if let Some(text) = volatile_storage_error.filter(|_| members.len() > 1) {
+        if let Some(text) = volatile_storage_error
+            && members.len() > 1
+        {
             return drop(ready.send(Err(NodeError::Machine { text })));
         }
-        let (keys, bound) = (keys.as_ref(), listeners.peer.address());
+        let keys = keys.as_ref();
+        let bound = listeners.peer.address();
         let starting = CloneCheck { config: &config, keys, cluster, incarnation, members, bound };
         if let Err(error) = Box::pin(starting.check()).await {
             return drop(ready.send(Err(error)));
@@ -267,7 +270,7 @@ async fn recover(
     let (store, group) = thread::scope(|scope| {
         // Both take a second or more when a million images wait.
         let store = scope.spawn(|| StoreRecoveryFiles::read(config, dir, now));
-        let group = (core == CoreId(0)).then(|| open_group(config, dir, now, effects)).transpose();
+        let group = if core == CoreId(0) { open_group(config, dir, now, effects).map(Some) } else { Ok(None) };
         (store.join().unwrap_or_else(|panic| resume_unwind(panic)), group)
     });
     let (mut store, recovered_store) = store?;
@@ -277,7 +280,9 @@ async fn recover(
     let chunks = ChunkFiles::new(dir, core, pools.for_reads().clone());
     store.open(&chunks)?;
     let repairs = store.repairs.iter().chain(found.iter().flat_map(GroupRecoveryFiles::repairs));
-    repairs.for_each(|repair| tracing::warn!("repaired: {repair}"));
+    for repair in repairs {
+        tracing::warn!("repaired: {repair}");
+    }
     // A new node reports its own state.
     if let Some(forecast) = shard.forecast().filter(|forecast| forecast.plan != RecoveryPlan::Bootstrap) {
         log_recovery_plan(&forecast);
@@ -379,7 +384,9 @@ fn spawn_background_tasks(core: &Rc<Core>, small: Option<SmallFiles>) {
         core.spawn_background("parcels", mesh::deliver_lane(core.clone(), lane));
     }
     core.spawn_background("waiting", route::drain_overflow(core.clone()));
-    core.drives.keys().for_each(|&drive| core.spawn_background("space", storage::watch_space(core.clone(), drive)));
+    for &drive in core.drives.keys() {
+        core.spawn_background("space", storage::watch_space(core.clone(), drive));
+    }
     core.spawn_background("bookmark", storage::write_bookmarks(core.clone()));
     if let Some(small) = small {
         core.spawn_background("small files", storage::write_small_files(core.clone(), small));
@@ -407,12 +414,14 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     }
     let refusing = client.clone();
     core.spawn_background("refusal counter", clients::count_refusals(core.clone(), move || refusing.take_refusals()));
-    let (accepting, own) = (client.clone(), core.clone());
+    let accepting = client.clone();
+    let own = core.clone();
     let handover = listeners.handover;
     core.spawn_background("client listener", async move {
         accepting.run(move |accepted| clients::dispatch(own.clone(), handover.clone(), accepted)).await;
     });
-    let (accepting, own) = (peer.clone(), core.clone());
+    let accepting = peer.clone();
+    let own = core.clone();
     core.spawn_background("peer listener", async move {
         accepting.run(move |accepted| peers::dispatch(own.clone(), accepted)).await;
     });

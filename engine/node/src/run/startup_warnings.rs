@@ -35,7 +35,9 @@ async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes)
     while !has_incoming_peer() {
         let other = reached.borrow().iter().copied().find(|node| *node != core.me.node);
         sleep(FIRST_WARNING).await;
-        if let Some(other) = other.filter(|_| !has_incoming_peer()) {
+        if let Some(other) = other
+            && !has_incoming_peer()
+        {
             tracing::warn!(
                 "this node reaches {other}, but no node has connected to it: check that they can reach it at {address}. If they \
                  reach it at another address, set advertise_peer"
@@ -74,7 +76,8 @@ fn waiting_text(members: &[InitialMember], own: NodeId, reached: &BTreeSet<NodeI
         .filter(|member| !reached.contains(&member.node))
         .map(|member| format!("{} at {}", member.node, member.peer_address))
         .collect();
-    let (other, there) = (others().count(), others().count() - missing.len());
+    let other = others().count();
+    let there = others().count() - missing.len();
     let missing = missing.join(", ");
     match is_formed {
         true if there > 0 || other == 0 => None,

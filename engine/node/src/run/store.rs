@@ -77,11 +77,15 @@ impl StoreRecoveryFiles {
         for (DriveInfo { drive, .. }, first) in drives.iter().zip(firsts) {
             let FirstFiles { scan, files, has_more } = first.map_err(refusal)?;
             found.scans.insert(*drive, scan);
-            found.loading.extend(has_more.then_some(*drive));
+            if has_more {
+                found.loading.insert(*drive);
+            }
             for file in files {
                 found.files.push(file.start.file);
                 found.repairs.extend(file.repairs);
-                found.open.extend(file.is_open.then(|| file.start.clone()));
+                if file.is_open {
+                    found.open.push(file.start.clone());
+                }
                 starts.push(file.start);
             }
         }
@@ -93,8 +97,12 @@ impl StoreRecoveryFiles {
         for found in std::mem::take(&mut self.open) {
             self.scan(drive_of(found.file)).repair(&found).map_err(refusal)?;
         }
-        self.files.drain(..).for_each(|file| chunks.add(file));
-        self.scans.values_mut().for_each(|scan| scan.update_inventory(false));
+        for file in self.files.drain(..) {
+            chunks.add(file);
+        }
+        for scan in self.scans.values_mut() {
+            scan.update_inventory(false);
+        }
         self.scan(DriveId(0)).write_error.take().map_or(Ok(()), |error| Err(refusal(error)))
     }
 
@@ -130,7 +138,9 @@ impl StoreRecoveryFiles {
                 scanned => scanned,
             };
             inputs.push(Input::DriveScanned { drive, result });
-            inputs.extend(core.writes.is_retired(drive).then_some(Input::DriveFailed { drive }));
+            if core.writes.is_retired(drive) {
+                inputs.push(Input::DriveFailed { drive });
+            }
             core.drives[&drive].scan.set(Some(scan));
         }
         inputs

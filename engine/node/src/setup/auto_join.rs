@@ -58,6 +58,10 @@ fn find_cluster(config: &NodeConfig) -> Option<(String, bool)> {
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     config.members.iter().filter(|member| member.node != config.node).find_map(|other| {
         let ring = heliograph::status_of(&other.client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).ok()?.ring;
-        (!ring.members().is_empty()).then(|| (other.client.clone(), ring.member(config.node_id()).is_some()))
+        if ring.members().is_empty() {
+            None
+        } else {
+            Some((other.client.clone(), ring.member(config.node_id()).is_some()))
+        }
     })
 }

@@ -56,7 +56,8 @@ impl CloneCheck<'_> {
 
     async fn probe_via_members(&self, members: &[InitialMember], tried: &BTreeSet<&str>) -> Result<(), NodeError> {
         let mut others = members.iter().filter(|member| member.node != self.config.address.node);
-        let (first, second) = (others.next(), others.next());
+        let first = others.next();
+        let second = others.next();
         let (first, second) = zip(self.probe_via_member(first, tried), self.probe_via_member(second, tried)).await;
         first.and(second)
     }

@@ -55,7 +55,9 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), NodeError> {
         return Err(ConfigError::MembersMissing { node: config.node }.into());
     }
     // The flag --new says nothing about a node that the cluster knows.
-    if let Some(volume) = unmounted_volume(&config.data).filter(|_| config.rejoin || !config.new) {
+    if let Some(volume) = unmounted_volume(&config.data)
+        && (config.rejoin || !config.new)
+    {
         let otherwise = match config.rejoin {
             true => "if it is lost for good, take it out of that file",
             false => "for a new node without it, add --new",

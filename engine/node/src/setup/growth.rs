@@ -45,5 +45,9 @@ fn update_identity(dir: &DataDir) -> Result<(), DirError> {
 /// `None` also if the identity is damaged or another node's. The start then says so.
 fn member_in(view: &DataDirView) -> Option<NodeIdentity> {
     let identity = NodeIdentity::decode(&small_files::read_identity(view).ok()??).ok()?;
-    (identity.node == view.node() && matches!(identity.state, IdentityState::Member(_))).then_some(identity)
+    if identity.node == view.node() && matches!(identity.state, IdentityState::Member(_)) {
+        Some(identity)
+    } else {
+        None
+    }
 }

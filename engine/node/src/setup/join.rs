@@ -63,9 +63,11 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
                     },
                 });
                 let own = config.members.iter().find(|member| member.node == config.node).cloned();
-                let (client, peer) = (config.client.clone(), config.peer.clone());
+                let client = config.client.clone();
+                let peer = config.peer.clone();
                 let own = own.unwrap_or(MemberConfig { node: config.node, client, peer });
-                (config.cluster, config.members) = (status.cluster, others.chain([own]).collect());
+                config.members = others.chain([own]).collect();
+                config.cluster = status.cluster;
                 return Ok(());
             }
             Ok(_) => "the cluster is not formed yet".to_owned(),
@@ -92,7 +94,8 @@ pub(crate) fn schedule_discovery(config: &NodeConfig, endpoint: &MeshEndpoint<Me
 pub(crate) async fn discover(core: Rc<Core>, address: String) {
     loop {
         sleep(DISCOVERY_INTERVAL).await;
-        let (view, cluster) = (core.membership.view(), core.membership.cluster());
+        let view = core.membership.view();
+        let cluster = core.membership.cluster();
         if view.has_leader || cluster == ClusterId::UNKNOWN {
             continue;
         }
@@ -116,9 +119,13 @@ pub(super) async fn status_at(keys: Option<&TlsKeys>, address: &str, cluster: Cl
     let expected = keys.map(|keys| ExpectedPeer::any_node(keys.configs().client));
     let connection = connect(address, DISCOVERY_TIMEOUT, expected.as_ref()).await.ok()?;
     let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
-    let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
-    let hello =
-        ClientRequest::Hello { version_min, version_max, cluster, target: CoreSelector::Any, credentials: Vec::new() };
+    let hello = ClientRequest::Hello {
+        version_min: PROTOCOL_VERSION_MIN,
+        version_max: PROTOCOL_VERSION_MAX,
+        cluster,
+        target: CoreSelector::Any,
+        credentials: Vec::new(),
+    };
     requests::ask(&connection, &mut reader, &hello).await.ok()?;
     match requests::ask(&connection, &mut reader, &ClientRequest::Status { request: RequestId(1) }).await {
         Ok(ClientReply::Status { status, .. }) => Some(status),

@@ -87,7 +87,8 @@ fn check_growth(config: &NodeConfig, cores: u16) -> Option<MachineIssue> {
 /// Checks the filesystems of the further drives.
 fn check_drives(config: &NodeConfig) -> Vec<MachineIssue> {
     let device = |path: &Path| path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev());
-    let (mut findings, mut seen) = (Vec::new(), vec![config.data.clone()]);
+    let mut findings = Vec::new();
+    let mut seen = vec![config.data.clone()];
     for path in config.drives.iter().filter_map(|path| std::path::absolute(path).ok()) {
         if let Some(error) = drives::device_fault(&config.data, &path) {
             findings.push(warning(format!(
@@ -98,14 +99,17 @@ fn check_drives(config: &NodeConfig) -> Vec<MachineIssue> {
             continue;
         }
         let is_made = drives::is_drive(&path);
-        if let Some(volume) = volumes::unmounted_volume(&path).filter(|_| !is_made) {
+        if let Some(volume) = volumes::unmounted_volume(&path)
+            && !is_made
+        {
             findings
                 .push(refusal(format!("{volume}: is in /etc/fstab but not mounted: mount it, or correct `drives`")));
             continue;
         }
         findings.extend(machine::check_filesystem(&path, 0, is_made));
         if let Some(other) = seen.iter().find(|other| device(other) == device(&path)) {
-            let (path, other) = (path.display(), other.display());
+            let path = path.display();
+            let other = other.display();
             findings.push(warning(format!(
                 "{path}: is on the same filesystem as {other}, so their room is counted twice: check that its volume is mounted"
             )));
@@ -129,7 +133,8 @@ pub fn check_core_change(view: &DataDirView, cores: u16) -> MachineIssue {
 
 fn check_directory(config: &NodeConfig) -> Option<MachineIssue> {
     if let Ok(view) = DataDirView::open(&config.data) {
-        let (path, cores) = (config.data.clone(), config.cores_or_default());
+        let path = config.data.clone();
+        let cores = config.cores_or_default();
         if view.node() != config.node_id() {
             return Some(refusal(DirError::OtherNode { path, found: view.node().0, node: config.node }));
         }

@@ -50,7 +50,8 @@ pub(crate) fn open(
     let is_usable = matches!(verdict, RejoinPlan::Usable | RejoinPlan::Admitted(_));
     let why = match verdict {
         // There may be chunk files, and nothing else.
-        RejoinPlan::Asks => (!dir.view().identity_path().exists()).then(|| "the identity file is missing".to_owned()),
+        RejoinPlan::Asks if dir.view().identity_path().exists() => None,
+        RejoinPlan::Asks => Some("the identity file is missing".to_owned()),
         RejoinPlan::SetsAside(why) => Some(why),
         RejoinPlan::Admitted(incarnation) if last_start::had_rejoin(dir.view()) => {
             tracing::warn!(
@@ -82,7 +83,9 @@ pub(crate) fn open(
         );
     }
     dir.attach(config.drive_options()).map_err(NodeError::from_drive)?;
-    why.map_or(Ok(()), |why| set_aside(&dir, &why))?;
+    if let Some(why) = why {
+        set_aside(&dir, &why)?;
+    }
     Ok(Some(dir))
 }
 

@@ -106,7 +106,7 @@ fn unmounted(data: &Path, table: &[u8], mounts: &[u8]) -> Option<PathBuf> {
         // Another volume may be mounted further down. A folder that systemd has bound onto itself is none.
         let is_missed =
             data.starts_with(&real) && !is_mounted(&real) && place(data, data, &mounts) == place(data, &real, &mounts);
-        is_missed.then_some(point)
+        if is_missed { Some(point) } else { None }
     })
 }
 

@@ -14,7 +14,6 @@ use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId, Input}
 use logic::io::limits::TICK;
 
 use crate::core::Core;
-use crate::core::buffers::BufferUse;
 use crate::core::read_faults::LateRead;
 use crate::limits::{DRIVE_HANG_TIMEOUT, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANG_TIMEOUT, SCAN_PAUSE};
 use crate::storage::reads;
@@ -39,7 +38,9 @@ pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
 fn report_retired(core: &Core, id: DriveId) {
     let drive = &core.drives[&id];
     if !drive.is_retired.replace(true) {
-        drive.writes.take().values().flatten().for_each(BufferUse::set_stored);
+        for buffer in drive.writes.take().values().flatten() {
+            buffer.set_stored();
+        }
         core.inputs.push(Input::DriveFailed { drive: id });
     }
 }
@@ -49,7 +50,9 @@ pub(crate) fn on_tick(core: &Core) {
     // While the data directory hangs, the whole node pauses, and the cause is no single read or further drive.
     let is_paused = core.writes.is_data_dir_hung();
     if !is_paused {
-        core.drives.keys().for_each(|&id| reads::on_tick(core, id));
+        for &id in core.drives.keys() {
+            reads::on_tick(core, id);
+        }
     }
     for (&id, drive) in core.drives.iter().skip(1) {
         if !is_paused {
@@ -191,13 +194,18 @@ fn read_files(
         {
             scan.write_error = Some(error);
         }
-        found.repairs.iter().for_each(|repair| tracing::warn!("repaired: {repair}"));
+        for repair in &found.repairs {
+            tracing::warn!("repaired: {repair}");
+        }
         // First, so that logic never writes to this file.
-        let failure = scan.write_error.as_ref().map(|error| ScanEvent::WriteFailed(error.to_string()));
+        if let Some(error) = &scan.write_error
+            && events.send(ScanEvent::WriteFailed(error.to_string())).is_err()
+        {
+            break;
+        }
         batch.push(found.start);
         let is_full = batch.iter().map(weight).sum::<usize>() >= SCAN_BATCH_BYTES;
-        let full = is_full.then(|| ScanEvent::Found(std::mem::take(&mut batch)));
-        if failure.into_iter().chain(full).any(|event| events.send(event).is_err()) {
+        if is_full && events.send(ScanEvent::Found(std::mem::take(&mut batch))).is_err() {
             break;
         }
     }
