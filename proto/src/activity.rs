@@ -1,5 +1,5 @@
-//! How fast pools and their workers are, as the leader has measured it since its election. None of it is replicated.
-//! See `docs/design/pools.md#measuring-workers`.
+//! Throughput and job times of pools and their workers. The leader measures them since its election, and does not
+//! replicate them. See `docs/design/pools.md#measuring-workers`.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl PoolActivity {
 #[wire(table = ids::WorkerActivity)]
 #[non_exhaustive]
 pub struct WorkerActivity {
-    /// Any text that the worker chose. Empty for those without a name, and those that the leader has no room for.
+    /// Any text that the worker chose. Empty for those without a name, and those that the leader cannot track any more.
     #[wire(with = sparse)]
     pub name: String,
     /// The time that `finished` and `failures` cover: up to a minute.

@@ -1,22 +1,21 @@
-//! What each node has room for, and how much of the cluster's memory is in use.
+//! Each node's memory and disk capacity, and the cluster's use of its memory budget.
 
 use wire_derive::Wire;
 
 use crate::ids::NodeId;
 
-/// What the budget counts for an item that is not packed: an inbox, an image that a worker has had, a slip, a list of
-/// holders or receivers.
+/// What the budget counts for an item that is not packed: an inbox, an image that a worker has had, a dedup record, a
+/// list of holders or receivers.
 pub const ITEM_COST_BYTES: u64 = 400;
 
 /// What a node says about itself. It is recorded only when it has changed much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Capacity)]
 pub struct NodeCapacity {
-    /// Which node.
     pub node: NodeId,
     /// Its budget for the replicated state and the index of its chunks.
     pub memory_bytes: u64,
-    /// What it stores of images, and its room for more.
+    /// What it stores of images, and its free space.
     pub disk_bytes: u64,
     /// Most of that is used: new copies prefer other nodes.
     pub is_filling: bool,

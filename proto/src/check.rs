@@ -1,5 +1,4 @@
-//! The rules that every message must keep beyond its types: the bounds of `limits`, and the rules for names and
-//! positions.
+//! Validation of messages beyond their types: the bounds of `limits`, and the rules for names and positions.
 //!
 //! Each message has one `check`. The codecs call it after decoding, so that no invalid value comes in from outside, and
 //! before encoding, since it is our own mistake to send a message that the other end would refuse.
@@ -81,7 +80,7 @@ pub enum CheckError {
     /// The path of an image does not end with its name.
     #[error("the path does not end with the file name")]
     Path,
-    /// A slip has no ETag.
+    /// A dedup record has no ETag.
     #[error("the ETag is not made of hex digits and dashes")]
     Etag,
     /// A list has an item twice.

@@ -9,8 +9,8 @@
 //! ```text
 //! sender                        node (ingest)                       receiver            node (home)
 //! Hello ----------------------> Welcome                             Hello ------------> Welcome
-//! OpenSession ----------------> SessionOpened (a log record)        OpenInbox --------> InboxOpened | Guide, Failure NotHome
-//! Begin, Chunk* --------------> BeginAnswer (resume point)                              Head, Chunk* (pushed)
+//! OpenSession ----------------> SessionOpened (a log record)        OpenInbox --------> InboxOpened | HomeInfo, NotHome
+//! Begin, Chunk* --------------> BeginReply (resume point)                               Head, Chunk* (pushed)
 //!                               Progress* (durable upto)            InboxCredit ------>
 //!                               Accepted | Refused                  Ack upto ---------> Acked upto (committed)
 //!                                                                   InboxEnd ---------> InboxEnd last
@@ -78,7 +78,7 @@ pub enum ClientRequest {
     /// Gives `name` an inbox, or returns the one that it has.
     #[wire(kind = 0x0102)]
     Register {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The client's name.
         name: String,
@@ -89,7 +89,7 @@ pub enum ClientRequest {
     /// Opens a session for sending.
     #[wire(kind = 0x0103)]
     OpenSession {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Who sends, as told to receivers.
         sender: String,
@@ -101,12 +101,12 @@ pub enum ClientRequest {
     /// The sender needs this session no more. There is no answer.
     #[wire(kind = 0x0110)]
     EndSession {
-        /// The session.
         session: SessionId,
         /// Its key.
         key: u128,
     },
-    /// Announces an image; the answer says from which byte to send. Sent again, it resumes the image or asks for its state.
+    /// Announces an image; the answer says from which byte to send. Sent again, it resumes the image or asks for its
+    /// state.
     #[wire(kind = 0x0104)]
     Begin(Begin),
     /// A piece of image bytes; the body of the frame.
@@ -119,8 +119,8 @@ pub enum ClientRequest {
         name: String,
         /// Body bytes in total that the node may send on this connection.
         credit: u64,
-        /// An image that an earlier connection delivered in part: send its bytes from `resume_from` on when its turn comes.
-        /// `InboxSeq(0)` for none.
+        /// An image that an earlier connection delivered in part: send its bytes from `resume_from` on when its turn
+        /// comes. `InboxSeq(0)` for none.
         resume_seq: InboxSeq,
         /// First byte of that image that the client lacks; a multiple of `CHUNK_BYTES_MAX`.
         resume_from: u64,
@@ -134,7 +134,6 @@ pub enum ClientRequest {
     /// Everything up to `upto` is durable at the receiver.
     #[wire(kind = 0x0108)]
     Ack {
-        /// Which inbox.
         #[wire(name = upto)]
         inbox: InboxId,
         /// Inclusive.
@@ -143,13 +142,13 @@ pub enum ClientRequest {
     /// Asks for the last place in the open inbox.
     #[wire(kind = 0x010c)]
     InboxEnd {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
     },
     /// Commits a record that does nothing, to measure how long a commit takes.
     #[wire(kind = 0x0109)]
     Probe {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// At most `PROBE_BYTES_MAX`.
         #[wire(with = bytes)]
@@ -158,7 +157,7 @@ pub enum ClientRequest {
     /// Asks a node for its status.
     #[wire(kind = 0x010a)]
     Status {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
     },
     /// Answered by `Pong`, so that both ends know that a quiet connection is alive.
@@ -167,7 +166,7 @@ pub enum ClientRequest {
     /// Lists inboxes and what waits in them. Any node answers, from the records that it has applied.
     #[wire(kind = 0x010d)]
     Inboxes {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Only names that begin with this.
         prefix: String,
@@ -177,19 +176,20 @@ pub enum ClientRequest {
     /// Deletes images that nobody will receive, or a whole inbox.
     #[wire(kind = 0x010e)]
     Drop {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What to delete.
         #[wire(flat(name, inbox, upto, unregister))]
         drop: InboxDrop,
-        /// Unless 0, nothing is dropped if `upto` has an image with another `Witness::digest`, or none yet.
+        /// Unless 0, nothing is dropped if `upto` has an image with another `ImageProof::digest`, or none yet.
         #[wire(name = witness)]
         proof: u64,
     },
-    /// Asks whether all receivers of an image have acknowledged it. Any node answers, once they all have or the time is up.
+    /// Asks whether all receivers of an image have acknowledged it. Any node answers, once they all have or the time is
+    /// up.
     #[wire(kind = 0x010f)]
     Received {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The records that made the image accepted, 1 to `RECEIVERS_MAX`.
         records: Vec<LogIndex>,
@@ -199,7 +199,7 @@ pub enum ClientRequest {
     /// Changes a link to another cluster. Answered by `Done`.
     #[wire(kind = 0x0111)]
     ChangeLink {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What to change.
         change: LinkChange,
@@ -207,7 +207,7 @@ pub enum ClientRequest {
     /// Lists the links. Any node answers.
     #[wire(kind = 0x0112)]
     Links {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The node first applies everything that was committed before the question. It needs a leader for that.
         is_fresh: bool,
@@ -215,7 +215,7 @@ pub enum ClientRequest {
     /// Changes the cluster. Answered by `Done`.
     #[wire(kind = 0x0113)]
     ChangeCluster {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What to change.
         change: ClusterChange,
@@ -223,7 +223,7 @@ pub enum ClientRequest {
     /// Lists what keys allow. Any node answers, from the records that it has applied.
     #[wire(kind = 0x0115)]
     Grants {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Only keys after this one.
         #[wire(with = key)]
@@ -232,7 +232,7 @@ pub enum ClientRequest {
     /// Lists images that wait in an inbox. Any node answers.
     #[wire(kind = 0x0116)]
     Waiting {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The receiver.
         name: String,
@@ -244,10 +244,11 @@ pub enum ClientRequest {
         /// `RECEIVED_WAIT_MS_MAX` has no effect.
         wait_ms: u32,
     },
-    /// Reads a piece of an image that waits in an inbox, and leaves it there. Its receiver does not notice. Answered by `Peeked`.
+    /// Reads a piece of an image that waits in an inbox, and leaves it there. Its receiver does not notice. Answered by
+    /// `Peeked`.
     #[wire(kind = 0x0117)]
     Peek {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The receiver.
         name: String,
@@ -258,11 +259,11 @@ pub enum ClientRequest {
         /// The image may be a retained one.
         with_history: bool,
     },
-    /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was committed
-    /// before the question.
+    /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was
+    /// committed before the question.
     #[wire(kind = 0x0118)]
     Seals {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Their names, 1 to `RECEIVERS_MAX`.
         names: Vec<String>,
@@ -276,17 +277,16 @@ pub enum ClientRequest {
     /// Changes the rules of an inbox, or works on a pool. Answered by `InboxChanged`.
     #[wire(kind = 0x0119)]
     ChangeInbox {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// What.
         change: InboxChange,
         /// Who. With it, a `Lease` that has waited is answered without an image when one comes: ask again.
         worker: Option<Box<WorkerInfo>>,
     },
-    /// Asks for the slip of an image, when everything is applied that was committed before.
+    /// Asks for the dedup record of an image, when everything is applied that was committed before.
     #[wire(kind = 0x011a, table = Slip)]
     DedupRecord {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Who sent it.
         sender: String,
@@ -298,7 +298,7 @@ pub enum ClientRequest {
     /// Searches an inbox. Any node answers, with `Found`.
     #[wire(kind = 0x011b)]
     Search {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// For what.
         search: crate::search::InboxSearch,
@@ -306,7 +306,7 @@ pub enum ClientRequest {
     /// Counts the images that a change of limits would delete. Answered by `Previewed`.
     #[wire(kind = 0x011c)]
     Preview {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The receiver.
         name: String,
@@ -318,7 +318,7 @@ pub enum ClientRequest {
     /// Changes limits later. Answered by `InboxChanged`.
     #[wire(kind = 0x011d)]
     Postpone {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What, and when.
         postponement: Postponement,
@@ -326,24 +326,23 @@ pub enum ClientRequest {
     /// Lists the changes that have not begun.
     #[wire(kind = 0x011e)]
     Postponed {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// From this inbox on.
         first: InboxId,
     },
-    /// Makes a node give up the copies that it cannot read now, even the last ones. Only that node takes it, and answers with
-    /// `Done`.
+    /// Makes a node give up the copies that it cannot read now, even the last ones. Only that node takes it, and
+    /// answers with `Done`.
     #[wire(kind = 0x011f)]
     GiveUp {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// The node.
         node: NodeId,
     },
     /// Gives a key a grant without `Right::Manage`. Answered by `Done`.
     #[wire(kind = 0x0120)]
     Restrict {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What the key allows otherwise.
         grant: Grant,
@@ -351,7 +350,7 @@ pub enum ClientRequest {
     /// Makes, exchanges or revokes a key for the console. Answered by `Done`.
     #[wire(kind = 0x0121)]
     SignIn {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// What happens to it.
         step: SignInStep,
@@ -361,9 +360,8 @@ pub enum ClientRequest {
     /// Finds images that wait or are retained. Answered by `Findings`.
     #[wire(kind = 0x0122)]
     Query {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// Which.
         query: Box<Query>,
         /// Always true. A node of 0.6.0 needs it to match `True` with `true`.
         is_lenient: bool,
@@ -371,7 +369,7 @@ pub enum ClientRequest {
     /// Lists what is retained.
     #[wire(kind = 0x0123)]
     Histories {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// From this inbox on.
         first: InboxId,
@@ -379,15 +377,14 @@ pub enum ClientRequest {
     /// Changes what is retained. Answered by `InboxChanged`.
     #[wire(kind = 0x0124)]
     ChangeHistory {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// What.
         change: HistoryChange,
     },
     /// Sends images again, without their bytes. Answered by `Forwarded`.
     #[wire(kind = 0x0125)]
     Forward {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// Which, and to whom.
         forwarding: ForwardRequest,
@@ -395,7 +392,7 @@ pub enum ClientRequest {
     /// Lists routes.
     #[wire(kind = 0x0126)]
     Routes {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// From this name on.
         first: String,
@@ -405,15 +402,14 @@ pub enum ClientRequest {
     /// Changes a route. Answered by `InboxChanged`.
     #[wire(kind = 0x0127)]
     ChangeRoute {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// What.
         change: RouteChange,
     },
     /// Asks for the cluster's timelines.
     #[wire(kind = 0x0128)]
     Timelines {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// All of them, after a read barrier. Otherwise only the newest that the node knows.
         is_whole: bool,
@@ -421,7 +417,7 @@ pub enum ClientRequest {
     /// Counts the retained images that a change would delete. Answered by `Previewed`.
     #[wire(kind = 0x0129)]
     PreviewHistory {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The receiver.
         name: String,
@@ -433,7 +429,7 @@ pub enum ClientRequest {
     /// Reads the audit trail. Answered by `Audit`.
     #[wire(kind = 0x012a)]
     Audit {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The `AuditEvent::record` before the first one that is wanted.
         after: LogIndex,
@@ -442,7 +438,7 @@ pub enum ClientRequest {
     /// `Missing`.
     #[wire(kind = 0x012b)]
     Missing {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The last one of the previous page.
         after: ImageId,
@@ -453,9 +449,8 @@ pub enum ClientRequest {
     /// The image is back once `Missing` leaves it out.
     #[wire(kind = 0x012c, body)]
     TakeBack {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
@@ -467,7 +462,7 @@ pub enum ClientRequest {
     /// Sets the least rate at which each node fetches new copies and repairs. Answered by `Done`.
     #[wire(kind = 0x012d)]
     RepairRate {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// 0 for no minimum.
         bytes_per_second: u64,
@@ -476,7 +471,6 @@ pub enum ClientRequest {
     /// `Condition::refused_lately`, and does not answer.
     #[wire(kind = 0x012e)]
     CountRefusals {
-        /// Why.
         refusal: Refusal,
         /// How many.
         times: u16,
@@ -484,7 +478,7 @@ pub enum ClientRequest {
     /// Asks the leader how fast pools and their workers are.
     #[wire(kind = 0x012f)]
     Activity {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
         /// The pool. If it is empty, the answer has all that the key may read, without their workers.
         name: String,
@@ -526,17 +520,17 @@ pub struct Begin {
     /// An image of another session that must be accepted first. If that one fails, this one waits until it is announced
     /// again without it.
     pub after: Option<ImageId>,
-    /// The image of a pool whose result this is. One record accepts the result and removes that image; if it is gone, the result
-    /// is refused with `NotWaiting`.
+    /// The image of a pool whose result this is. One record accepts the result and removes that image; if it is gone,
+    /// the result is refused with `NotWaiting`.
     pub input: Option<Box<PoolPlace>>,
     /// The result shares the bytes of its `input`, so none follow.
     #[wire(name = passes)]
     pub reuses_input: bool,
-    /// Unless it is 0, this is no result, but that further output of `input`, which stays. It is `Repeated` if the last output of
-    /// that number, from any sender, had the same bytes, description and receivers; before version 14, whatever it had. A number that
-    /// skips another is `Withdrawn`.
+    /// Unless it is 0, this is no result, but that further output of `input`, which stays. It is `Repeated` if the last
+    /// output of that number, from any sender, had the same bytes, description and receivers; before version 14,
+    /// whatever it had. A number that skips another is `Withdrawn`.
     pub output: u32,
-    /// Unless 0, the `Witness::digest` of `input`. With another image at that place, this one is refused.
+    /// Unless 0, the `ImageProof::digest` of `input`. With another image at that place, this one is refused.
     #[wire(name = witness)]
     pub proof: u64,
 }
@@ -544,7 +538,6 @@ pub struct Begin {
 /// What accompanies a chunk's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkHead {
-    /// Which image.
     pub image: ImageId,
     /// Of the first byte; a multiple of `CHUNK_BYTES_MAX`.
     pub offset: u64,
@@ -604,7 +597,6 @@ pub enum ClientReply {
     /// Answers `Begin`: send from here.
     #[wire(kind = 0x0204, table = BeginAnswer)]
     BeginReply {
-        /// Which image.
         image: ImageId,
         /// First byte to send; equals the length if nothing is missing.
         resume_from: u64,
@@ -612,7 +604,6 @@ pub enum ClientReply {
     /// The bytes before `durable_end` need not be sent again to this node's cluster.
     #[wire(kind = 0x0205)]
     Progress {
-        /// Which image.
         image: ImageId,
         /// Exclusive end of the durable prefix.
         durable_end: u64,
@@ -620,7 +611,6 @@ pub enum ClientReply {
     /// The image is accepted (promise P1) for all its receivers.
     #[wire(kind = 0x0206)]
     Accepted {
-        /// Which image.
         image: ImageId,
         /// The log records that made it so, ascending: one for each home, 1 to `RECEIVERS_MAX`.
         records: Vec<LogIndex>,
@@ -635,9 +625,7 @@ pub enum ClientReply {
     /// The image was not accepted.
     #[wire(kind = 0x0207)]
     Refused {
-        /// Which image.
         image: ImageId,
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
@@ -653,7 +641,6 @@ pub enum ClientReply {
     /// before the request are not delivered again, whichever client acknowledged them.
     #[wire(kind = 0x0209)]
     InboxOpened {
-        /// The inbox.
         inbox: InboxId,
         /// Committed acknowledgements so far.
         acked_upto: InboxSeq,
@@ -664,7 +651,6 @@ pub enum ClientReply {
     /// A piece of the image last announced by `Head`; the body of the frame.
     #[wire(kind = 0x020b, body)]
     Chunk {
-        /// The inbox.
         #[wire(name = place)]
         inbox: InboxId,
         /// Place in the inbox.
@@ -678,7 +664,6 @@ pub enum ClientReply {
     /// The acknowledgement is committed.
     #[wire(kind = 0x020c)]
     Acked {
-        /// The inbox.
         #[wire(name = upto)]
         inbox: InboxId,
         /// Inclusive.
@@ -797,7 +782,6 @@ pub enum ClientReply {
     Failure {
         /// The failed request, if there was one.
         request: Option<RequestId>,
-        /// Why.
         refusal: Refusal,
         /// For people, with the remedy.
         #[wire(with = text)]
@@ -929,13 +913,11 @@ pub enum ClientReply {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = reply::Head)]
 pub struct ImageHead {
-    /// The inbox.
     #[wire(name = place)]
     pub inbox: InboxId,
     /// Place in the inbox.
     #[wire(name = place)]
     pub seq: InboxSeq,
-    /// Which image.
     pub image: ImageId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
@@ -985,7 +967,7 @@ impl RaftRole {
 pub struct NodeStatus {
     /// This node.
     pub node: NodeId,
-    /// Its life.
+    /// Its incarnation.
     pub incarnation: Incarnation,
     /// Its cluster.
     pub cluster: ClusterId,
@@ -1107,7 +1089,6 @@ pub struct RelayStatus {
 /// What one core of a node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct CoreStatus {
-    /// Which core.
     pub core: CoreId,
     /// Client connections.
     pub connections: u64,
@@ -1119,7 +1100,7 @@ pub struct CoreStatus {
     pub image_bytes: u64,
     /// Chunk files.
     pub chunk_files: u64,
-    /// Bytes that its node can still take. The cores share their room.
+    /// Bytes that its node can still take. The cores share their free space.
     pub free_bytes: u64,
     /// Images with missing or corrupt bytes, which it fetches from other holders.
     pub repairs: u64,

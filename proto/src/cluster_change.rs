@@ -1,4 +1,4 @@
-//! What an operator changes in a running cluster.
+//! An operator's changes to a running cluster: its settings, members and keys.
 
 use wire_derive::Wire;
 

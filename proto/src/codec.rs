@@ -23,8 +23,8 @@ use crate::snapshot::SnapshotPiece;
 pub use crate::wire::{DecodeError, Encoder};
 use crate::wire::{Message, Offset, Put, Take, root};
 
-/// The file identifier of records that say who votes. All other records have none: at its place is the length of a table, or
-/// the distance to one, and neither is ever that large.
+/// The file identifier of records that say who votes. All other records have none: at its place is the length of a
+/// table, or the distance to one, and neither is ever that large.
 const VOTERS_IDENTIFIER: &str = "VOTE";
 
 /// Appends header and meta of the frame for `request` to `out`. `body_bytes` is the length of the body that the caller

@@ -155,7 +155,8 @@ pub(super) fn status(ring: Ring) -> Message {
     Message::Reply(ClientReply::Status { request: RequestId(1), status, condition: None })
 }
 
-/// A ring with node 5 as `members`, and these seats. A `Ring` value is always right, so the test writes the bytes itself.
+/// A ring with node 5 as `members`, and these seats. A `Ring` value is always right, so the test writes the bytes
+/// itself.
 fn ring_of(members: usize, seats: Option<&[u64]>) -> Result<Message, DecodeError> {
     use generated::{ids, reply};
     let mut builder = FlatBufferBuilder::new();

@@ -1,4 +1,4 @@
-//! What a node reports about faults and copies, beside `NodeStatus`.
+//! A node's report of its faults and of missing copies. It travels beside `NodeStatus`.
 
 use wire_derive::Wire;
 
@@ -31,7 +31,8 @@ pub struct NodeCondition {
     /// Members that have applied other log entries than this node.
     #[wire(name = contradicting)]
     pub diverged: Vec<NodeId>,
-    /// Of all waiting or retained images that are not damaged, the fewest copies on nodes that are up; 255 if there is no image.
+    /// Of all waiting or retained images that are not damaged, the fewest copies on nodes that are up; 255 if there is
+    /// no image.
     pub copies_min: u8,
     /// Such images that only one node that is up stores, by that node.
     pub sole_copies: Vec<(NodeId, u64)>,
@@ -53,7 +54,7 @@ pub struct NodeCondition {
     /// Images that only one node stores, whether that is up or not, by that node.
     #[wire(with = sparse)]
     pub last_copies: Vec<(NodeId, u64)>,
-    /// Whether its log has no room for the records of new images.
+    /// Whether its log has no space for the records of new images.
     pub is_log_full: bool,
     /// What it has run out of, apart from bytes, and where.
     #[wire(with = sparse)]

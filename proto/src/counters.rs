@@ -1,4 +1,4 @@
-//! What a node has done since it started, for those who watch it.
+//! A node's counters and latency histograms since its start, for status and metrics.
 
 use wire_derive::Wire;
 

@@ -1,5 +1,7 @@
-//! For a while the cluster keeps a slip of each image that has an ETag: one for each sender, receiver and path. So a sender that
-//! has no session, as over S3, can repeat an image at any node, and ask for it after it was received.
+//! Deduplication for senders that have no session, such as S3 clients.
+//!
+//! For a while the cluster keeps a dedup record of each image that has an ETag: one for each sender, receiver and path.
+//! So such a sender can repeat an image at any node, and look it up after it was received.
 
 use wire_derive::Wire;
 
@@ -9,13 +11,13 @@ use crate::ids::{Fingerprint, InboxSeq};
 
 /// Within this time, an image that equals the last one under its path is refused as `Refusal::Repeated`.
 pub const DEDUP_WINDOW_MS: u64 = 10 * 60_000;
-/// How long a slip is kept. Whoever repeats an image at the last moment still finds it afterwards.
+/// How long a dedup record is kept. Whoever repeats an image at the last moment still finds it afterwards.
 pub const DEDUP_RETENTION_MS: u64 = 15 * 60_000;
 /// Beyond this number the oldest are forgotten early.
 pub const DEDUP_RECORDS_MAX: usize = 1_000_000;
 
-/// As the lease of `InboxAction::Discard`: the sender takes back images that nobody has read, so sending them again is no
-/// repetition.
+/// As the lease of `InboxAction::Discard`: the sender takes back images that nobody has read, so sending them again is
+/// no repetition.
 pub const WITHDRAWAL_LEASE: u64 = u64::MAX;
 
 /// File attributes that tools send, and that change while the file's bytes and modification time stay.
@@ -37,13 +39,14 @@ pub struct DedupRecord {
     pub accepted_ms: u64,
 }
 
-/// The path to ask for to get the slip that another upload last replaced under `path`. No image's path begins with `/`.
+/// The path to ask for to get the dedup record that another upload last replaced under `path`. No image's path begins
+/// with `/`.
 pub fn replaced_under(path: &str) -> String {
     format!("/{:x}", session_key("", path))
 }
 
-/// The details that must be equal in a repetition: path and labels, without volatile attributes. Records are applied by this, so
-/// changing it needs a new version.
+/// The details that must be equal in a repetition: path and labels, without volatile attributes. Records are applied by
+/// this, so changing it needs a new version.
 pub fn stable_details(details: &Details) -> Details {
     let is_stable = |field: &&str| field.split_once(':').is_none_or(|(name, _)| !VOLATILE.contains(&name));
     let mut stable = Details::default();

@@ -1,6 +1,8 @@
-//! What a sender says about an image. It travels unchanged through the record and the snapshot to the receiver.
+//! An image's metadata: its file name and details. They travel unchanged from the sender, through the log record and
+//! the snapshot, to the receiver.
 //!
-//! A new field is added to `DetailFields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
+//! A new field is added to `DetailFields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else
+//! in the engine names the fields.
 
 mod labels;
 mod matching;
@@ -228,8 +230,9 @@ impl Details {
         self.0.is_none()
     }
 
-    /// A relative path that ends with the file name. It has no empty part, no `.` or `..`, and no NUL. Any other character may be
-    /// in it, and a folder of the receiver may be a symbolic link: joining it to a directory is not safe by itself.
+    /// A relative path that ends with the file name. It has no empty part, no `.` or `..`, and no NUL. Any other
+    /// character may be in it, and a folder of the receiver may be a symbolic link: joining it to a directory is not
+    /// safe by itself.
     pub fn path(&self) -> Option<&str> {
         self.0.as_ref()?.path.as_deref()
     }
@@ -294,13 +297,14 @@ impl Details {
         self.0.as_ref()?.etag.as_deref()
     }
 
-    /// With this ETag. The cluster then keeps a slip of the image: see `slips`.
+    /// With this ETag. The cluster then keeps a dedup record of the image: see `dedup`.
     pub fn with_etag(self, text: &str) -> Result<Details, DetailsError> {
         check_etag(text)?;
         Ok(self.change(|fields| fields.etag = Some(text.to_owned())))
     }
 
-    /// The first sender of an image that was forwarded, or of the input of a result. Like a label, a sender may also state it.
+    /// The first sender of an image that was forwarded, or of the input of a result. Like a label, a sender may also
+    /// state it.
     pub fn origin(&self) -> Option<&str> {
         self.0.as_ref()?.origin.as_deref()
     }
@@ -320,8 +324,8 @@ impl Details {
         renamed.unwrap_or_else(|| self.change(|fields| fields.path = None))
     }
 
-    /// Appends what tells this image from another with the same bytes and name, and must therefore be equal in a retry. The state
-    /// keeps checksums of it, so it never changes for details that exist.
+    /// Appends what tells this image from another with the same bytes and name, and must therefore be equal in a retry.
+    /// The state keeps checksums of it, so it never changes for details that exist.
     pub fn identify(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.path().unwrap_or_default().as_bytes());
         for label in self.0.iter().flat_map(|fields| &fields.labels) {
@@ -367,7 +371,7 @@ impl Details {
         self.0.as_ref().is_some_and(|fields| fields.is_withdrawn)
     }
 
-    /// With that mark. It is for nodes, which drop a sender's.
+    /// With that flag. It is for nodes, which drop a sender's.
     #[must_use]
     pub fn withdrawn(self) -> Details {
         self.change(|fields| fields.is_withdrawn = true)

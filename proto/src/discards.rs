@@ -18,7 +18,7 @@ pub enum DiscardReason {
     OutOfOrder,
     /// It cannot be decoded, or contradicts this node's log.
     Invalid,
-    /// It is from a member, and was treated as a stranger's.
+    /// It is from a member, and was treated as a non-member's.
     MemberIgnored,
     /// It reached a core that does not handle it.
     Misrouted,

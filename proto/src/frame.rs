@@ -15,8 +15,9 @@
 //! Only peer messages have a source and a target, so that they can be routed without decoding the meta; in all other
 //! kinds both are zero. The CRC-32 of a body is sent only here; the codecs copy it into the decoded message.
 //!
-//! A body that was cut off with its connection need not be sent whole again. Its reader says on the next connection what it has
-//! (`BodyPrefix`), and the writer omits those bytes. Length, checksum and credit are still those of the whole body.
+//! A body that was cut off with its connection need not be sent whole again. Its reader says on the next connection
+//! what it has (`BodyPrefix`), and the writer omits those bytes. Length, checksum and credit are still those of the
+//! whole body.
 
 use std::fmt;
 
@@ -63,8 +64,8 @@ const _: () = assert!(std::mem::offset_of!(HeaderLayout, header_crc32) == CHECKE
 const _: () = assert!(FRAME_META_BYTES_MAX <= u32::MAX as usize);
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= u32::MAX as usize);
 
-/// The kind of a frame: which message its meta holds. Each message declares its kind. The numbers are part of the format: the
-/// upper byte is the group, and the number of a removed kind (0x040b) is never reused.
+/// The kind of a frame: which message its meta holds. Each message declares its kind. The numbers are part of the
+/// format: the upper byte is the group, and the number of a removed kind (0x040b) is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FrameKind(pub(crate) u16);
 
@@ -105,7 +106,7 @@ pub enum FrameGroup {
     ClientRequest,
     /// A node to a client.
     ClientReply,
-    /// One end of a link to the other, about the link itself.
+    /// One end of a connection to the other, about the connection itself.
     Connection,
     /// One core to another: a `PeerMessage`.
     Peer,
@@ -211,7 +212,6 @@ pub enum FrameError {
     /// Too much meta.
     #[error("{kind:?} frame with {found} bytes of meta, at most {max}")]
     MetaLength {
-        /// The kind.
         kind: FrameKind,
         /// From the header.
         found: usize,
@@ -221,7 +221,6 @@ pub enum FrameError {
     /// The body is too large, or missing although the kind needs one, or there although the kind has none.
     #[error("{kind:?} frame with {found} bytes of body, expected {min} to {max}")]
     BodyLength {
-        /// The kind.
         kind: FrameKind,
         /// From the header.
         found: usize,
@@ -233,21 +232,16 @@ pub enum FrameError {
     /// More is omitted than the body has, or than its reader has kept.
     #[error("{kind:?} frame that omits {found} bytes of its body")]
     Omitted {
-        /// The kind.
         kind: FrameKind,
         /// From the header.
         found: usize,
     },
     /// A frame without a body must not have a checksum of one.
     #[error("{kind:?} frame without body has a body checksum")]
-    BodyChecksumWithoutBody {
-        /// The kind.
-        kind: FrameKind,
-    },
+    BodyChecksumWithoutBody { kind: FrameKind },
     /// A peer message has no source or target, or another frame has one.
     #[error("{kind:?} frame from {source_address} to {target_address}")]
     Route {
-        /// The kind.
         kind: FrameKind,
         /// From the header.
         source_address: CoreAddress,
@@ -279,8 +273,8 @@ pub struct BodyPrefix {
 }
 
 impl BodyPrefix {
-    /// Rewrites the header that `frame` begins with, if its body is this one. The caller then sends the body without its first
-    /// `self.bytes`.
+    /// Rewrites the header that `frame` begins with, if its body is this one. The caller then sends the body without
+    /// its first `self.bytes`.
     pub fn omit_from(self, frame: &mut [u8]) -> bool {
         let Some(bytes) = frame.first_chunk_mut() else { return false };
         match FrameHeader::parse(bytes, FrameLimits::PEER) {

@@ -1,4 +1,4 @@
-//! Who may do what. A key is known by its hash only: nobody can make it from a log, a snapshot or a list.
+//! Access control: the rights of each key. A key is known only by its hash, so no log, snapshot or list reveals it.
 
 use std::fmt;
 
@@ -42,7 +42,6 @@ impl fmt::Debug for KeyId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Grant)]
 pub struct Grant {
-    /// The key.
     pub key: KeyId,
     /// Whose key it is. Several keys may have one name.
     pub name: String,
@@ -69,8 +68,8 @@ impl Grant {
         !self.administer && [&self.send_as, &self.send_to, &self.receive].into_iter().all(Vec::is_empty)
     }
 
-    /// Whether it is a token that was revoked. The cluster may forget it, since an unknown token allows nothing either. An
-    /// unknown certificate does.
+    /// Whether it is a token that was revoked. The cluster may forget it, since an unknown token allows nothing either.
+    /// An unknown certificate does.
     pub fn is_revoked_token(&self) -> bool {
         self.is_revoked() && self.until_ms > 0
     }

@@ -1,5 +1,5 @@
-//! History: received images stay in their inbox for a while. They can be found, forwarded without their bytes, and erased.
-//! See `docs/design/history.md`.
+//! History: received images stay in their inbox for a while. They can be found, forwarded without their bytes, and
+//! erased. See `docs/design/history.md`.
 
 use wire_derive::Wire;
 
@@ -99,7 +99,7 @@ pub struct Histories {
     pub default_ms: u64,
     /// How many images they may retain together now.
     pub default_images_max: u64,
-    /// The same for their room on disk, of one copy.
+    /// The same for their disk space, of one copy.
     pub default_bytes_max: u64,
     /// Retained images of which no node has the bytes any more.
     pub damaged: u64,
@@ -204,7 +204,7 @@ pub enum HistoryAction {
         reviewer: String,
         /// What the decision has sent on, if anything.
         result: Option<ImageId>,
-        /// See `Witness::digest`; 0 for none.
+        /// See `ImageProof::digest`; 0 for none.
         #[wire(name = witness)]
         proof: u64,
     },
@@ -219,7 +219,6 @@ pub enum HistoryAction {
     NoteArchive {
         /// See `KnownArchive`.
         address: String,
-        /// The same.
         id: u64,
     },
     /// Of the cluster: the archives at this address are gone.
@@ -241,7 +240,8 @@ pub struct OriginalImage {
 
 /// Asks that images of an inbox be sent to receivers again, in the order of their places.
 ///
-/// The session forwards each place at most once, and only ascending ones. So the request may be repeated, also by another process.
+/// The session forwards each place at most once, and only ascending ones. So the request may be repeated, also by
+/// another process.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Forwarding)]
 pub struct ForwardRequest {

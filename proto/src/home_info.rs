@@ -1,4 +1,4 @@
-//! What a node tells a client about the cluster: not all members, but those that concern it.
+//! The part of the ring that a client learns: the home of one name, its successors, and the voters.
 
 use wire_derive::Wire;
 
@@ -20,7 +20,6 @@ pub struct HomeInfo {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Contact)]
 pub struct NodeContact {
-    /// The node.
     pub node: NodeId,
     /// How many cores it has.
     pub cores: u16,

@@ -30,7 +30,8 @@ identity!(
     /// A core: one CPU thread of a node with its executor, counted from 0. Core 0 runs the consensus group.
     CoreId(u16), "c");
 identity!(
-    /// Counts the lives of a node. A new one begins when the node rejoins with an empty data directory. The first is 1.
+    /// Counts the data directories of a node. A new incarnation begins when the node rejoins with an empty data
+    /// directory. The first is 1.
     Incarnation(u32), "i");
 identity!(
     /// A raft term.
@@ -129,7 +130,6 @@ impl fmt::Debug for ImageId {
 /// The address of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct CoreAddress {
-    /// The node.
     pub node: NodeId,
     /// The core in it.
     pub core: CoreId,
@@ -147,12 +147,12 @@ impl fmt::Debug for CoreAddress {
     }
 }
 
-/// A shard that stores an image's complete bytes durably, and the life of its node.
+/// A shard that stores an image's complete bytes durably, and the incarnation of its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Holder {
     /// The shard whose store has the bytes.
     pub address: CoreAddress,
-    /// The life of the node. After a rejoin with an empty data directory it no longer has these bytes.
+    /// The incarnation of the node. After a rejoin with an empty data directory it no longer has these bytes.
     pub incarnation: Incarnation,
 }
 
@@ -168,7 +168,6 @@ pub struct Fingerprint {
 /// The bytes of an image. Other bytes under the same image id are another object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ObjectId {
-    /// The image.
     pub image: ImageId,
     /// Its length and checksum.
     pub fingerprint: Fingerprint,

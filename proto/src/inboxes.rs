@@ -33,7 +33,8 @@ pub struct InboxStatus {
     pub expired: u64,
     /// Images that were deleted because it was full, or from a pool by a client.
     pub dropped: u64,
-    /// Receivers that are connected to the node which answers. Of a pool, the leader counts all workers, and others none.
+    /// Receivers that are connected to the node which answers. Of a pool, the leader counts all workers, and others
+    /// none.
     pub receivers: u64,
     /// If it is a pool.
     pub pool: Option<PoolStatus>,
@@ -149,9 +150,7 @@ pub struct WaitingImage {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = reply::PlacedImage)]
 pub struct PlacedImage {
-    /// The inbox.
     pub inbox: InboxId,
-    /// The image.
     pub image: WaitingImage,
 }
 

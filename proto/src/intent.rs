@@ -1,4 +1,4 @@
-//! What the leader needs for the record of an image, apart from its holders.
+//! An ingest's request that the leader accept an image. It has all that the `Ready` record needs, except the holders.
 
 use wire_derive::Wire;
 
@@ -14,7 +14,6 @@ use crate::record::OutputRef;
 pub struct Intent {
     /// The key of the image's session.
     pub key: u128,
-    /// The image.
     pub image: ImageId,
     /// Sequences below this are finished for the sender.
     pub low_water: Sequence,

@@ -1,4 +1,4 @@
-//! Images on their way to the leader in batches, and its answers. See `docs/design/batches.md`.
+//! Batched intents on their way to the leader, and its batched replies. See `docs/design/batches.md`.
 
 use wire_derive::Wire;
 

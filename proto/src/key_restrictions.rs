@@ -1,5 +1,5 @@
-//! What a `Grant` cannot say about a key: that it is restricted, or was derived from another one to sign in to the console.
-//! See `docs/design/encryption.md`.
+//! Limits on a key beyond its `Grant`: it is restricted, or was derived from another key to sign in to the console. See
+//! `docs/design/encryption.md`.
 
 use std::fmt;
 
@@ -19,7 +19,6 @@ pub const DERIVED_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Terms)]
 pub struct KeyRestrictions {
-    /// The key.
     pub key: KeyId,
     /// It lacks `Right::Manage`.
     pub is_restricted: bool,

@@ -1,6 +1,7 @@
-//! Batches: one record leases, renews or gives back several images of a pool.
+//! Batched leases: one record leases, renews or gives back several images of a pool.
 //!
-//! Each image has a lease of its own, and their ids follow each other. So whatever ends one lease also works within a batch.
+//! Each image has a lease of its own, and their ids follow each other. So whatever ends one lease also works within a
+//! batch.
 
 use wire_derive::Wire;
 
@@ -36,6 +37,5 @@ pub struct BatchLeases {
 pub struct LeasedImage {
     /// Its own lease.
     pub lease: u64,
-    /// The image.
     pub image: WaitingImage,
 }

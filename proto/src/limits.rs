@@ -93,7 +93,8 @@ pub const IMAGE_BYTES_MAX_DEFAULT: u64 = 64 << 20;
 pub const SESSION_WINDOW: u64 = 1024;
 /// Nodes of one cluster.
 pub const NODES_MAX: usize = 3000;
-/// Nodes that were removed from a cluster: it remembers them, so that none comes back with images of its former life.
+/// Nodes that were removed from a cluster: it remembers them, so that none comes back with images of its former
+/// incarnation.
 pub const NODES_REMOVED_MAX: usize = 10_000;
 /// Nodes that vote. One more than the largest setting: while one takes the place of another, both do.
 pub const VOTERS_MAX: usize = 8;
@@ -148,8 +149,8 @@ const _: () = assert!(
 );
 const _: () = assert!(UPLOAD_CREDIT_BYTES >= CHUNK_BYTES_MAX as u64);
 const _: () = assert!(LANE_CREDIT_BYTES >= CHUNK_BYTES_MAX as u64);
-/// All members of the largest cluster fit into one record, and with their seats into one frame. Each takes about 64 bytes besides
-/// its texts.
+/// All members of the largest cluster fit into one record, and with their seats into one frame. Each takes about 64
+/// bytes besides its texts.
 const MEMBER_BYTES_MAX: usize = 2 * ADDRESS_BYTES_MAX + ZONE_BYTES_MAX + 64;
 const _: () = assert!(NODES_MAX * MEMBER_BYTES_MAX <= RAFT_MESSAGE_BYTES_MAX);
 const _: () = assert!(NODES_MAX * (MEMBER_BYTES_MAX + 8 * WEIGHT_MAX as usize) <= FRAME_META_BYTES_MAX);

@@ -130,7 +130,8 @@ pub fn set_aside_prefix(link: &str) -> String {
     format!("set-aside.{link}.")
 }
 
-/// The inbox for the plain images that this receiver of a linked cluster has not got, because one there takes only sealed ones.
+/// The inbox for the plain images that this receiver of a linked cluster has not got, because one there takes only
+/// sealed ones.
 pub fn set_aside_inbox(link: &str, receiver: &str) -> String {
     let mut name = set_aside_prefix(link) + receiver;
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));

@@ -1,9 +1,9 @@
 //! The protocol between the cores of a cluster's nodes.
 //!
-//! A link is a TCP connection from one core to one core and has a lane. It begins with `PeerHello`, answered by
+//! A peer connection leads by TCP from one core to one core, and has a lane. It begins with `PeerHello`, answered by
 //! `PeerWelcome`; then frames go one way, from the dialler to the listener, and only credit comes back. Two cores that
 //! talk both ways therefore have two connections for each lane. Cores of one node use an in-memory mesh for messages
-//! without body and a link for chunks.
+//! without body, and also for chunks, whose buffers are lent.
 //!
 //! Lanes keep chunks from delaying the log and from deadlocking each other: a chunk waits only for the disk or for
 //! chunks of a later lane.
@@ -35,7 +35,7 @@ use crate::routes::RouteChange;
 use crate::versions::{Version, VersionRange};
 use crate::workers::WorkerInfo;
 
-/// What a link carries.
+/// The kind of traffic that a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Lane {
     /// Messages without body.
@@ -51,7 +51,7 @@ impl Lane {
     pub const ALL: [Lane; 3] = [Lane::Control, Lane::Store, Lane::Fetch];
 }
 
-/// First frame of a link, by the dialler.
+/// First frame of a connection, by the dialler.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = link::Hello, kind = 0x0301)]
 pub struct PeerHello {
@@ -63,14 +63,14 @@ pub struct PeerHello {
     pub cluster: ClusterId,
     /// Which core of which node dials.
     pub source: CoreAddress,
-    /// Its life.
+    /// Its incarnation.
     pub incarnation: Incarnation,
     /// Drawn at each start of the process. It tells a restarted peer from one that only reconnects.
     #[wire(name = start)]
     pub boot_id: u64,
     /// The node that it expects to reach, and the core that it wants.
     pub target: CoreAddress,
-    /// What the link will carry.
+    /// What the connection will carry.
     pub lane: Lane,
     /// Where peers reach it, for nodes that do not know yet that it is a member; may be empty.
     #[wire(with = optional)]
@@ -88,13 +88,12 @@ pub enum PeerWelcome {
         version: u16,
         /// The listener's cluster.
         cluster: ClusterId,
-        /// Body bytes permitted since the link began.
+        /// Body bytes permitted since the connection began.
         credit: u64,
     },
-    /// The link ends.
+    /// The connection ends.
     #[wire(kind = 0x0303)]
     Refused {
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
@@ -106,7 +105,8 @@ pub enum PeerWelcome {
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(frames = peer)]
 pub enum PeerMessage {
-    /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`, `logic::group::membership::rejoin`).
+    /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`,
+    /// `logic::group::membership::rejoin`).
     #[wire(nested)]
     Bootstrap(BootstrapMessage),
     /// The consensus group, core 0 to core 0.
@@ -167,7 +167,6 @@ pub enum PeerMessage {
     /// Ingest to holder: bytes of an image; the body of the frame.
     #[wire(kind = 0x0406, body)]
     Store {
-        /// The image.
         image: ImageId,
         /// Its length and checksum. Other bytes under the same id are another object.
         fingerprint: Fingerprint,
@@ -184,7 +183,6 @@ pub enum PeerMessage {
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
     #[wire(kind = 0x0407, table = StoreAsk)]
     StoreQuery {
-        /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
@@ -192,7 +190,6 @@ pub enum PeerMessage {
     /// Answers `StoreQuery`, and reports progress of images with several chunks.
     #[wire(kind = 0x0408, table = StoreTold)]
     StoreProgress {
-        /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
@@ -201,40 +198,37 @@ pub enum PeerMessage {
         /// Whether all bytes are on disk. A holder that was asked says so again when they are.
         #[wire(name = whole)]
         is_complete: bool,
-        /// Of an image with several chunks: the node at which its upload began, which may hold it, too. An ingest may ignore it.
+        /// Of an image with several chunks: the node at which its upload began, which may hold it, too. An ingest may
+        /// ignore it.
         first_ingest: Option<NodeId>,
     },
     /// Answers `Store`: the bytes will not be stored here.
     #[wire(kind = 0x0409)]
     StoreRefused {
-        /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
         text: String,
-        /// With `NoSpace`: another core of this node that has room. An ingest may ignore it.
+        /// With `NoSpace`: another core of this node that has free space. An ingest may ignore it.
         other_core: Option<CoreId>,
     },
     /// Holder to leader, core 0: all bytes of the image are durable here, and their checksum is right.
     #[wire(kind = 0x040a)]
     Stored {
-        /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
-        /// The holder's life.
+        /// The holder's incarnation.
         incarnation: Incarnation,
     },
     /// Home to holder: send a chunk of a complete image.
     #[wire(kind = 0x040c)]
     Fetch {
-        /// Comes back in the answer.
+        /// Echoed in the reply.
         request: RequestId,
-        /// Which image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
@@ -246,7 +240,6 @@ pub enum PeerMessage {
     Fetched {
         /// From the request.
         request: RequestId,
-        /// Which image.
         image: ImageId,
         /// Of the first byte.
         offset: u64,
@@ -257,7 +250,7 @@ pub enum PeerMessage {
     /// entry that it may have acknowledged.
     #[wire(kind = 0x040f, table = HealAsk)]
     LogRepairQuery {
-        /// Comes back in the answer. Drawn at each start.
+        /// Echoed in the reply. Drawn at each start.
         nonce: u64,
         /// Last entry of the asker's log. A leader that expects the asker to have more sends again from here.
         last: LogIndex,
@@ -342,9 +335,7 @@ pub enum PeerMessage {
     FetchFailed {
         /// From the request.
         request: RequestId,
-        /// Which image.
         image: ImageId,
-        /// Why.
         refusal: Refusal,
     },
     /// To the leader: receivers of these inboxes are connected here, so their oldest images must
@@ -375,10 +366,7 @@ pub enum PeerMessage {
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423, table = PageAsk)]
-    PageFetch {
-        /// Which.
-        page: PageRef,
-    },
+    PageFetch { page: PageRef },
     /// Answers `PageFetch`.
     #[wire(kind = 0x0424)]
     Page {
@@ -412,7 +400,7 @@ pub enum PeerMessage {
     StoredBatch {
         /// At most `BATCH_IMAGES_MAX`.
         objects: Vec<ObjectId>,
-        /// The holder's life.
+        /// The holder's incarnation.
         incarnation: Incarnation,
     },
     /// Leader to an ingest.
@@ -471,15 +459,15 @@ pub enum BootstrapMessage {
         /// All initial members with the nonces it was minted from, and their cores then.
         members: Vec<(NodeId, u128, u16)>,
     },
-    /// "I am a member whose data directory is gone for good: admit me again." Or: "I am new: admit me." Sent to every member until one
-    /// answers.
+    /// "I am a member whose data directory is gone for good: admit me again." Or: "I am new: admit me." Sent to every
+    /// member until one answers.
     #[wire(kind = 0x0420, table = BootstrapRejoin)]
     Rejoin {
         /// Who says it.
         node: NodeId,
         /// Of the new directory, durable there. A repetition with the same nonce has no further effect.
         nonce: u128,
-        /// The life that ends, as the leader named it in `Deferred`; 0 asks for it.
+        /// The incarnation that ends, as the leader named it in `Deferred`; 0 asks for it.
         replaces: Incarnation,
         /// Its cores.
         cores: u16,
@@ -502,7 +490,7 @@ pub enum BootstrapMessage {
         cluster: ClusterId,
         /// As in `Formed`.
         members: Vec<(NodeId, u128, u16)>,
-        /// The life that begins.
+        /// The incarnation that begins.
         incarnation: Incarnation,
         /// From the question.
         nonce: u128,
@@ -512,12 +500,12 @@ pub enum BootstrapMessage {
     /// The leader: "Not yet."
     #[wire(kind = 0x0422, table = BootstrapDeferred)]
     Deferred {
-        /// The asking node's life, as far as the leader knows.
+        /// The asking node's incarnation, as far as the leader knows.
         incarnation: Incarnation,
         /// Why, for people; empty if the answer only tells the incarnation.
         #[wire(with = text)]
         text: String,
-        /// What the cluster has enabled. The floor of the asking node must be as high.
+        /// What the cluster has enabled. The `min_version` of the asking node must be as high.
         enabled: Version,
         /// Whether the reason is that its former directory has last copies.
         is_refused: bool,
@@ -549,26 +537,24 @@ pub enum LeaderRequest {
     EndSession {
         /// Its key.
         key: u128,
-        /// The session.
         session: SessionId,
     },
-    /// Accept this image as soon as enough nodes have its bytes and it is its turn in the session. Answered when that is decided.
+    /// Accept this image as soon as enough nodes have its bytes and it is its turn in the session. Answered when that
+    /// is decided.
     Intent(Intent),
     /// Never accept this image. Answered when that is decided: it may have been accepted before.
     Withdraw {
-        /// The image.
         image: ImageId,
         /// Sequences below this are finished for the sender.
         low_water: Sequence,
         /// Length and checksum.
         fingerprint: Fingerprint,
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
         text: String,
-        /// The key of the image's session, if its sender gives up the image. A node without it asks for that because nobody
-        /// continues the image; if somebody does, the leader refuses.
+        /// The key of the image's session, if its sender gives up the image. A node without it asks for that because
+        /// nobody continues the image; if somebody does, the leader refuses.
         key: Option<u128>,
     },
     /// Receivers have these images.
@@ -585,9 +571,8 @@ pub enum LeaderRequest {
     /// A node that the ring marks as down asks to be marked as up, once it has caught up with the leader.
     #[wire(table = Return)]
     MarkUp {
-        /// Which node.
         node: NodeId,
-        /// Its life.
+        /// Its incarnation.
         incarnation: Incarnation,
         /// Its cores.
         cores: u16,
@@ -597,7 +582,8 @@ pub enum LeaderRequest {
         peer_address: String,
         /// The last entry that it has applied.
         applied: LogIndex,
-        /// Whether it must not count as up: it has no contact with a leader, or it has no vote and its log lacks entries.
+        /// Whether it must not count as up: it has no contact with a leader, or it has no vote and its log lacks
+        /// entries.
         #[wire(name = heals)]
         is_catching_up: bool,
     },
@@ -625,7 +611,7 @@ pub enum LeaderRequest {
     Forward(#[wire(name = forwarding)] ForwardRequest),
     /// See `ClientRequest::ChangeRoute`.
     ChangeRoute(#[wire(name = change)] RouteChange),
-    /// The asking core has no room to repair its copies of these records, and wants to be replaced.
+    /// The asking core has no space to repair its copies of these records, and wants to be replaced.
     #[wire(table = Yielding)]
     ReplaceHolder(#[wire(flat(holder, records))] HolderCopies),
     /// An `Intent` for each of these images, and `Stored` of its holders. Each is answered by its own request.
@@ -662,10 +648,7 @@ impl LeaderRequest {
 #[wire(union = answer::LeaderAnswer, of = peer::Answer)]
 pub enum LeaderReply {
     /// To `Register`.
-    Registered {
-        /// The inbox.
-        inbox: InboxId,
-    },
+    Registered { inbox: InboxId },
     /// To `OpenSession`.
     SessionOpened {
         /// The record's index.
@@ -704,7 +687,6 @@ pub enum LeaderReply {
     Dropped(#[wire(flat(images, bytes, left))] InboxDropped),
     /// The request is refused.
     Refused {
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
@@ -767,7 +749,8 @@ pub struct RaftEntry {
     pub data: Vec<u8>,
 }
 
-/// Body bytes the listener of a link has permitted since the link began. The only frame from listener to dialler.
+/// Body bytes the listener of a connection has permitted since the connection began. The only frame from listener to
+/// dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = link::Credit, kind = 0x0304)]
 pub struct CreditUpdate {

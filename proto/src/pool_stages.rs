@@ -1,4 +1,4 @@
-//! Where the images of a pool stand.
+//! The stage of a pool's image once a worker has tried it: leased, waiting for a retry, or failed.
 
 use std::fmt;
 

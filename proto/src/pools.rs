@@ -87,7 +87,6 @@ pub enum InboxAction {
     },
     /// Extends a lease that still has its image.
     Renew {
-        /// Which.
         lease: u64,
         /// How long it lasts from now; 0 for the pool's time.
         lease_ms: u64,
@@ -99,9 +98,7 @@ pub enum InboxAction {
     },
     /// Ends a lease that still has its image.
     GiveBack {
-        /// Which.
         lease: u64,
-        /// Why.
         how: GiveBackKind,
         /// For people; at most `REASON_BYTES_MAX`.
         #[wire(with = sparse)]
@@ -119,7 +116,7 @@ pub enum InboxAction {
         places: Vec<InboxSeq>,
         /// They count as received, not as dropped.
         is_received: bool,
-        /// The lease that must have an image for it to go; 0 for none. See also `slips::WITHDRAWAL_LEASE`.
+        /// The lease that must have an image for it to go; 0 for none. See also `dedup::WITHDRAWAL_LEASE`.
         lease: u64,
     },
     /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.
@@ -147,7 +144,6 @@ impl InboxAction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::InboxChanged)]
 pub struct InboxChanged {
-    /// The inbox.
     pub inbox: InboxId,
     /// Images that were done, given back, revived or deleted.
     pub images: u64,

@@ -1,4 +1,4 @@
-//! Finding images that wait or are retained, in one inbox or in the whole cluster.
+//! Queries for images that wait or are retained, in one inbox or in the whole cluster, and their results.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ use crate::routes::RouteStatus;
 /// Results, and forwards, that are listed for one image.
 pub const RELATED_MAX: usize = 32;
 
-/// Which images are wanted. An empty field admits all. Times are in milliseconds since 1970, and compared by the second: `since` is
-/// inclusive, and `until` is not.
+/// Which images are wanted. An empty field admits all. Times are in milliseconds since 1970, and compared by the
+/// second: `since` is inclusive, and `until` is not.
 ///
 /// A *position* is a place of the inbox, or a record if the whole cluster is searched.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
@@ -33,7 +33,8 @@ pub struct Query {
     pub is_backwards: bool,
     /// At most so many in one answer: 1 to `WAITING_PAGE`.
     pub limit: u32,
-    /// The node must have applied this record. 0 stands for all that were committed before the query, which costs a record.
+    /// The node must have applied this record. 0 stands for all that were committed before the query, which costs a
+    /// record.
     pub seen: LogIndex,
     /// Only images whose records are before this one.
     pub before: Option<LogIndex>,

@@ -24,7 +24,7 @@ pub enum Reason {
     KeyRevoked,
     /// A sealed image was to be passed on to inboxes without a public key.
     PlainReceivers,
-    /// A node has greeted this one under its own id. The text is the phrase alone.
+    /// A node has sent this one a hello under its own id. The text is the phrase alone.
     SameNode(NodeId),
     /// In `Bootstrap::Deferred`: the node was removed from its cluster. The text is the phrase alone.
     NodeRemoved,

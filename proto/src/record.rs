@@ -25,8 +25,8 @@ use crate::workers::WorkerInfo;
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Record)]
 pub struct Record {
-    /// Log time, by which everything is decided. It begins as milliseconds since the Unix epoch, never runs backwards, and skips the
-    /// time between the last record of one leader and the election of the next.
+    /// Log time, by which everything is decided. It begins as milliseconds since the Unix epoch, never runs backwards,
+    /// and skips the time between the last record of one leader and the election of the next.
     pub time_ms: u64,
     /// Seconds by which log time is behind the leader's wall clock.
     pub behind_s: i32,
@@ -90,11 +90,10 @@ pub enum RecordBody {
         /// Inbox and the last sequence it acknowledges.
         upto: Vec<(InboxId, InboxSeq)>,
     },
-    /// A node goes down or comes up, or begins a new life with a new data directory.
+    /// A node goes down or comes up, or begins a new incarnation with a new data directory.
     RingChange {
-        /// Which node.
         node: NodeId,
-        /// Its life.
+        /// Its incarnation.
         incarnation: Incarnation,
         /// Its cores, which it may have changed while it was down.
         cores: u16,
@@ -104,7 +103,7 @@ pub enum RecordBody {
         client_address: String,
         /// Where peers reach it now; empty leaves it as it was.
         peer_address: String,
-        /// The nonce of the new data directory, if the life `incarnation` begins with this record.
+        /// The nonce of the new data directory, if the incarnation `incarnation` begins with this record.
         rejoin: Option<u128>,
     },
     /// Sessions without a record since `idle_since_ms` of log time end.
@@ -112,9 +111,10 @@ pub enum RecordBody {
         /// Sessions last used before this moment end.
         idle_since_ms: u64,
     },
-    /// It measures a commit, or it is a mark (`is_read_barrier`). It changes nothing, unless its payload is a `versions::Report`.
+    /// It measures a commit, or it is a read barrier (`is_read_barrier`). It changes nothing, unless its payload is a
+    /// `versions::VersionReport`.
     Probe {
-        /// Any bytes; none in a mark.
+        /// Any bytes; none in a read barrier.
         #[wire(with = bytes)]
         payload: Vec<u8>,
     },
@@ -125,7 +125,6 @@ pub enum RecordBody {
     /// The oldest images of an inbox are deleted as if their receiver had acknowledged them: those up to `upto`, at
     /// most `DROP_IMAGES_MAX`. Other receivers of these images still get them.
     Dropped {
-        /// Which inbox.
         #[wire(name = upto)]
         inbox: InboxId,
         /// The last place that is deleted.
@@ -136,67 +135,53 @@ pub enum RecordBody {
     },
     /// An image will never be accepted. It stays refused, whoever still has its bytes.
     Refused {
-        /// The image.
         image: ImageId,
         /// Sequences below this are finished for the sender.
         low_water: Sequence,
         /// Length and checksum of the refused bytes.
         fingerprint: Fingerprint,
-        /// Why.
         refusal: Refusal,
         /// For people.
         #[wire(with = text)]
         text: String,
     },
     /// The sender needs this session no more.
-    EndSession {
-        /// The session.
-        session: SessionId,
-    },
+    EndSession { session: SessionId },
     /// A link to another cluster changes. A new one counts only if its outboxes are registered.
     ChangeLink(#[wire(name = change)] LinkChange),
-    /// This core gets the bytes of these images from those that have them: too few have. It keeps them from now on, and counts as a
-    /// holder once it has `Copied` them.
+    /// This core gets the bytes of these images from those that have them: too few have. It keeps them from now on, and
+    /// counts as a holder once it has `Copied` them.
     Copying(#[wire(flat(holder, records))] HolderCopies),
     /// This core has all bytes of these images.
     Copied(#[wire(flat(holder, records))] HolderCopies),
     /// A node that is down is not expected back. It stops counting as a holder until it is up again.
     Gone {
-        /// Which node.
         node: NodeId,
-        /// Its life.
+        /// Its incarnation.
         incarnation: Incarnation,
     },
     /// Other settings apply from now on.
     Set(#[wire(name = settings)] ClusterSettings),
     /// A member gets another place on the ring.
     Seat(#[wire(name = seat)] SeatChange),
-    /// From now on these nodes vote, and no others. It counts for each node as soon as it is in its log (`logic::group::consensus`).
+    /// From now on these nodes vote, and no others. It counts for each node as soon as it is in its log
+    /// (`logic::group::consensus`).
     Voters {
         /// All of them, ascending.
         nodes: Vec<NodeId>,
     },
     /// A member leaves, or stays after all.
-    Leave {
-        /// Which node.
-        node: NodeId,
-        /// How.
-        leaving: LeaveMode,
-    },
+    Leave { node: NodeId, leaving: LeaveMode },
     /// This core need not store these images any more: it is on a node that leaves, and others have enough copies.
     Released(#[wire(flat(holder, records))] HolderCopies),
     /// A key allows this from now on.
     Grant(#[wire(name = grant)] Grant),
     /// A key allows nothing any more.
-    Revoke {
-        /// The key.
-        key: KeyId,
-    },
+    Revoke { key: KeyId },
     /// A node is no member any more, if nothing is needed from it.
     Removed {
-        /// Which node.
         node: NodeId,
-        /// Its life.
+        /// Its incarnation.
         incarnation: Incarnation,
     },
     /// Records of this version may follow: no member can run an older one any more.
@@ -209,9 +194,8 @@ pub enum RecordBody {
     },
     /// A node is much slower than the others, or has recovered.
     Slow {
-        /// Which node.
         node: NodeId,
-        /// Its life.
+        /// Its incarnation.
         incarnation: Incarnation,
         /// Whether it is avoided from now on.
         slow: bool,
@@ -232,7 +216,7 @@ pub enum RecordBody {
     Forward(ForwardRecord),
     /// A route is made, replaced or removed.
     ChangeRoute(#[wire(name = change)] RouteChange),
-    /// As `Copying`, because the second core has no room to repair its copies. That one stays a holder.
+    /// As `Copying`, because the second core has no space to repair its copies. That one stays a holder.
     Replacing(#[wire(flat(holder, records))] HolderCopies, #[wire(name = yielding)] Holder),
     /// As `Copied`. Where an image lacks no copy, the new holder takes the place of the second core.
     Replaced(#[wire(flat(holder, records))] HolderCopies, #[wire(name = yielding)] Holder),
@@ -260,7 +244,8 @@ impl RecordBody {
         if worker.batch > 0 { Some(lease) } else { None }
     }
 
-    /// Whether it is a mark: a node that has applied it has applied everything committed before the mark was requested.
+    /// Whether it is a read barrier: a node that has applied it has applied everything committed before the barrier was
+    /// requested.
     pub fn is_read_barrier(&self) -> bool {
         matches!(self, RecordBody::Probe { payload } if payload.is_empty())
     }
@@ -279,14 +264,13 @@ pub struct HolderCopies {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Ready)]
 pub struct Ready {
-    /// Which image.
     pub image: ImageId,
     /// Sequences below this are finished for the sender and will not be retried.
     pub low_water: Sequence,
     /// Length and checksum of the bytes.
     pub fingerprint: Fingerprint,
-    /// Its receivers, as the sender or its routes named them. Those in other clusters are followed by the outboxes in which the image
-    /// waits for them.
+    /// Its receivers, as the sender or its routes named them. Those in other clusters are followed by the outboxes in
+    /// which the image waits for them.
     pub receivers: Vec<InboxId>,
     /// Who has the bytes; nobody if it `reuses_input`.
     pub holders: Vec<Holder>,
@@ -298,7 +282,8 @@ pub struct Ready {
     pub origin: Option<Origin>,
     /// The record counts only if this image of another session was accepted before.
     pub after: Option<ImageId>,
-    /// The image of a pool whose result this is. It goes with this record; if it is gone already, the record refuses its result.
+    /// The image of a pool whose result this is. It goes with this record; if it is gone already, the record refuses
+    /// its result.
     pub input: Option<(InboxId, InboxSeq)>,
     /// If the sender named a route.
     pub routed: Option<Box<Routed>>,

@@ -54,8 +54,8 @@ refusals! {
     Superseded = 17,
     /// This node does not have the bytes, or not all of them.
     NotHeld = 18,
-    /// The other end breaks the rules of its connection: it greets another node, is not a member of the cluster, or
-    /// sends a second hello.
+    /// The other end breaks the rules of its connection: its hello names another node, is not a member of the cluster,
+    /// or sends a second hello.
     NotMember = 19,
     /// The image was accepted, but no node has its bytes any more. Send it again under a new id.
     Damaged = 20,
@@ -69,7 +69,7 @@ refusals! {
     NotWaiting = 24,
     /// The image is not sealed for the keys that its receivers have now.
     WrongSeal = 25,
-    /// The same image was accepted a short while ago, and arrives once: see `slips`.
+    /// The same image was accepted a short while ago, and arrives once: see `dedup`.
     Repeated = 26,
 }
 

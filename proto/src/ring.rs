@@ -1,11 +1,12 @@
-//! The ring: which nodes are responsible for a client, in which order, and which core of a node.
+//! The consistent-hashing ring: which nodes are responsible for a client, in which order, and which core of a node.
 //!
-//! The ring has seats, and a member has as many of them as its weight. A client's name leads to one seat after the other; the
-//! first members there are responsible for it. Consistent hashing makes this stable: another seat at the end of the ring takes
-//! clients from all others, and nobody else's move. A seat that becomes free is skipped until another member takes it.
+//! The ring has seats (virtual nodes), and a member has as many of them as its weight. A client's name leads to one
+//! seat after the other; the first members there are responsible for it. Consistent hashing makes this stable: another
+//! seat at the end of the ring takes clients from all others, and nobody else's move. A seat that becomes free is
+//! skipped until another member takes it.
 //!
-//! Every node knows the whole ring, so each finds the same answers alone. The hash is XXH3-64 with the seeds below; changing it
-//! changes the protocol.
+//! Every node knows the whole ring, so each finds the same answers alone. The hash is XXH3-64 with the seeds below;
+//! changing it changes the protocol.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use crate::limits::{HOME_INFO_SUCCESSORS, WEIGHT_MAX};
 const NAME_SEED: u64 = 0x4845_4c49_4f4e_414d; // "HELIONAM"
 const CORE_SEED: u64 = 0x4845_4c49_4f43_4f52; // "HELIOCOR"
 
-/// Seats that are drawn for a client before the rest follows in order. In a small ring, all members are found long before.
+/// Seats that are drawn for a client before the rest follows in order. In a small ring, all members are found long
+/// before.
 const DRAWS_MAX: u64 = 64;
 /// Members among which one in another zone is sought.
 const ZONE_CHOICE: usize = 16;
@@ -28,9 +30,8 @@ const ZONE_CHOICE: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Member)]
 pub struct Member {
-    /// The node.
     pub node: NodeId,
-    /// The life of the node.
+    /// The incarnation of the node.
     pub incarnation: Incarnation,
     /// How many cores it has.
     pub cores: u16,
@@ -40,7 +41,8 @@ pub struct Member {
     pub slow: bool,
     /// Whether it votes in the consensus group; the others are observers.
     pub voter: bool,
-    /// Its share of the clients, compared with the other members'. With 0, it serves clients only if no other node is left.
+    /// Its share of the clients, compared with the other members'. With 0, it serves clients only if no other node is
+    /// left.
     pub weight: u8,
     /// What it shares with other nodes that may fail together, such as a rack. Copies go to different zones.
     #[wire(with = sparse)]
@@ -54,7 +56,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A voter in its first life that is up, with one core, weight 1, and no address.
+    /// A voter in its first incarnation that is up, with one core, weight 1, and no address.
     pub fn new(node: NodeId) -> Member {
         Member {
             node,
@@ -82,7 +84,8 @@ impl Member {
     }
 }
 
-/// The members and their seats. Immutable: a change makes a new ring, which shares with the old one what did not change.
+/// The members and their seats. Immutable: a change makes a new ring, which shares with the old one what did not
+/// change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ring {
     epoch: RingEpoch,
@@ -109,8 +112,8 @@ impl Ring {
         Ring { epoch, members: Arc::new(kept), seats: Arc::new(seats), is_zoned }
     }
 
-    /// The ring that has these members on these seats; node 0 stands for a free one. `None` if somebody's seats are not as many as
-    /// its weight.
+    /// The ring that has these members on these seats; node 0 stands for a free one. `None` if somebody's seats are not
+    /// as many as its weight.
     pub fn with_seats(epoch: RingEpoch, members: Vec<Member>, seats: &[NodeId]) -> Option<Ring> {
         let mut ring = Ring::new(epoch, members);
         let place = |node: &NodeId| match node {
@@ -187,8 +190,9 @@ impl Ring {
         self.seats.iter().map(|&place| self.members.get(place as usize).map_or(NodeId(0), |member| member.node))
     }
 
-    /// The nodes that are up, in the order in which they are responsible for `client`: the home first. As far as possible, each
-    /// is in another zone than those just before it. Slow nodes come after the others, and those without a seat last.
+    /// The nodes that are up, in the order in which they are responsible for `client`: the home first. As far as
+    /// possible, each is in another zone than those just before it. Slow nodes come after the others, and those without
+    /// a seat last.
     pub fn successors(&self, client: &str) -> impl Iterator<Item = &Member> {
         let seated = |slow: bool| {
             let all = Successors { walk: SeatWalk::new(self, client), choice: Vec::new(), zones: Vec::new() };
@@ -203,8 +207,8 @@ impl Ring {
         fast.chain(slow).chain(all.filter(|member| member.weight == 0)).filter(|member| member.up)
     }
 
-    /// The node that should store the next copy of an image for `client`, if `holders` store one: the first successor that is free,
-    /// and, as long as there is any, in another zone than theirs.
+    /// The node that should store the next copy of an image for `client`, if `holders` store one: the first successor
+    /// that is free, and, as long as there is any, in another zone than theirs.
     pub fn next_holder(&self, client: &str, holders: &[NodeId], is_free: impl Fn(&Member) -> bool) -> Option<&Member> {
         let mut free = self.successors(client).filter(|member| !holders.contains(&member.node) && is_free(member));
         let first = free.next()?;
@@ -245,8 +249,8 @@ impl Ring {
         }
     }
 
-    /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0, and so has a
-    /// slow one while others are left. The sum is 1 if any node with a seat is up.
+    /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0, and so
+    /// has a slow one while others are left. The sum is 1 if any node with a seat is up.
     pub fn shares(&self) -> impl Iterator<Item = (NodeId, f64)> {
         let has_fast = self.members.iter().any(|member| member.up && !member.slow && member.weight > 0);
         let weight =
@@ -401,10 +405,11 @@ fn hash(client: &str, seed: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(client.as_bytes(), seed)
 }
 
-/// One of `count` things, each as likely as the others; `None` if there are none. If there is one more, a hash either leads to that
-/// one or to the same as before.
+/// One of `count` things, each as likely as the others; `None` if there are none. If there is one more, a hash either
+/// leads to that one or to the same as before.
 ///
-/// The things are cut at the powers of two. From the last piece on, a draw says whether the thing is in that piece or before it.
+/// The things are cut at the powers of two. From the last piece on, a draw says whether the thing is in that piece or
+/// before it.
 fn pick(hash: u64, count: u32) -> Option<u32> {
     if count == 0 {
         return None;

@@ -49,8 +49,8 @@ pub struct Route {
     pub last_number: u32,
 }
 
-/// Conditions, of which an image must meet all, and its inboxes then. An empty one admits every image. In a pattern, `*` stands for
-/// any text.
+/// Conditions, of which an image must meet all, and its inboxes then. An empty one admits every image. In a pattern,
+/// `*` stands for any text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::RouteRule)]
 #[non_exhaustive]
@@ -114,7 +114,7 @@ impl Route {
             || self.default.contains(&self.name) && !self.rules.iter().any(RouteRule::is_unconditional)
     }
 
-    /// At least the room that its rules and targets take in a record.
+    /// At least the bytes that its rules and targets take in a record.
     pub fn bytes(&self) -> usize {
         let of_rule = |rule: &RouteRule| {
             let labels: usize = rule.labels.labels().map(|(key, value)| key.len() + value.len() + 16).sum();
@@ -311,8 +311,8 @@ pub struct RouteStatus {
     pub has_inbox: bool,
     /// The key may only send to it, and so sees neither rules nor figures.
     pub is_hidden: bool,
-    /// For each rule, the accepted images among `RouteChoice::case_misses`, since a rule for one of its inboxes was added
-    /// or changed. It may be empty if there are none.
+    /// For each rule, the accepted images among `RouteChoice::case_misses`, since a rule for one of its inboxes was
+    /// added or changed. It may be empty if there are none.
     #[wire(with = sparse)]
     pub case_misses: Vec<u64>,
 }
@@ -353,7 +353,8 @@ pub struct RoutePage {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::RouteChange)]
 pub struct RouteChange {
-    /// It counts only while this is `RoutePage::revision`. So a late repetition undoes nothing. Otherwise it is "unfinished".
+    /// It counts only while this is `RoutePage::revision`. So a late repetition undoes nothing. Otherwise it is
+    /// "unfinished".
     pub revision: LogIndex,
     /// The whole route. If a new one takes the name of an inbox and has no default, that inbox becomes its default.
     pub route: Arc<Route>,

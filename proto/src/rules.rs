@@ -88,8 +88,8 @@ impl Rules {
         }
     }
 
-    /// The limits by which `change` deletes sooner than these rules do, once `postponed` has begun: the age, the size of an
-    /// inbox that drops, both or neither.
+    /// The limits by which `change` deletes sooner than these rules do, once `postponed` has begun: the age, the size
+    /// of an inbox that drops, both or neither.
     #[must_use]
     pub fn tightened_by(self, postponed: Rules, change: Rules) -> Rules {
         let is_lower =

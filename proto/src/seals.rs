@@ -1,7 +1,8 @@
-//! Seals: the public keys of receivers. Senders encrypt images for them, so that no node can see a picture.
+//! End-to-end encryption. A seal is a receiver's public key: senders encrypt images for it, so no node can see them.
 //!
-//! A seal is a text that nodes keep for the receiver, and an image comes with the number of the seals for which its sender says it
-//! is sealed. Another cluster may not know a seal yet, so an image that comes over a link is judged by its first bytes.
+//! A seal is a text that nodes keep for the receiver, and an image comes with the number of the seals for which its
+//! sender says it is sealed. Another cluster may not know a seal yet, so an image that comes over a link is judged by
+//! its first bytes.
 
 use crate::checksum::crc64;
 use crate::limits::SEAL_BYTES_MAX;

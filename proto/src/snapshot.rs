@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! head; routes by name; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
-//! images of pools that are not fresh, by place; their outputs by place and number; spent leases by id; slips by key;
-//! events by record; finishers by place; undelivered images by record
+//! images of pools that are not fresh, by place; their outputs by place and number; spent leases by id;
+//! dedup records by key; events by record; finishers by place; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
 //!
-//! A root has no sessions and images. They are in [pages](crate::pages), which it lists last, after what their numbers stand for.
+//! A root has no sessions and images. They are in [pages](crate::pages), which it lists last, after what their numbers
+//! stand for.
 
 use std::sync::Arc;
 
@@ -65,7 +66,7 @@ pub struct SnapshotPiece {
     /// Leases that have ended before their time.
     #[wire(with = sparse)]
     pub spent: Vec<SpentLeaseItem>,
-    /// Slips, ascending by key.
+    /// Dedup records, ascending by key.
     #[wire(with = sparse, name = slips)]
     pub dedup_records: Vec<DedupItem>,
     /// Of the keys in `grants` that have any. They do not count as items.
@@ -126,7 +127,7 @@ pub struct SnapshotHead {
     pub gone_s: u32,
     /// How many nodes should vote; 0 in snapshots of older programs.
     pub voters: u8,
-    /// Nodes that were removed, each with its last life. Ascending.
+    /// Nodes that were removed, each with its last incarnation. Ascending.
     #[wire(with = sparse)]
     pub removed: Vec<(NodeId, Incarnation)>,
     /// Images that may wait for one receiver; 0 in snapshots of older programs.
@@ -155,7 +156,7 @@ pub struct SnapshotHead {
     pub has_own_images_max: bool,
     /// The same for `inbox_bytes_max`.
     pub has_own_bytes_max: bool,
-    /// What members said about their room, ascending.
+    /// What members said about their capacity, ascending.
     #[wire(with = sparse)]
     pub capacities: Vec<NodeCapacity>,
     /// See `Histories::default_ms`.
@@ -206,7 +207,6 @@ pub struct DownNode {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Inbox)]
 pub struct InboxItem {
-    /// The inbox.
     pub inbox: InboxId,
     /// The client's name.
     pub name: Arc<str>,
@@ -229,7 +229,6 @@ pub struct InboxItem {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Session)]
 pub struct SessionItem {
-    /// The session.
     pub session: SessionId,
     /// The name of the sender.
     pub sender: Arc<str>,
@@ -247,7 +246,6 @@ pub struct SessionItem {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Image)]
 pub struct ImageItem {
-    /// The image.
     pub image: ImageId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
@@ -266,7 +264,6 @@ pub struct ImageItem {
 pub struct UndeliveredItem {
     /// The record that made it ready.
     pub index: LogIndex,
-    /// The image.
     pub image: ImageId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,

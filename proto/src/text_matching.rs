@@ -1,5 +1,5 @@
-//! When two texts mean the same. Patterns, rules, searches and erasing all compare through this; what is stored keeps
-//! its bytes.
+//! Text comparison for patterns, rules, searches and erasures: Unicode normalisation, case folding and globs. What is
+//! stored keeps its bytes.
 //!
 //! Every node must decide alike. So the tables are fixed, and a test fails if they change: other tables need a new
 //! `Version`.

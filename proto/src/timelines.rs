@@ -1,5 +1,5 @@
-//! Tells one past from another. A cluster that is restored from a backup gives the same places and log indices to other
-//! images, so a number alone proves nothing. See `docs/design/restores.md`.
+//! Timelines detect that a cluster was restored from a backup, much as PostgreSQL's do. A restored cluster gives the
+//! same places and log indices to other images, so a number alone proves nothing. See `docs/design/restores.md`.
 
 use crate::checksum::crc64;
 use crate::ids::{InboxSeq, LogIndex};
@@ -86,7 +86,7 @@ impl ImageProof {
 }
 
 /// Stands for an image's bytes and its time of acceptance: after a restore, the same file may well get the same place.
-/// Never 0, which requests use for "no witness".
+/// Never 0, which requests use for "no proof".
 pub fn image_digest(checksum: u64, accepted_ms: u64) -> u64 {
     crc64([checksum, accepted_ms].map(u64::to_le_bytes).as_flattened()).max(1)
 }

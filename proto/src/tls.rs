@@ -1,8 +1,8 @@
 //! One end of an encrypted connection, without its socket: TLS 1.3 by `rustls`.
 //!
 //! ```text
-//! socket --room, fill--> incoming --read--> plain bytes          decrypted in place, then copied to where they belong
-//! socket <--to_send, sent-- outgoing <--write-- plain bytes
+//! socket --receive_buffer, on_received--> incoming --read--> plain bytes    decrypted in place, then copied out
+//! socket <--pending_output, on_sent------ outgoing <--write-- plain bytes
 //! ```
 //! The end of a connection is not authenticated (`close_notify`): whatever matters is confirmed by a message.
 
@@ -19,8 +19,8 @@ use rustls::{AlertDescription, CertificateError, ClientConfig, Error, InvalidMes
 use crate::frame::MAGIC;
 use crate::ids::NodeId;
 
-/// Room for encrypted bytes that were received: several records, or the largest message of a handshake. It ends just past
-/// a whole record, because a partial one is copied to the front.
+/// Buffer for encrypted bytes that were received: several records, or the largest message of a handshake. It ends just
+/// past a whole record, because a partial one is copied to the front.
 const INCOMING_BYTES: usize = 5 * (RECORD_BYTES + RECORD_OVERHEAD_BYTES);
 /// The most that a record adds to its bytes, and about the least that a record carries.
 const RECORD_OVERHEAD_BYTES: usize = 64;
@@ -116,8 +116,8 @@ impl TlsConnection {
         TlsConnection { side, incoming, outgoing: TlsBuffer::default(), plain: TlsBuffer::default(), failure: None }
     }
 
-    /// Goes on with the handshake as far as possible. If bytes are to be sent, they must be, even after an error: they tell the other
-    /// end why.
+    /// Goes on with the handshake as far as possible. If bytes are to be sent, they must be, even after an error: they
+    /// tell the other end why.
     pub fn handshake(&mut self) -> io::Result<HandshakeState> {
         let turn = self.process(&mut [], &[])?.0;
         Ok(match turn {
@@ -136,12 +136,13 @@ impl TlsConnection {
         certificates?.first()
     }
 
-    /// Where bytes from the socket go. Empty if the other end does not keep the rules: what it sent makes no whole record.
+    /// Where bytes from the socket go. Empty if the other end does not keep the rules: what it sent makes no whole
+    /// record.
     pub fn receive_buffer(&mut self) -> &mut [u8] {
         self.incoming.rest()
     }
 
-    /// So many bytes from the socket are in `room`.
+    /// So many bytes from the socket are in `receive_buffer`.
     pub fn on_received(&mut self, count: usize) {
         self.incoming.end += count;
     }
@@ -191,7 +192,8 @@ impl TlsConnection {
         }
     }
 
-    /// Handles all that was received, or as much as fits into `into`, and encrypts `bytes`. Returns the bytes in `into`.
+    /// Handles all that was received, or as much as fits into `into`, and encrypts `bytes`. Returns the bytes in
+    /// `into`.
     fn process(&mut self, into: &mut [u8], bytes: &[u8]) -> io::Result<(TlsProgress, usize)> {
         if let Some(error) = &self.failure {
             return Err(explain(error));
@@ -278,7 +280,7 @@ impl RecordProcessor<'_> {
         (status.discard, turn)
     }
 
-    /// Gives decrypted bytes to the reader, and keeps those for which it has no room.
+    /// Gives decrypted bytes to the reader, and keeps those that do not fit.
     fn take(&mut self, payload: &[u8]) {
         let now = payload.len().min(self.into.len() - self.read);
         self.into[self.read..self.read + now].copy_from_slice(&payload[..now]);

@@ -1,5 +1,5 @@
-//! A track is a session that does not expire, and carries one image at a time. So its sender can ask after any length of time
-//! whether its last image was accepted. It is known by the first bits of its secret.
+//! A track is a session that does not expire, and carries one image at a time. So its sender can ask after any length
+//! of time whether its last image was accepted. It is known by the first bits of its secret.
 
 use crate::checksum::session_key;
 

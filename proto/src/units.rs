@@ -1,6 +1,7 @@
 //! Sizes and durations as users type them, in flags and in the configuration.
 //!
-//! A number without a unit counts in the unit of its setting. With a unit it may have a fraction: `1.5G`, `0.5h`. Case does not matter.
+//! A number without a unit counts in the unit of its setting. With a unit it may have a fraction: `1.5G`, `0.5h`. Case
+//! does not matter.
 
 use std::fmt;
 use std::ops::RangeInclusive;

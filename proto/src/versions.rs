@@ -66,7 +66,7 @@ pub fn mismatch(theirs: RangeInclusive<u16>, who: &str) -> Option<String> {
     None
 }
 
-/// Which versions a node is between: floor <= runs.
+/// The versions that a node is between: min_version <= running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VersionRange {
     /// The oldest version that starts with its data directory. It never falls.
@@ -75,16 +75,17 @@ pub struct VersionRange {
     pub running: Version,
 }
 
-/// What a member says about its version, as the payload of a probe. All numbers are little-endian; later versions may append to it.
+/// What a member says about its version, as the payload of a probe. All numbers are little-endian; later versions may
+/// append to it.
 ///
 /// ```text
-/// 0  magic "HELIOVER"     8  node     16  incarnation     20  floor     22  runs
+/// 0  magic "HELIOVER"     8  node     16  incarnation     20  min_version     22  running
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionReport {
     /// The member.
     pub node: NodeId,
-    /// Its life.
+    /// Its incarnation.
     pub incarnation: Incarnation,
     /// What it says.
     pub versions: VersionRange,

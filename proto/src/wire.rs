@@ -15,7 +15,8 @@ use crate::frame::{FrameHeader, FrameKind};
 use crate::limits::NODES_MAX;
 use crate::refusal::Refusal;
 
-/// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is allowed.
+/// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is
+/// allowed.
 const TABLE_DEPTH_MAX: usize = 7;
 /// The message with the most tables is a ring: one for each member.
 const TABLES_MAX: usize = NODES_MAX + 8;

@@ -1,4 +1,4 @@
-//! What a worker says about itself with a change of its pool. See `docs/design/pools.md#workers`.
+//! The facts that a worker sends with each change of its pool. See `docs/design/pools.md#workers`.
 
 use wire_derive::Wire;
 
@@ -18,8 +18,8 @@ pub struct WorkerInfo {
     pub name: String,
     /// Its failed attempts in a row.
     pub failures: u32,
-    /// With `Renew`: its handler is not running, so the attempt's time starts anew. With `Lease` of a batch: it asks ahead, and gets
-    /// nothing if the next image must be leased alone.
+    /// With `Renew`: its handler is not running, so the attempt's time starts anew. With `Lease` of a batch: it asks
+    /// ahead, and gets nothing if the next image must be leased alone.
     pub is_waiting: bool,
     /// With `Lease`. The leader sets it, since only the leader knows the other workers.
     pub retries: RetryPolicy,
@@ -28,7 +28,7 @@ pub struct WorkerInfo {
     /// Unless it is 0, `Lease`, `Renew` and `GiveBack` are about up to so many leases: see `batches`.
     pub batch: u32,
     /// The images that it saw at the places which it finishes. The leader leaves out a place that has another one, and
-    /// keeps the witnesses out of the log.
+    /// keeps the proofs out of the log.
     #[wire(with = sparse, name = witnesses)]
     pub proofs: Vec<ImageProof>,
     /// With `Lease`, unless it is 0: among the oldest images, it gets those first that this node holds. The leader sets

@@ -55,7 +55,8 @@ struct FiemapExtent {
     reserved: [u32; 3],
 }
 
-/// Allocates the vote and the log, in the order in which they will be written. A start does this before it takes any other space.
+/// Allocates the vote and the log, in the order in which they will be written. A start does this before it takes any
+/// other space.
 pub fn allocate_log(dir: &DataDirView) {
     let segments = dir.segments().unwrap_or_default().into_iter().map(|segment| dir.segment_path(segment));
     for path in [dir.vote_path(), dir.rounds_path()].into_iter().chain(segments).chain([dir.spare_path()]) {
@@ -76,7 +77,8 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).open(path)
 }
 
-/// Allocates the first `bytes` of a file, and lengthens it if it is shorter. On a full disk it takes what it can, and fails.
+/// Allocates the first `bytes` of a file, and lengthens it if it is shorter. On a full disk it takes what it can, and
+/// fails.
 pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     gaps(file, bytes)?.iter().try_for_each(|gap| fill(file, gap))
 }

@@ -82,8 +82,8 @@ pub struct FlushRun {
     pub records_per_second: f64,
 }
 
-/// Measures 4 KiB writes through the page cache, each followed by fdatasync, to blocks that were written before. This is how a
-/// log without O_DIRECT becomes durable, and the latency by which disks are compared.
+/// Measures 4 KiB writes through the page cache, each followed by fdatasync, to blocks that were written before. This
+/// is how a log without O_DIRECT becomes durable, and the latency by which disks are compared.
 pub fn fdatasync_latency(dir: &Path, count: usize) -> io::Result<Samples> {
     let scratch = ScratchDir::new(dir)?;
     let path = scratch.path.join("fdatasync");
@@ -96,8 +96,8 @@ pub fn fdatasync_latency(dir: &Path, count: usize) -> io::Result<Samples> {
     })
 }
 
-/// Measures blocking pwritev2 calls of `bytes` (whole blocks) with O_DIRECT and RWF_DSYNC, to blocks that were written before. No
-/// log and no store can be faster.
+/// Measures blocking pwritev2 calls of `bytes` (whole blocks) with O_DIRECT and RWF_DSYNC, to blocks that were written
+/// before. No log and no store can be faster.
 pub fn flush_baseline(dir: &Path, bytes: usize, count: usize) -> io::Result<Samples> {
     let mut file = BaselineFile::new(dir, bytes)?;
     sample(count, bytes, |_| file.write())
@@ -163,7 +163,8 @@ pub fn bandwidth(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<Bandwid
     Ok(Bandwidth { write, read })
 }
 
-/// Measures durable writes of 1 MiB like `bandwidth`, and then copies, which read each piece first. Returns the bytes per second of both.
+/// Measures durable writes of 1 MiB like `bandwidth`, and then copies, which read each piece first. Returns the bytes
+/// per second of both.
 pub fn durable_bandwidths(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<(f64, f64)> {
     let scratch = ScratchDir::new(dir)?;
     let pieces = bytes.div_ceil(TRANSFER_BYTES as u64);

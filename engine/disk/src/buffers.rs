@@ -3,7 +3,8 @@
 //! Layout as on disk: header sector (512 bytes), payload, zeros up to a whole block of 4096 bytes.
 //!
 //! Invariants:
-//! - `used_bytes` counts every buffer of chunk reads until it is dropped, and every buffer of `take` as long as its permit lives.
+//! - `used_bytes` counts every buffer of chunk reads until it is dropped, and every buffer of `take` as long as its
+//!   permit lives.
 //! - Buffers from `take` together never exceed the budget: the caller waits, and with it the socket it would read from.
 //!   Buffers from disk reads are counted but never wait, so uploads cannot starve deliveries; `logic` bounds the reads.
 //! - The padding after the payload is zero when a buffer is handed out, so old memory contents never reach the disk.
@@ -55,7 +56,8 @@ impl BufferPool {
         }
     }
 
-    /// A buffer for a chunk of `payload_bytes` (at most `CHUNK_BYTES_MAX`). Waits, in order, while the budget is used up.
+    /// A buffer for a chunk of `payload_bytes` (at most `CHUNK_BYTES_MAX`). Waits, in order, while the budget is used
+    /// up.
     ///
     /// Header and padding are zero. The payload holds old bytes: overwrite all of it.
     pub async fn take(&self, payload_bytes: usize) -> ChunkBuffer {
@@ -64,7 +66,7 @@ impl BufferPool {
         self.fill(blocks, payload_bytes, permit)
     }
 
-    /// Room for a buffer whose permit was dropped. Waits like `take`.
+    /// Takes a new permit for a buffer whose permit was dropped. Waits like `take`.
     pub async fn readmit(&self, buffer: &mut ChunkBuffer) {
         buffer.permit = Some(self.inner.capacity.acquire(u64::from(buffer.blocks())).await);
     }
@@ -149,7 +151,7 @@ impl ChunkBuffer {
         Rc::get_mut(dma).expect("filled before it is shared").as_bytes_mut()
     }
 
-    /// Its room in the pool. Once that is dropped, another bound must cover the buffer.
+    /// Its permit from the pool. Once that is dropped, another bound must cover the buffer.
     pub fn take_permit(&mut self) -> Option<Permit> {
         self.permit.take()
     }
@@ -170,18 +172,18 @@ impl ChunkBuffer {
     #[allow(unsafe_code)]
     pub(crate) fn after_header(&self) -> &[u8] {
         let span = self.span();
-        // SAFETY: the memory lives as long as `self`, and is at least a block. Only `bytes_mut` writes this part, and it needs the
-        // buffer for itself, which a lender never has.
+        // SAFETY: the memory lives as long as `self`, and is at least a block. Only `bytes_mut` writes this part, and
+        // it needs the buffer for itself, which a lender never has.
         unsafe { slice::from_raw_parts(span.cast::<u8>().add(CHUNK_HEADER_BYTES), span.len() - CHUNK_HEADER_BYTES) }
     }
 
-    /// Writes a slot into the header sector, while others may read the payload. Returns the memory for the disk, or `None` if
-    /// this core may not write the header.
+    /// Writes a slot into the header sector, while others may read the payload. Returns the memory for the disk, or
+    /// `None` if this core may not write the header.
     #[allow(unsafe_code)]
     pub(crate) fn with_slot(&self, slot: &[u8; SLOT_BYTES]) -> Option<Rc<DmaBuffer>> {
         let dma = self.take_header()?;
-        // SAFETY: every buffer begins with a header sector, which is larger than a slot. `take_header` gives it away once, and no
-        // reference to a shared buffer covers it.
+        // SAFETY: every buffer begins with a header sector, which is larger than a slot. `take_header` gives it away
+        // once, and no reference to a shared buffer covers it.
         unsafe { ptr::copy_nonoverlapping(slot.as_ptr(), dma.as_ptr().cast_mut(), SLOT_BYTES) }
         Some(Rc::clone(dma))
     }

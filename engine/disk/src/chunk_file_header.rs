@@ -1,5 +1,5 @@
-//! The first sector of a chunk file. It names node, core and file, so that a misplaced file is never read as data, and says
-//! whether the slot table is complete.
+//! The first sector of a chunk file. It names node, core and file, so that a misplaced file is never read as data, and
+//! says whether the slot table is complete.
 //!
 //! ```text
 //! 0  magic "HELIOCHK"    8 version u32    12 core u16    14 open u8    16 file id u64    24 node id u64

@@ -1,13 +1,13 @@
 //! The chunk files of one core. Extents are read and written whole, with O_DIRECT and without copies.
 //!
-//! Cost of a chunk of 1 MiB: one write from the buffer that received it. Small ones that are written or read together are
-//! copied into or out of one buffer.
+//! Cost of a chunk of 1 MiB: one write from the buffer that received it. Small ones that are written or read together
+//! are copied into or out of one buffer.
 //!
 //! Invariants:
 //! - A completed write is durable.
 //! - The slot table of a closed file names every chunk in it. Those of an open file are found by reading all of it.
-//! - At most `IO_UNITS_MAX` reads and as many writes are under way on each drive; further ones wait in order. So reads that never
-//!   end hold up no write.
+//! - At most `IO_UNITS_MAX` reads and as many writes are under way on each drive; further ones wait in order. So reads
+//!   that never end hold up no write.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 
 use std::cell::{Cell, RefCell};
@@ -172,7 +172,8 @@ impl ChunkFiles {
             .map(move |file| sync(&dir.chunk_path(core, file)).and_then(|()| load_file(&dir, core, file, 0))))
     }
 
-    /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before the file is used.
+    /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it
+    /// before the file is used.
     pub fn repair(dir: &DataDir, core: CoreId, found: &ChunkFileIndex) -> Result<(), ChunkOpenError> {
         let path = dir.view().chunk_path(core, found.file);
         let node = dir.view().node();
@@ -182,8 +183,8 @@ impl ChunkFiles {
         repair(&path, &header, &found.table).map_err(system_error(&path, "repair it"))
     }
 
-    /// As `load`, but changes nothing, and goes on after unreadable blocks, and after a drive that cannot be listed. For inspectors; a running node may write
-    /// meanwhile. Blocking.
+    /// As `load`, but changes nothing, and goes on after unreadable blocks, and after a drive that cannot be listed.
+    /// For inspectors; a running node may write meanwhile. Blocking.
     pub fn inspect(dir: &DataDirView, core: CoreId) -> impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>> {
         let files = dir.core_dirs(core).flat_map(|(drive, core_dir)| match chunk_files_in(drive, &core_dir) {
             Ok(files) => files.into_iter().map(Ok).collect(),
@@ -285,7 +286,8 @@ impl ChunkFiles {
         self.open_to_write(file).await.map(Ok)
     }
 
-    /// Writes chunks next to each other into an extent that they fill, each with its slot in front. Durable when it returns.
+    /// Writes chunks next to each other into an extent that they fill, each with its slot in front. Durable when it
+    /// returns.
     pub async fn write(&self, extent: Extent, chunks: Vec<(Rc<ChunkBuffer>, [u8; SLOT_BYTES])>) -> io::Result<()> {
         if drive_of(extent.file) != DriveId(0) {
             return self.write_now(extent, &chunks).await;
@@ -312,7 +314,8 @@ impl ChunkFiles {
         direct_io::write(&file, joined, offset_of(extent)).await
     }
 
-    /// Allocates what a copy has left out of a file, unless that takes from the reserve. Returns whether it may be opened.
+    /// Allocates what a copy has left out of a file, unless that takes from the reserve. Returns whether it may be
+    /// opened.
     pub async fn allocate(&self, file: FileId, reserve_bytes: u64) -> io::Result<bool> {
         let path = self.path(file);
         new_file::blocking(move || allocation::allocate_above_reserve(&path, FILE_BYTES, reserve_bytes)).await
@@ -364,8 +367,8 @@ impl ChunkFiles {
         }
     }
 
-    /// Reads extents that follow each other in a file, with one request. Each gets a buffer of its own, so that none keeps the
-    /// memory of the others, and a result of its own, so that a bad sector costs only its chunk.
+    /// Reads extents that follow each other in a file, with one request. Each gets a buffer of its own, so that none
+    /// keeps the memory of the others, and a result of its own, so that a bad sector costs only its chunk.
     pub async fn read_run(&self, extents: &[Extent]) -> Vec<Result<ChunkBuffer, DiskError>> {
         assert!(extents.is_sorted_by(Extent::is_followed_by), "{extents:?} are no run");
         let blocks = extents.iter().map(|extent| extent.blocks).sum();
@@ -402,8 +405,8 @@ impl ChunkFiles {
         self.inner.dir.chunk_path(self.inner.core, file)
     }
 
-    /// A folder or file of this core on a drive that has lost its name. Writes to it still succeed, and end with the process.
-    /// Each call checks a few files from `next` on, and advances that.
+    /// A folder or file of this core on a drive that has lost its name. Writes to it still succeed, and end with the
+    /// process. Each call checks a few files from `next` on, and advances that.
     pub async fn missing(&self, drive: DriveId, next: &mut FileId) -> Option<PathBuf> {
         let dir = &self.inner.dir;
         let from = first_file(drive).max(*next);
@@ -426,7 +429,7 @@ impl ChunkFiles {
         Some(path)
     }
 
-    /// Room for new files on a drive.
+    /// Free space for new files on a drive.
     pub async fn free_space(&self, drive: DriveId) -> io::Result<FilesystemSpace> {
         let dir = self.inner.dir.clone();
         let lacks_inodes = move |space: FilesystemSpace, path: &Path| {
@@ -443,14 +446,14 @@ impl ChunkFiles {
         found.map(|(space, _)| space)
     }
 
-    /// As `room` last found them.
+    /// As `free_space` last found them.
     #[must_use]
     pub fn drives_without_inodes(&self) -> BTreeSet<DriveId> {
         self.inner.without_inodes.borrow().clone()
     }
 }
 
-/// Room for new files on a drive. Blocking.
+/// Free space for new files on a drive. Blocking.
 pub fn free_space(drive: &Path) -> io::Result<FilesystemSpace> {
     // Without an inode there is no new file, however many bytes are free.
     Ok(FilesystemSpace { free_bytes: if machine::lacks_inodes(drive)? { 0 } else { machine::free_bytes(drive)? } })
@@ -546,8 +549,8 @@ pub(crate) fn sync(path: &Path) -> Result<(), ChunkOpenError> {
     file_reads::open(path).map_err(system_error(path, "open it"))?.sync_data().map_err(system_error(path, "sync it"))
 }
 
-/// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one. Up to `skips`
-/// unreadable blocks count as damaged.
+/// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one. Up to
+/// `skips` unreadable blocks count as damaged.
 pub(crate) fn load_file(
     dir: &DataDirView,
     core: CoreId,

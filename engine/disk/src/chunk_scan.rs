@@ -1,7 +1,8 @@
-//! Reads the chunk files of one core on one drive for a start, and remembers those that the drive fails to read. Blocking.
+//! Reads the chunk files of one core on one drive for a start, and remembers those that the drive fails to read.
+//! Blocking.
 //!
-//! Such a file is left as it is until a later attempt has read it: a table written from a part of it would lose the other chunks.
-//! A file that the `inventory` names and the drive lacks is waited for in the same way.
+//! Such a file is left as it is until a later attempt has read it: a table written from a part of it would lose the
+//! other chunks. A file that the `inventory` names and the drive lacks is waited for in the same way.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,8 +20,8 @@ use crate::drives;
 use crate::error::is_no_space;
 use crate::inventory::{self, Inventory};
 
-/// Scans one drive's chunk files at startup, and tracks the unreadable ones for a retry. Its methods return only errors that are not
-/// the device's fault.
+/// Scans one drive's chunk files at startup, and tracks the unreadable ones for a retry. Its methods return only errors
+/// that are not the device's fault.
 #[derive(Debug)]
 pub struct ChunkScan {
     dir: Arc<DataDir>,
@@ -131,7 +132,8 @@ impl ChunkScan {
         self.unread = Some(listed);
     }
 
-    /// Reads and syncs one of them; `None` if the device fails, or the file is forbidden. With `skips_errors`, the chunks that begin in unreadable blocks are lost.
+    /// Reads and syncs one of them; `None` if the device fails, or the file is forbidden. With `skips_errors`, the
+    /// chunks that begin in unreadable blocks are lost.
     pub fn read(&mut self, file: FileId, skips_errors: bool) -> Result<Option<FoundChunkFile>, ChunkOpenError> {
         let view = self.dir.view();
         let loaded = chunk_files::load_file(view, self.core, file, if skips_errors { SKIPS_MAX } else { 0 });
@@ -148,7 +150,8 @@ impl ChunkScan {
         Ok(Some(found))
     }
 
-    /// See `ChunkFiles::repair`. Does nothing after a failed write. Without space, the next start reads all of the file again.
+    /// See `ChunkFiles::repair`. Does nothing after a failed write. Without space, the next start reads all of the file
+    /// again.
     pub fn repair(&mut self, found: &ChunkFileIndex) -> Result<(), ChunkOpenError> {
         if self.write_error.is_some() {
             return Ok(());

@@ -1,14 +1,15 @@
 //! File descriptors: how many a node may open, and how files and connections share them.
 //!
-//! A process without free descriptors cannot make its vote or its log durable, and ends (promise P6). So connections must never
-//! take the last one. Files get half of the limit, clients at most a quarter; links from peers and links to peers share the
-//! rest equally. Chunk files are opened when they are needed, so their number does not matter.
+//! A process without free descriptors cannot make its vote or its log durable, and ends (promise P6). So connections
+//! must never take the last one. Files get half of the limit, clients at most a quarter; links from peers and links to
+//! peers share the rest equally. Chunk files are opened when they are needed, so their number does not matter.
 
 use std::io;
 
 use crate::machine_issue::MachineIssue;
 
-/// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one more.
+/// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one
+/// more.
 const BASE: u64 = 16;
 const PER_CORE: u64 = 6;
 /// For files that are open only for a moment: votes, snapshots, directories.

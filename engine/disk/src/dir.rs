@@ -17,7 +17,8 @@
 //! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
-//! - The marker is written last, durably: a directory with a marker has all its parts; one without is empty or not ours.
+//! - The marker is written last, durably: a directory with a marker has all its parts; one without is empty or not
+//!   ours.
 //! - Files of others are never changed.
 //! - Once the directory is locked, only its owner and its group can reach the files.
 //! - Files named `*.new` are unfinished and hold nothing of value; they may be removed.
@@ -201,7 +202,8 @@ impl DataDir {
         Ok(dir)
     }
 
-    /// As `open` with `create`, but also opens a directory with missing parts, and reports one. `set_aside` creates them again.
+    /// As `open` with `create`, but also opens a directory with missing parts, and reports one. `set_aside` creates
+    /// them again.
     pub fn open_incomplete(path: &Path, node: NodeId, cores: u16) -> Result<(DataDir, Option<DirError>), DirError> {
         let dir = DataDir::lock(path, node, cores, true)?;
         let missing = dir.view.check_parts().err();
@@ -495,7 +497,8 @@ pub(crate) fn core_dir_in(drive: &Path, core: CoreId) -> PathBuf {
     drive.join(format!("{CORE}{}", core.0))
 }
 
-/// The chunk files in a core's directory on a drive, ascending. One of another drive is an error: its images would be missed. Blocking.
+/// The chunk files in a core's directory on a drive, ascending. One of another drive is an error: its images would be
+/// missed. Blocking.
 pub(crate) fn chunk_files_in(drive: DriveId, core_dir: &Path) -> io::Result<Vec<FileId>> {
     let files: Vec<FileId> = numbered(core_dir, "chk")?.into_iter().map(FileId).collect();
     match files.iter().find(|file| drive_of(**file) != drive) {
@@ -637,7 +640,8 @@ fn classify(path: &Path) -> Result<DirContent, DirError> {
     Ok(DirContent::Nothing)
 }
 
-/// The marker is the same in both formats, so the version of the identity tells, or that of a segment if the identity is damaged.
+/// The marker is the same in both formats, so the version of the identity tells, or that of a segment if the identity
+/// is damaged.
 fn has_first_format(dir: &Path) -> bool {
     // Both have a magic, then their version, and end with a CRC-32.
     let version = |path: &Path, bytes_max: u64| {

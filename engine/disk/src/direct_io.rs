@@ -1,10 +1,10 @@
 //! O_DIRECT reads and writes through glommio. A short transfer is an error; errors keep the system's numbers.
 //!
-//! Every transfer is whole blocks of 4096 bytes, whatever the disk. So one code path serves disks with sectors of 512 and of
-//! 4096 bytes, and files can be copied between them.
+//! Every transfer is whole blocks of 4096 bytes, whatever the disk. So one code path serves disks with sectors of 512
+//! and of 4096 bytes, and files can be copied between them.
 //!
-//! No transfer is polled. glommio would poll every drive that has polling queues, and has no setting against it. A core then spins
-//! while it waits, and on Linux 6.1 a polled read never ends if the drive needs two requests for it.
+//! No transfer is polled. glommio would poll every drive that has polling queues, and has no setting against it. A core
+//! then spins while it waits, and on Linux 6.1 a polled read never ends if the drive needs two requests for it.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -65,8 +65,8 @@ pub(crate) async fn create(path: &Path) -> io::Result<DmaFile> {
     open_unpolled(OpenOptions::new().read(true).write(true).create_new(true), path).await
 }
 
-/// glommio decides by a file's device, once, whether to poll it. So this opens `NEVER_POLLED`, too, and moves the real file
-/// under that descriptor. The result's `path` and `inode` mean nothing.
+/// glommio decides by a file's device, once, whether to poll it. So this opens `NEVER_POLLED`, too, and moves the real
+/// file under that descriptor. The result's `path` and `inode` mean nothing.
 #[allow(unsafe_code)]
 async fn open_unpolled(options: &OpenOptions, path: &Path) -> io::Result<DmaFile> {
     // First, so that no file is created if descriptors run out.

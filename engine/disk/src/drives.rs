@@ -8,11 +8,11 @@
 //! before-rejoin-<n>/        old chunk files (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
-//! - The marker of the data directory lists the drives by their random ids. So a drive may move to another path, and nothing else is
-//!   taken for it.
+//! - The marker of the data directory lists the drives by their random ids. So a drive may move to another path, and
+//!   nothing else is taken for it.
 //! - A drive is listed only when it is complete, and gets chunk files only when it is listed.
-//! - A node starts only with every listed drive. Only the operator takes one off the list. A drive that answers with I/O errors at its
-//!   listed path is taken to be there; `chunk_scan` checks its marker before it uses anything on it.
+//! - A node starts only with every listed drive. Only the operator takes one off the list. A drive that answers with
+//!   I/O errors at its listed path is taken to be there; `chunk_scan` checks its marker before it uses anything on it.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -242,7 +242,8 @@ fn unless_failing<T>(result: Result<T, DirError>) -> Result<Option<T>, DirError>
 }
 
 impl DataDir {
-    /// Locks the drives, makes the new ones, and lists exactly these in the marker, durably. Blocking; call it before any file is open.
+    /// Locks the drives, makes the new ones, and lists exactly these in the marker, durably. Blocking; call it before
+    /// any file is open.
     pub fn attach(&mut self, options: DriveOptions<'_>) -> Result<(), DriveError> {
         let view = self.view().clone();
         let DrivePlan { mut kept, new } = plan(view.path(), view.node(), Some(&view), options)?;
@@ -399,7 +400,8 @@ fn overlap(one: &Path, other: &Path) -> bool {
     one.starts_with(&other) || other.starts_with(&one) || inode(&one).is_some_and(|found| inode(&other) == Some(found))
 }
 
-/// Something in the directory that an interrupted `attach` would not leave. The directory need not exist, but its parent must.
+/// Something in the directory that an interrupted `attach` would not leave. The directory need not exist, but its
+/// parent must.
 fn first_content(path: &Path) -> Result<Option<PathBuf>, DirError> {
     let entries = match (fs::read_dir(path), path.parent()) {
         (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {

@@ -5,7 +5,8 @@ use logic::image::store::layout::first_file;
 use super::*;
 use crate::test_dir::test_dir;
 
-/// Starts node 1 with `data` and these drives, all in `root`. A word that begins with `-` is an id to forget, `!` is `--rejoin`.
+/// Starts node 1 with `data` and these drives, all in `root`. A word that begins with `-` is an id to forget, `!` is
+/// `--rejoin`.
 fn start(root: &Path, words: &str) -> Result<DataDir, DriveError> {
     let names = words.split_whitespace().filter(|word| !word.starts_with(['-', '!']));
     let paths: Vec<PathBuf> = names.map(|name| root.join(name)).collect();

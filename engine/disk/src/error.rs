@@ -1,4 +1,4 @@
-//! How operations of this crate fail.
+//! Classifies I/O errors: expected ones, faults of the device, and those that end the process.
 
 use std::io;
 
@@ -7,7 +7,8 @@ use logic::io::events::DiskError;
 
 use crate::descriptors::REMEDY;
 
-/// The outer error ends the process, or the use of a further drive (promise P6); the inner one is the completion's result.
+/// The outer error ends the process, or the use of a further drive (promise P6); the inner one is the completion's
+/// result.
 pub type DiskOutcome<T> = io::Result<Result<T, DiskError>>;
 
 /// Whether disk space ran out: full filesystem, quota, or maximum size of a file.
@@ -28,7 +29,8 @@ pub fn is_forbidden(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EACCES | libc::EPERM))
 }
 
-/// Whether a device or its filesystem has failed, as opposed to a mistake in the setup. A filesystem turns read-only after errors.
+/// Whether a device or its filesystem has failed, as opposed to a mistake in the setup. A filesystem turns read-only
+/// after errors.
 #[must_use]
 pub fn is_device_fault(error: &io::Error) -> bool {
     let of_medium =

@@ -1,4 +1,4 @@
-//! Tells a data directory from a copy of it, and a `--rejoin` that is meant from one that was left in a command.
+//! Records each start, to detect a copied data directory, and a `--rejoin` that was only left in a command.
 //!
 //! `inventory/last-start` has the word `plain`, or `rejoin` and the fingerprint of that time. `inventory/original` has
 //! the fingerprint with which the node last had a leader, or a random number if `stamp` has shown a copy since. All of

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::buffers::ChunkBuffer;
 use crate::loans::{LentBuffer, LoanEvent, LoanEvents};
 
-/// The buffers that one core has lent. Each loan keeps a guard `G` until the borrower has room for the buffer.
+/// The buffers that one core has lent. Each loan keeps a guard `G` until the borrower admits the buffer.
 pub struct Lender<G> {
     loans: RefCell<HashMap<u64, Loan<G>>>,
     last: Cell<u64>,
@@ -38,7 +38,8 @@ impl<G> Lender<G> {
         let loan = self.last.get() + 1;
         self.last.set(loan);
         self.loans.borrow_mut().insert(loan, Loan { chunk, guard: Some(guard) });
-        // SAFETY: `loans` keeps the shared, and so read-only, buffer until it is returned. `take_header` gives the header once.
+        // SAFETY: `loans` keeps the shared, and so read-only, buffer until it is returned. `take_header` gives the
+        // header once.
         unsafe { LentBuffer::new(span, alias, loan, Arc::clone(&self.events)) }
     }
 

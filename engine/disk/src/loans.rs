@@ -3,11 +3,11 @@
 //! ```text
 //! lender's core                       borrower's core
 //! Lender::lend ------- Lent --------> BufferPool::borrow: a ChunkBuffer on the same memory
-//! drops the guard <--- Admitted ----- it has room in the borrower's pool
+//! drops the guard <--- Admitted ----- it counts in the borrower's pool
 //! drops the buffer <-- Returned ----- it is dropped
 //! ```
-//! glommio's buffers cannot leave their thread, so the lender keeps each one until it is returned. News wakes nobody: the lender
-//! looks at it with `collect`.
+//! glommio's buffers cannot leave their thread, so the lender keeps each one until it is returned. An event wakes
+//! nobody: the lender polls for them with `collect`.
 //!
 //! Invariants:
 //! - Lent memory stays allocated until its receipt is dropped, also if the lender ends first.
@@ -35,8 +35,9 @@ pub struct LentBuffer {
     token: LoanToken,
 }
 
-// SAFETY: the lender keeps the memory until the receipt is dropped, and nobody writes the payload. An alias is of a buffer from the
-// global allocator, which is a pointer and a length without any state of its thread. It is never dropped.
+// SAFETY: the lender keeps the memory until the receipt is dropped, and nobody writes the payload. An alias is of a
+// buffer from the global allocator, which is a pointer and a length without any state of its thread. It is never
+// dropped.
 #[allow(unsafe_code)]
 unsafe impl Send for LentBuffer {}
 
@@ -54,8 +55,8 @@ struct LoanToken {
 
 impl LentBuffer {
     /// # Safety
-    /// `span` must stay allocated, and its payload unchanged, until `events` has `Returned(loan)`. `alias` must be of that memory,
-    /// and its only holder of the right to write the header.
+    /// `span` must stay allocated, and its payload unchanged, until `events` has `Returned(loan)`. `alias` must be of
+    /// that memory, and its only holder of the right to write the header.
     #[allow(unsafe_code)]
     pub(crate) unsafe fn new(
         span: *const [u8],
@@ -71,7 +72,7 @@ impl LentBuffer {
         self.span.len()
     }
 
-    /// The borrower has room for it.
+    /// The borrower's pool has admitted it.
     pub(crate) fn admit(self) -> BorrowedBuffer {
         let LentBuffer { span, alias, token } = self;
         token.events.lock().push(LoanEvent::Admitted(token.loan));

@@ -1,8 +1,8 @@
 //! The log's device on core 0: makes writes durable, prepares segments ahead, reads old entries. Two ways to flush.
 //!
-//! Cost of one flush: `direct`: one memcpy of the dirty blocks and two concurrent O_DIRECT + O_DSYNC writes (segment and
-//! rounds); `mmap`: one hand-over to a thread of its own, a memcpy there, two concurrent fdatasyncs, one hand-over back.
-//! docs/design/log.md has the figures.
+//! Cost of one flush: `direct`: one memcpy of the dirty blocks and two concurrent O_DIRECT + O_DSYNC writes (segment
+//! and rounds); `mmap`: one hand-over to a thread of its own, a memcpy there, two concurrent fdatasyncs, one hand-over
+//! back. docs/design/log.md has the figures.
 //!
 //! Invariants:
 //! - At most one flush is under way (asserted). All its writes belong together: they are durable when it returns.
@@ -100,8 +100,8 @@ enum LogWriter {
 impl LogDevice {
     /// Takes over the files found at start and carries out their repairs. New segments get `segment_bytes`.
     ///
-    /// Creates the ring of round identifiers in a new directory. A lost ring is created by the first flush and not here: every
-    /// start must see that it is lost until `logic` has noted that the log heals.
+    /// Creates the ring of round identifiers in a new directory. A lost ring is created by the first flush and not
+    /// here: every start must see that it is lost until `logic` has noted that the log needs a repair.
     pub async fn start(method: FlushMethod, files: LogFiles, segment_bytes: u32) -> io::Result<LogDevice> {
         assert!(
             segment_bytes > 0 && (segment_bytes as usize).is_multiple_of(BLOCK_BYTES),
@@ -187,8 +187,8 @@ impl LogDevice {
         paths
     }
 
-    /// Removes the segments below `end`, which are not needed any more, but keeps one for reuse. The oldest go first, so that a
-    /// crash leaves the later ones.
+    /// Removes the segments below `end`, which are not needed any more, but keeps one for reuse. The oldest go first,
+    /// so that a crash leaves the later ones.
     pub async fn retire(&self, end: SegmentId) -> io::Result<()> {
         let device = &*self.device;
         self.forget(|segment| segment < end);
@@ -197,7 +197,7 @@ impl LogDevice {
             let spare = dir.spare_path();
             for segment in dir.segments()?.into_iter().filter(|segment| *segment < end) {
                 let path = dir.segment_path(segment);
-                // On a full disk, even a new name may find no room.
+                // On a full disk, even a new name may find no space.
                 if spare.exists() || fs::rename(&path, &spare).is_err() {
                     remove_segment(&path)?;
                 }
@@ -209,8 +209,8 @@ impl LogDevice {
 
     /// Makes the writes durable, and then removes the segments from `drop_from` on, the last one first.
     ///
-    /// The writes void the identifiers of those segments. In the other order, a crash would leave proof of entries that are
-    /// gone, and the next start would take that for a loss.
+    /// The writes void the identifiers of those segments. In the other order, a crash would leave proof of entries that
+    /// are gone, and the next start would take that for a loss.
     pub async fn flush_and_drop(&self, writes: Vec<LogWrite>, drop_from: Option<SegmentId>) -> io::Result<()> {
         self.flush(writes).await?;
         let Some(first) = drop_from else { return Ok(()) };
@@ -238,8 +238,8 @@ impl LogDevice {
         }
     }
 
-    /// Reads bytes that were flushed. `Unreadable`: the device failed, or the range is not in the file. `Refused`: a temporary
-    /// error of the system.
+    /// Reads bytes that were flushed. `Unreadable`: the device failed, or the range is not in the file. `Refused`: a
+    /// temporary error of the system.
     pub async fn read(&self, segment: SegmentId, offset: u32, length: u32) -> Result<Vec<u8>, DiskError> {
         match self.try_read(segment, offset, length).await {
             Ok(bytes) => Ok(bytes),

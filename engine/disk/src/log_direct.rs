@@ -1,10 +1,11 @@
 //! The flush method `direct`: copies dirty blocks into DMA buffers and writes them with O_DIRECT + O_DSYNC.
 //!
 //! Invariants:
-//! - Every open file knows where its trailing zeros begin (`zero_from`), and the content of the block written last (`tail`).
-//!   The ring of rounds is in memory as a whole. So appending reads nothing. Any other partly covered block is read first.
-//! - A block that is written again gets the same bytes wherever no write covers it. So whichever of its sectors reach the disk
-//!   before a power cut, earlier entries, their identifiers and the segment's header stay as they were.
+//! - Every open file knows where its trailing zeros begin (`zero_from`), and the content of the block written last
+//!   (`tail`). The ring of rounds is in memory as a whole. So appending reads nothing. Any other partly covered block
+//!   is read first.
+//! - A block that is written again gets the same bytes wherever no write covers it. So whichever of its sectors reach
+//!   the disk before a power cut, earlier entries, their identifiers and the segment's header stay as they were.
 //! - Runs of one flush do not overlap, so they are written at the same time, in any order.
 //! - An open segment is read through its `DmaFile` only, never through a map.
 

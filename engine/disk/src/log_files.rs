@@ -3,8 +3,8 @@
 //! Invariants:
 //! - After `LogFiles::open` every byte that the maps show is durable: recovery relies on it.
 //! - Every page is touched while opening: an unreadable sector is an error here and not a signal later.
-//! - Only `repair` writes, and only where recovery has nothing to read. It does not replace a missing file of rounds by an empty
-//!   one: recovery must see that it is gone.
+//! - Only `repair` writes, and only where recovery has nothing to read. It does not replace a missing file of rounds by
+//!   an empty one: recovery must see that it is gone.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -46,8 +46,8 @@ fn open_error(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> Lo
     move |error| LogOpenError { path, action, error }
 }
 
-/// The last segment, if it was prepared but never used, and was damaged or cut off since. Recovery ignores it, but it would
-/// block the next segment.
+/// The last segment, if it was prepared but never used, and was damaged or cut off since. Recovery ignores it, but it
+/// would block the next segment.
 fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
     let Some(last) = dir.segments()?.into_iter().max() else { return Ok(None) };
     let path = dir.segment_path(last);
@@ -79,8 +79,8 @@ fn cut_off(path: &Path) -> io::Result<Option<(u64, u32)>> {
     Ok(stated.filter(|stated| found < u64::from(*stated)).map(|stated| (found, stated)))
 }
 
-/// Finds the repairs that need no judgement of the log: the unusable segment to remove, and wrong lengths of other segments and
-/// of the ring.
+/// Finds the repairs that need no judgement of the log: the unusable segment to remove, and wrong lengths of other
+/// segments and of the ring.
 fn find_repairs(dir: &DataDirView) -> Result<(Option<SegmentId>, Vec<FileRepair>), LogOpenError> {
     let log_dir = dir.log_dir();
     let removed = unusable_spare(dir).map_err(open_error(&log_dir, "look at its last segment"))?;
@@ -158,8 +158,8 @@ impl SegmentMap {
     fn map(file: &File) -> io::Result<SegmentMap> {
         // SAFETY: nobody shortens a segment: it is published at its full length and only ever overwritten in place, by
         // the process that holds the lock of the data directory. Bytes that are written while somebody reads them lie
-        // after all flushed bytes, and logic reads only flushed bytes. A segment is reused only after its process dropped
-        // the map; an inspector may see new bytes then, and checks everything it reads.
+        // after all flushed bytes, and logic reads only flushed bytes. A segment is reused only after its process
+        // dropped the map; an inspector may see new bytes then, and checks everything it reads.
         let map = unsafe { MmapOptions::new().map(file)? };
         Ok(SegmentMap { map })
     }
@@ -207,8 +207,8 @@ pub struct LogFiles {
 }
 
 impl LogFiles {
-    /// Maps, reads and syncs the log as it will be after its repairs. Blocking; call it before the device starts, which carries
-    /// them out.
+    /// Maps, reads and syncs the log as it will be after its repairs. Blocking; call it before the device starts, which
+    /// carries them out.
     pub fn open(dir: &DataDir) -> Result<LogFiles, LogOpenError> {
         let log_dir = dir.view().log_dir();
         remove_unfinished(&log_dir).map_err(open_error(&log_dir, "remove unfinished files"))?;

@@ -1,14 +1,14 @@
 //! The flush method `mmap`: threads of its own copy the bytes into writable maps and sync them.
 //!
-//! After each sync the pages of a map are write-protected again, so the next store faults; and stores into a map that is
-//! being synced stall for milliseconds. So no executor ever touches a writable map: two threads do (one for segments, one
-//! for the rounds, so that both syncs of a flush run at the same time).
+//! After each sync the pages of a map are write-protected again, so the next store faults; and stores into a map that
+//! is being synced stall for milliseconds. So no executor ever touches a writable map: two threads do (one for
+//! segments, one for the rounds, so that both syncs of a flush run at the same time).
 //!
 //! Invariants:
-//! - A writable map is opened after its page cache was dropped and with readahead off: large folios would make each sync
-//!   write a MiB. The same file is never open for O_DIRECT here at the same time.
-//! - The identifier of a round is stored only after its entries. If the process is killed between the two, an identifier
-//!   without entries would make the round look as if it might have been acknowledged.
+//! - A writable map is opened after its page cache was dropped and with readahead off: large folios would make each
+//!   sync write a MiB. The same file is never open for O_DIRECT here at the same time.
+//! - The identifier of a round is stored only after its entries. If the process is killed between the two, an
+//!   identifier without entries would make the round look as if it might have been acknowledged.
 //! - The threads end when this value is dropped, after their current job.
 
 use std::cell::RefCell;
@@ -226,8 +226,8 @@ impl WritableMap {
     #[allow(unsafe_code)]
     fn write(&self, offset: usize, bytes: &[u8]) {
         assert!(offset + bytes.len() <= self.map.len(), "write up to {} of {}", offset + bytes.len(), self.map.len());
-        // SAFETY: the range lies in the map (asserted), which lives as long as `self`; the file is never shortened. Only
-        // one thread stores into this map, and readers ask only for bytes that were flushed before.
+        // SAFETY: the range lies in the map (asserted), which lives as long as `self`; the file is never shortened.
+        // Only one thread stores into this map, and readers ask only for bytes that were flushed before.
         unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.map.as_mut_ptr().add(offset), bytes.len()) }
     }
 
@@ -238,8 +238,8 @@ impl WritableMap {
         }
         self.touch(offset, length)?;
         let mut bytes = vec![0u8; length];
-        // SAFETY: the range lies in the map (checked), `bytes` is as long, and the two do not overlap. Flushed bytes are not
-        // stored to any more, and the caller asks only for those.
+        // SAFETY: the range lies in the map (checked), `bytes` is as long, and the two do not overlap. Flushed bytes
+        // are not stored to any more, and the caller asks only for those.
         unsafe { std::ptr::copy_nonoverlapping(self.map.as_ptr().add(offset), bytes.as_mut_ptr(), length) }
         Ok(bytes)
     }

@@ -1,8 +1,8 @@
 //! Reads a segment while its node may still write to it. The caller chooses the ranges, and may read them again.
 //!
-//! The node bypasses the page cache, so a map or an ordinary read may show old bytes, and pages left in the cache would slow
-//! the node down. Hence O_DIRECT here, too, where the filesystem supports it. A sector that is being written may read as old or
-//! new: callers trust only whole entries, and read again.
+//! The node bypasses the page cache, so a map or an ordinary read may show old bytes, and pages left in the cache would
+//! slow the node down. Hence O_DIRECT here, too, where the filesystem supports it. A sector that is being written may
+//! read as old or new: callers trust only whole entries, and read again.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -19,8 +19,9 @@ pub use crate::machine_issue::{MachineIssue, Severity};
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
 pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
 
-/// Checks what a node needs beside CPUs: io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
-/// filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can start.
+/// Checks what a node needs beside CPUs: io_uring, locked memory and descriptors for `cores` executors and `clients`,
+/// and a filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can
+/// start.
 #[must_use]
 pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Vec<MachineIssue> {
     let view = DataDirView::open(data_dir).ok();
@@ -46,7 +47,8 @@ fn probe_submitting() -> Result<(), ExecutorError> {
     }
 }
 
-/// Warns if `cpus` are too few. Such a node still starts: tests need that, and a directory cannot change its number of cores.
+/// Warns if `cpus` are too few. Such a node still starts: tests need that, and a directory cannot change its number of
+/// cores.
 #[must_use]
 pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<MachineIssue> {
     if usize::from(cores) <= cpus {
@@ -94,7 +96,8 @@ pub fn check_memlock(cores: u16) -> Option<MachineIssue> {
     Some(MachineIssue::warning(what, format!("{remedy}; for a container, with `--ulimit memlock={wanted}`")))
 }
 
-/// Checks that a directory for chunk files has O_DIRECT and `bytes_needed` free. It need not exist, unless a node has made it.
+/// Checks that a directory for chunk files has O_DIRECT and `bytes_needed` free. It need not exist, unless a node has
+/// made it.
 #[must_use]
 pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<MachineIssue> {
     let Some(base) = data_dir.ancestors().find(|ancestor| ancestor.is_dir()).map(existing) else {
@@ -168,8 +171,8 @@ fn existing(ancestor: &Path) -> PathBuf {
     if ancestor.as_os_str().is_empty() { PathBuf::from(".") } else { ancestor.to_owned() }
 }
 
-/// Allocates a small file and writes one block with O_DIRECT, as a node would. A full disk is only a warning for an existing
-/// directory: its node must start to free space.
+/// Allocates a small file and writes one block with O_DIRECT, as a node would. A full disk is only a warning for an
+/// existing directory: its node must start to free space.
 fn probe_direct(base: &Path, is_made: bool) -> Option<MachineIssue> {
     let error = try_direct(base).err()?;
     let at = base.display();

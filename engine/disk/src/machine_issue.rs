@@ -1,4 +1,4 @@
-//! What a check of the machine has found.
+//! The result of a check of the machine: a problem, its severity and its remedy.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
 //! The allocator of every program that stores images: mimalloc, which asks the kernel for huge pages.
 //!
-//! O_DIRECT hands the pages of a buffer to the disk. A chunk in small pages is 257 scattered pieces, more than many disks take in one
-//! request; in huge pages it is one or two. That can double what a disk writes (docs/design/data-path.md).
+//! O_DIRECT hands the pages of a buffer to the disk. A chunk in small pages is 257 scattered pieces, more than many
+//! disks take in one request; in huge pages it is one or two. That can double what a disk writes
+//! (docs/design/data-path.md).
 
 use libmimalloc_sys::{mi_option_set_default, mi_option_t};
 use mimalloc::MiMalloc;
@@ -16,13 +17,16 @@ const PURGE_UNIT: mi_option_t = 44;
 const PURGE_DELAY_MS: libc::c_long = 10_000;
 const HUGE_PAGE_KIB: libc::c_long = 2048;
 
-/// Gives freed memory back rarely, and only in whole huge pages: giving a part back breaks one up. Call it first in `main`.
+/// Gives freed memory back rarely, and only in whole huge pages: giving a part back breaks one up. Call it first in
+/// `main`.
 ///
-/// If nothing went back, a node would grow under a steady load, since each size of buffer would keep the memory of its own busiest moment.
+/// If nothing went back, a node would grow under a steady load, since each size of buffer would keep the memory of its
+/// own busiest moment.
 #[allow(unsafe_code)]
 pub fn keep_huge_pages() {
     for (option, value) in [(PURGE_DELAY, PURGE_DELAY_MS), (PURGE_UNIT, HUGE_PAGE_KIB)] {
-        // SAFETY: the call stores a number in mimalloc's table of options, and checks the index. No other thread reads the table yet.
+        // SAFETY: the call stores a number in mimalloc's table of options, and checks the index. No other thread reads
+        // the table yet.
         unsafe { mi_option_set_default(option, value) }
     }
 }

@@ -1,4 +1,5 @@
-//! What happens when no file descriptor is left. Runs in a child process with a low limit, since other tests run in this one.
+//! What happens when no file descriptor is left. Runs in a child process with a low limit, since other tests run in
+//! this one.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! The descriptors of a core's chunk files. A file that takes chunks has one; the others get one when they are read, and the least
-//! recently used loses it.
+//! The descriptors of a core's chunk files. A file that takes chunks has one; the others get one when they are read,
+//! and the least recently used loses it.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,8 +1,8 @@
-//! Repairs that a start makes by itself before it uses the data directory. They hide nothing: the repaired files still show
-//! what was lost.
+//! Repairs that a start makes by itself before it uses the data directory. They hide nothing: the repaired files still
+//! show what was lost.
 //!
-//! Both a start and an inspector judge the files as they will be after the repairs. Only a start that is not refused carries
-//! them out.
+//! Both a start and an inspector judge the files as they will be after the repairs. Only a start that is not refused
+//! carries them out.
 
 use std::fmt;
 use std::fs::File;
@@ -78,8 +78,8 @@ impl fmt::Display for FileRepair {
     }
 }
 
-/// Lengthens a file with `grow`, or restores its old length if that fails: a file that grew only partly would use up the last
-/// disk space.
+/// Lengthens a file with `grow`, or restores its old length if that fails: a file that grew only partly would use up
+/// the last disk space.
 pub fn lengthen(file: &mut File, grow: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let found = file.metadata()?.len();
     let result = grow(file);

@@ -1,4 +1,4 @@
-//! How many cores a new node gets, and how much memory: what the machine, the process's cgroup and its limits have room for.
+//! The CPUs, memory and limits of this process, also under a cgroup, and the cores and budgets that follow from them.
 
 use std::fs;
 use std::path::Path;
@@ -73,15 +73,17 @@ impl MachineResources {
         self.memory_bytes
     }
 
-    /// The budget for the replicated state and the index of chunks, beside cores and a gateway that take so much. It is half of the rest, since a node
-    /// has the state twice while it receives a snapshot. The buffers of a very small machine are seldom all in use.
+    /// The budget for the replicated state and the index of chunks, beside cores and a gateway that take so much. It is
+    /// half of the rest, since a node has the state twice while it receives a snapshot. The buffers of a very small
+    /// machine are seldom all in use.
     #[must_use]
     pub fn state_bytes(&self, taken_bytes: u64) -> u64 {
         (self.memory_bytes.saturating_sub(taken_bytes + FIXED_BYTES) / 2).max(self.memory_bytes / 16)
     }
 
-    /// Cores that take up to `core_bytes` of memory each. They get half of the CPUs, because the kernel's work for network and disk takes about
-    /// as long as ours. They get half of the memory, too: the replicated state needs the rest.
+    /// Cores that take up to `core_bytes` of memory each. They get half of the CPUs, because the kernel's work for
+    /// network and disk takes about as long as ours. They get half of the memory, too: the replicated state needs the
+    /// rest.
     #[must_use]
     pub fn cores(&self, core_bytes: u64) -> u16 {
         let by_limits = (self.memlock_bytes / 2 / MEMLOCK_PER_CORE_BYTES)

@@ -11,7 +11,8 @@ use crate::file_reads;
 
 const NAME: &str = "scrub";
 
-/// Its content; `None` if there is no file. One that cannot be read is returned empty, which counts as damaged. Blocking.
+/// Its content; `None` if there is no file. One that cannot be read is returned empty, which counts as damaged.
+/// Blocking.
 #[must_use]
 pub fn read(dir: &DataDirView, core: CoreId) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();

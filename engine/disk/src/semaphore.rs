@@ -1,4 +1,4 @@
-//! A counting semaphore for one executor: first come, first served. A waiter that is dropped loses no units.
+//! A fair (FIFO) counting semaphore for one executor. A waiter that is dropped loses no units.
 //!
 //! glommio's semaphore lets small requests overtake large ones for ever. And a waiter that is dropped after its wake-up
 //! swallows the wake-up of the next one, which happens when connections close while they wait.

@@ -1,10 +1,10 @@
-//! Moves the contents of a data directory aside when its node begins a new life. Nothing is deleted.
+//! Moves the contents of a data directory aside when its node begins a new incarnation. Nothing is deleted.
 //!
 //! ```text
 //! before-rejoin-<n>/    core-<c>/, snapshots/, log/, vote, identity as they were
 //! ```
-//! Each further drive gets such a folder for its chunk files. Chunk files are moved first and the identity last. After a crash in between, an ordinary start is refused, and the next
-//! attempt moves the rest.
+//! Each further drive gets such a folder for its chunk files. Chunk files are moved first and the identity last. After
+//! a crash in between, an ordinary start is refused, and the next attempt moves the rest.
 
 use std::fs;
 use std::io;
@@ -60,7 +60,8 @@ impl DataDir {
     }
 }
 
-/// Moves the directories of all cores on a further drive into a new folder there, durably, unless they are empty. Returns the folder.
+/// Moves the directories of all cores on a further drive into a new folder there, durably, unless they are empty.
+/// Returns the folder.
 pub(crate) fn chunk_files(drive: &Path) -> Result<Option<PathBuf>, DirError> {
     let mut parts = Vec::new();
     for entry in fs::read_dir(drive).map_err(system_error(drive, "list it"))? {

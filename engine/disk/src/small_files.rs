@@ -36,8 +36,8 @@ pub type VoteSector = Box<[u8; SECTOR_BYTES]>;
 struct VoteBlock([u8; BLOCK_BYTES]);
 
 /// Reads both copies and makes them durable; `None` if the file does not exist. A copy that is cut off, or that the
-/// device fails to read, is returned as 0xff: zeros would say that nothing was ever written there. If the device fails at both, that
-/// says nothing about the vote, and is returned like any other error. Blocking.
+/// device fails to read, is returned as 0xff: zeros would say that nothing was ever written there. If the device fails
+/// at both, that says nothing about the vote, and is returned like any other error. Blocking.
 pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
     let file = match file_reads::open(&dir.vote_path()) {
         Ok(file) => file,

@@ -1,8 +1,8 @@
-//! Snapshots of the replicated state on disk: read whole at start; written in parts, by O_DIRECT so that a large one leaves no
-//! dirty pages for the next sync of the log.
+//! Snapshots of the replicated state on disk: read whole at start; written in parts, by O_DIRECT so that a large one
+//! leaves no dirty pages for the next sync of the log.
 //!
-//! A full disk must not stop snapshots, because without them no log segment can be used again. So a preallocated file, the
-//! ballast, reserves space. It is shortened when the disk is full, and lengthened when a snapshot was removed.
+//! A full disk must not stop snapshots, because without them no log segment can be used again. So a preallocated file,
+//! the ballast, reserves space. It is shortened when the disk is full, and lengthened when a snapshot was removed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -42,8 +42,8 @@ pub struct SnapshotMaps {
 }
 
 impl SnapshotMaps {
-    /// Removes unfinished snapshots and maps the others. One that the device fails to read looks empty, and `unreadable` names
-    /// it. Any other error is returned. Blocking.
+    /// Removes unfinished snapshots and maps the others. One that the device fails to read looks empty, and
+    /// `unreadable` names it. Any other error is returned. Blocking.
     pub fn open(dir: &DataDir) -> io::Result<SnapshotMaps> {
         let path = dir.view().snapshots_dir();
         remove_unfinished(&path)?;
@@ -95,7 +95,8 @@ pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>
     }))
 }
 
-/// Writes and reads snapshots while the node runs. Belongs to core 0's executor. Each snapshot takes one call at a time.
+/// Writes and reads snapshots while the node runs. Belongs to core 0's executor. Each snapshot takes one call at a
+/// time.
 #[derive(Debug)]
 pub struct SnapshotFiles {
     dir: DataDirView,
@@ -104,8 +105,8 @@ pub struct SnapshotFiles {
     ballast_bytes: Cell<Option<u64>>,
 }
 
-/// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what the last
-/// one left in its last block, and `finish` cuts the padding off.
+/// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what
+/// the last one left in its last block, and `finish` cuts the padding off.
 #[derive(Debug)]
 struct UnfinishedSnapshot {
     file: Rc<DmaFile>,
@@ -182,7 +183,8 @@ impl SnapshotFiles {
         .await
     }
 
-    /// Reads at most `length` bytes of a finished snapshot; fewer at its end. `Unreadable`: the device failed, or the file is gone.
+    /// Reads at most `length` bytes of a finished snapshot; fewer at its end. `Unreadable`: the device failed, or the
+    /// file is gone.
     pub async fn read(&self, which: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
         let path = self.dir.snapshot_file_path(which);
         let read = blocking(move || read_part(&path, offset, length));
@@ -206,7 +208,7 @@ impl SnapshotFiles {
         .await
     }
 
-    /// Gives the ballast at least this length from now on, as far as the disk has room.
+    /// Gives the ballast at least this length from now on, as far as the disk has space.
     pub async fn keep_ballast(&self, bytes: u64) {
         self.ballast_bytes.set(Some(bytes));
         let dir = self.dir.clone();

@@ -1,4 +1,4 @@
-//! How many chunk writes a core gives at once to the drive that has the log.
+//! An adaptive limit on the chunk writes that a core has in flight on the log's drive.
 //!
 //! A flush of the log waits behind the writes of all cores. If that took seconds, a busy node would seem to be down. So
 //! the depth follows the time that a write takes, and further chunks wait in memory, where a flush passes them.
@@ -42,8 +42,8 @@ impl WriteDepth {
         WritePermit { unit, under_way: self.depth() - self.units.free(), begun: Instant::now() }
     }
 
-    /// Moves the depth one step towards the number of writes that the drive finishes in time. It grows only while it is used
-    /// up, since a drive that was quick with few writes may be slow with many.
+    /// Moves the depth one step towards the number of writes that the drive finishes in time. It grows only while it is
+    /// used up, since a drive that was quick with few writes may be slow with many.
     pub(crate) fn on_written(&self, permit: WritePermit, now: Instant) {
         let took = now - permit.begun;
         let in_time = (permit.under_way as f64 * WRITE_TIME_MAX.div_duration_f64(took)) as u64;
@@ -67,7 +67,8 @@ mod tests {
 
     use super::*;
 
-    /// Up to `offered` writes are under way on a drive that takes `each_ms` for one after the other. Returns the depth then.
+    /// Up to `offered` writes are under way on a drive that takes `each_ms` for one after the other. Returns the depth
+    /// then.
     async fn settled(depth: &WriteDepth, offered: usize, each_ms: u64) -> u64 {
         let mut queue = VecDeque::new();
         for _ in 0..200 {

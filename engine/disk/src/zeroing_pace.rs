@@ -1,4 +1,4 @@
-//! Whether the next segment of the log may be zeroed slowly.
+//! Paces the zeroing of the next log segment, so that it does not slow the log's flushes.
 //!
 //! All nodes fill a segment at the same record, and then zero the next one at the same time. At full speed that would
 //! slow the flushes of every majority.
@@ -32,8 +32,8 @@ impl ZeroingPace {
         self.last.set(Some(LastFlush { segment, end, at: now }));
     }
 
-    /// Zeroing stays twice as far as the active segment is filled, so it is done when that is half full. After a start it
-    /// does not pause.
+    /// Zeroing stays twice as far as the active segment is filled, so it is done when that is half full. After a start
+    /// it does not pause.
     pub(crate) fn has_time(&self, next: SegmentId, zeroed_bytes: u64, now: Instant) -> bool {
         self.last.get().is_some_and(|last| {
             last.segment.0 + 1 == next.0

@@ -3,9 +3,9 @@
 //! Rules, each learned by experiment (docs/design/data-path.md#the-runtime):
 //! - **The preempt timer never fires.** If a thread loses the CPU for longer than glommio's preempt timer (100 ms by
 //!   default) at the wrong moment, the executor sleeps for ever although tasks could run. With a timer of an hour that
-//!   does not happen. But then nothing preempts a task: each must soon await I/O or `transport::breathe`, and loops of
-//!   `yield_now` starve the core. A turn of logic takes about 500 us, and connections that move images take up to 20 ms
-//!   together (`link/breaths`). Other long work goes to `blocking`.
+//!   does not happen. But then nothing preempts a task: each must soon await I/O or `transport::yield_to_io`.
+//!   Loops of `yield_now` starve the core. A turn of logic takes about 500 us, and connections that move images take up
+//!   to 20 ms together (`transport/yield_budget`). Other long work goes to `blocking`.
 //! - **Little registered memory.** All processes of a user share one limit of locked memory, often 8 MiB.
 //! - **More than one blocking thread.** rename, unlink and truncate share the pool with page faults of the log.
 //! - **No executor ends before its blocking work.** A thread of the pool panics if its executor is gone.
@@ -130,7 +130,8 @@ const ENOSYS: i32 = 38;
 pub struct PinnedCpu {
     /// Its number.
     pub cpu: usize,
-    /// The executor polls for work instead of sleeping. One of its tasks must then yield the thread often, for the kernel's workers.
+    /// The executor polls for work instead of sleeping. One of its tasks must then yield the thread often, for the
+    /// kernel's workers.
     pub polls: bool,
 }
 

@@ -1,15 +1,15 @@
-//! Client connections: passes each to the core that serves it, and there its messages in both directions.
+//! Client connections: dispatches each to the core that serves it, and there moves its messages in both directions.
 //!
 //! ```text
-//! core 0:   listener --first frame--> `dealer` --mesh--> that core
-//! the core: ClientOpened --> reader: frames -> Input::Client, bodies into chunk buffers      outbox <- Effect::ClientSend
+//! core 0:   listener --first frame--> `balancer` --mesh--> that core
+//! the core: ClientOpened --> reader: frames -> Input::Client, bodies into buffers    send queue <- Effect::ClientSend
 //!           ClientClosed when either direction has ended
 //! ```
 //! A receiver that opens its inbox at another node than its home is passed on (`proxy`).
 //!
-//! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory of
-//! the core), frames and bytes queued for a client (outbox). A client that breaks the protocol gets `Failure` and is
-//! closed; the node lives on.
+//! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory
+//! of the core), frames and bytes queued for a client (send queue). A client that breaks the protocol gets `Failure`
+//! and is closed; the node lives on.
 
 pub(crate) mod handover;
 mod proxy;
@@ -312,7 +312,7 @@ async fn decode_request(
     Ok((message, body))
 }
 
-/// Grants the client new credit as its bytes are freed, and sends its pulses.
+/// Grants the client new credit as its bytes are freed, and sends its keepalives.
 async fn send_credit(core: &Core, send_queue: &SendQueue, meter: &CreditMeter) -> ReadError {
     loop {
         let credit = meter.grant().await;

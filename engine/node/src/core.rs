@@ -141,7 +141,7 @@ pub(crate) struct Core {
     pub(crate) relays: RelayRegistry,
     pub(crate) balancer: CoreBalancer,
     pub(crate) peers: Peers,
-    pub(crate) overflow: Rc<OverflowQueues>, // for room in the queues of `peers`
+    pub(crate) overflow: Rc<OverflowQueues>, // for space in the queues of `peers`
     pub(crate) membership: CoreMembership,
     pub(crate) chunks: ChunkFiles,
     pub(crate) dir: DataDirView,

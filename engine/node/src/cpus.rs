@@ -1,6 +1,7 @@
-//! Which CPUs the threads of a node run on.
+//! CPU affinity of a node's threads.
 //!
-//! Event loops that are pinned have their CPUs to themselves: every other thread of the process leaves those, unless no other is left.
+//! Event loops that are pinned have their CPUs to themselves: every other thread of the process leaves those, unless no
+//! other is left.
 
 use std::fs;
 use std::io;
@@ -75,8 +76,8 @@ pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
     Ok(others)
 }
 
-/// Offers the CPU of a polling loop to other threads, again and again. The kernel finishes a durable write in a worker on the CPU that
-/// began it, and that worker would otherwise wait for the scheduler's next tick: 4 ms for each write.
+/// Offers the CPU of a polling loop to other threads, again and again. The kernel finishes a durable write in a worker
+/// on the CPU that began it, and that worker would otherwise wait for the scheduler's next tick: 4 ms for each write.
 pub(crate) async fn yield_cpu() {
     loop {
         yield_to_io().await;
@@ -84,7 +85,8 @@ pub(crate) async fn yield_cpu() {
     }
 }
 
-/// Checks that event loops can run on these CPUs. It tries them, since isolated CPUs are usable although a process does not start on them.
+/// Checks that event loops can run on these CPUs. It tries them, since isolated CPUs are usable although a process does
+/// not start on them.
 pub(crate) fn check(loops: &[usize], polls: bool) -> Option<MachineIssue> {
     let finding = |severity, text| Some(MachineIssue { severity, text });
     let try_all = || loops.iter().find_map(|&cpu| Some((cpu, confine(&[cpu]).err()?)));

@@ -47,7 +47,7 @@ pub enum NodeError {
         /// The problem, and the remedy.
         text: String,
     },
-    /// The files on disk do not allow a start: the log needs healing, or the vote is lost.
+    /// The files on disk do not allow a start: the log needs a repair, or the vote is lost.
     #[error("{text}")]
     Recovery {
         /// The problem, and the remedy.

@@ -1,4 +1,4 @@
-//! The keys of this node: read at the start, and again whenever the file changes.
+//! A node's TLS key file: loaded at the start, and reloaded whenever it changes.
 
 use std::fs;
 use std::future;
@@ -23,7 +23,7 @@ pub(crate) struct KeyFile {
     node: NodeId,
     path: PathBuf,
     text: String,            // of which the keys in use were made
-    refused: Option<String>, // why the file could not be used at the last look
+    refused: Option<String>, // why the file could not be used at the last poll
     last_polled: Instant,
     expires_at: Option<SystemTime>,
     last_warning: Option<ExpiryWarning>,
@@ -98,7 +98,7 @@ impl KeyFile {
             return;
         }
         self.last_polled = Instant::now();
-        // It may be half written, or become valid later, so every look tries again.
+        // It may be half written, or become valid later, so every poll tries again.
         let refused = self.reload().err().map(|error| error.to_string());
         if refused != self.refused
             && let Some(error) = &refused

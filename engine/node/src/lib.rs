@@ -1,7 +1,7 @@
-//! A Heliograph node: joins `logic` (decisions), `disk` (files) and `link` (sockets) and decides nothing itself.
+//! A Heliograph node: joins `logic` (decisions), `disk` (files) and `transport` (sockets), and decides nothing itself.
 //!
-//! One executor per core; each runs a shard loop that turns inputs into steps of `logic::shard::Shard` and carries out the
-//! effects. `run` blocks until the node is stopped or fails.
+//! One executor per core; each runs a shard loop that turns inputs into steps of `logic::shard::Shard` and carries out
+//! the effects. `run` blocks until the node is stopped or fails.
 //!
 //! Each part uses only those below it:
 //!
@@ -11,7 +11,7 @@
 //! recovery   reads a data directory, also for `helio log`
 //! peers      connections of other nodes, and the route of a message
 //! clients    connections of clients
-//! relaying   sends images to other clusters
+//! relays     sends images to other clusters
 //! storage    carries out disk operations
 //! cpus       which CPUs the threads run on
 //! core       what the tasks of one core share

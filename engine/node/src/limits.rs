@@ -1,10 +1,10 @@
-//! Limits of this crate: what one core keeps, and does in one go. Logic, link and the protocols have their own.
+//! Limits and timeouts of this crate. `logic`, `transport` and `proto` have their own.
 
 use std::time::Duration;
 
 use proto::limits::{CHUNK_BYTES_MAX, DMA_BUFFER_BYTES, LANE_CREDIT_BYTES, UPLOAD_CREDIT_BYTES};
 
-/// How often the node looks whether its key file has changed.
+/// How often the node checks whether its key file has changed.
 pub const KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Nothing is read for so long from a client that is refused again and again.
 pub const CLIENT_THROTTLE: Duration = Duration::from_millis(500);
@@ -15,8 +15,8 @@ pub const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 /// Inputs passed to logic before its effects are carried out: small enough that a turn takes some 500 us, large enough
 /// that a busy leader gathers many records into one flush.
 pub const TURN_INPUTS_MAX: usize = 256;
-/// A turn of the shard ends after this long, so that sockets and disks are served. That costs about ten system calls. A single
-/// input may take longer.
+/// A turn of the shard ends after this long, so that sockets and disks are served. That costs about ten system calls. A
+/// single input may take longer.
 pub const TURN_TIME_MAX: Duration = Duration::from_micros(500);
 /// Inputs of a turn that share one reading of the clock.
 pub const CLOCK_INPUTS: usize = 8;
@@ -26,9 +26,11 @@ pub const QUEUED_INPUTS_MAX: usize = 2048;
 /// Maximum bytes of chunks from clients on one core. At this limit the core stops reading from clients, and their
 /// sockets fill up. The credit of one client is smaller.
 pub const CLIENT_BUFFER_BYTES: u64 = 64 << 20;
-/// A client from which fewer bytes arrive between two pulses is told that they do: about 2 MB/s. A faster one hears enough.
+/// A client from which fewer bytes arrive between two keepalives is told that they do: about 2 MB/s. A faster one hears
+/// enough.
 pub const SLOW_CLIENT_BYTES: u64 = 512 << 10;
-/// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in `CLIENT_BUFFER_BYTES`.
+/// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in
+/// `CLIENT_BUFFER_BYTES`.
 pub const SLOW_CHUNKS_MAX: usize = 1024;
 /// A chunk that was cut off is kept for this long.
 pub const PARTIAL_CHUNK_TTL: Duration = Duration::from_secs(600);
@@ -39,14 +41,15 @@ pub const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
 /// The buffers of one core when all are in use: for clients, for two lanes, and for reads.
 pub const CORE_BUFFER_BYTES: u64 = CLIENT_BUFFER_BYTES + 3 * LANE_BUFFER_BYTES;
-/// Maximum bytes that wait for room in the queue of one connection. Bytes from clients and peers are already limited by their
-/// buffers; this limits the bytes that logic read from the disk to send them again.
+/// Maximum bytes that wait for space in the queue of one connection. Bytes from clients and peers are already limited
+/// by their buffers; this limits the bytes that logic read from the disk to send them again.
 pub const OVERFLOW_BYTES_MAX: u64 = 256 << 20;
-/// Maximum messages that wait for room in the queue of one link: as many small chunks as fit into the buffers of a lane.
+/// Maximum messages that wait for space in the queue of one connection: as many small chunks as fit into the buffers of
+/// a lane.
 pub const OVERFLOW_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
 pub const SPACE_INTERVAL: Duration = Duration::from_secs(1);
-/// A core that competes with others for the last room of a drive measures it again after this long.
+/// A core that competes with others for the last free space of a drive measures it again after this long.
 pub const NEW_FILE_RETRY: Duration = Duration::from_millis(10);
 /// A further drive hangs when writes are under way and none has ended for this long. A read on any drive is late then.
 pub const DRIVE_HANG_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,7 +65,8 @@ pub const SCAN_BATCH_BYTES: usize = 1 << 20;
 pub const SCAN_BATCHES_AHEAD: usize = 8;
 /// Least time between two of them.
 pub const SCAN_PAUSE: Duration = Duration::from_millis(10);
-/// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
+/// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for
+/// ever.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time to send the last replies when the node stops.
 pub const REPLY_DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
@@ -82,7 +86,7 @@ pub const PEER_CONNECTIONS_MAX: u64 = 1 << 18;
 pub const REFUSAL_WARNINGS_MAX: usize = 64;
 /// How often logic hears of the clients that the listener and the gateway have refused.
 pub const REFUSALS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two looks at a disk that hangs.
+/// Time between two checks of a disk that hangs.
 pub const HANG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A node that is asked to end does so by itself within this time, unless its core 0 is not up to it.
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,10 +100,11 @@ pub const RELAY_WAIT_MIN: Duration = Duration::from_millis(1);
 pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(3600);
 /// A relay reports at most this often.
 pub const RELAY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile, and must not give up
-/// on this node.
+/// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile,
+/// and must not give up on this node.
 pub const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that is passed on ends when one side takes no byte for this long. The home has a shorter limit of its own.
+/// A connection that is passed on ends when one side takes no byte for this long. The home has a shorter limit of its
+/// own.
 pub const PROXY_STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often such a connection checks that the other node is still up and trusted.
 pub const PROXY_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -107,9 +112,9 @@ pub const PROXY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub const NEIGHBOURS_RESOLVED_MAX: usize = 3;
 /// A node without a leader asks the node of its `join` this often where the members are.
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest time for that question.
+/// Longest time for that request.
 pub const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// A member that had no room to replace its identity file tries again after this long.
+/// A member that had no space to replace its identity file tries again after this long.
 pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);
 /// Pieces in which checksums over a chunk are computed, so that no task computes for much longer than 100 us at a time.
 pub const SUM_PIECE_BYTES: usize = 256 << 10;

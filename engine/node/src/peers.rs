@@ -1,8 +1,8 @@
 //! Connections that other nodes opened: checks their handshake, and passes their messages to this core's logic.
 //!
-//! A connection is accepted if it is for this node and an existing core, and comes from a member of the same cluster. Until
-//! both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older connections
-//! end, and the other side opens them again.
+//! A connection is accepted if it is for this node and an existing core, and comes from a member of the same cluster.
+//! Until both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older
+//! connections end, and the other side opens them again.
 
 pub(crate) mod route;
 
@@ -125,7 +125,8 @@ fn announced(address: &str, peer: SocketAddr) -> String {
 
 async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bootstrap: bool) {
     let IncomingMessage { from, incarnation, connection_number: incoming, message, body } = received;
-    // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node was away.
+    // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node
+    // was away.
     let is_allowed = matches!(message, PeerMessage::Bootstrap(_))
         || !only_bootstrap && (core.membership.is_member(from.node) || is_log_message(&message));
     if !is_allowed {

@@ -1,4 +1,4 @@
-//! What a start finds in a data directory, and what it would do about it.
+//! Reads a data directory, and plans or makes the repairs that a start needs.
 
 pub(crate) mod forecast;
 pub(crate) mod group_files;

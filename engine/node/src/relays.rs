@@ -3,8 +3,8 @@
 //! ```text
 //! logic <--Input::Client, Effect::ClientSend--> relay task <--frames--> a node of the other cluster
 //! ```
-//! To logic a relay is a client with a connection like any other, only without a socket. The bytes of a chunk go from the
-//! buffer into which they were read straight to the other cluster's socket.
+//! To logic a relay is a client with a connection like any other, only without a socket. The bytes of a chunk go from
+//! the buffer into which they were read straight to the other cluster's socket.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -270,7 +270,7 @@ fn expected(access: &str, hello: &mut ClientRequest) -> Result<Option<ExpectedPe
     Ok(Some(ExpectedPeer::any_node(key.client_config()?)))
 }
 
-/// What the other cluster has kept of a chunk concerns only the outbox.
+/// What the other cluster has kept of a chunk concerns only the send queue.
 async fn next_reply(reader: &mut FrameReader, send_queue: &SendQueue) -> Result<ClientReply, ReadError> {
     loop {
         let frame = reader.next(&FreshBuffers).await?;

@@ -60,7 +60,7 @@ impl Listeners {
         Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, handover: None })
     }
 
-    /// The same ports, without guests.
+    /// The same ports, without the handover.
     fn try_clone(&self) -> Result<Listeners, NodeError> {
         let clone = |role, bound: &BoundPort| {
             bound.try_clone().map_err(|error| NodeError::Listen { role, text: error.to_string() })
@@ -260,8 +260,8 @@ fn own_addresses(config: &NodeConfig) -> Vec<String> {
 }
 
 fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), NodeError> {
-    // A new node needs its first segments of the log; one that was there before must start even if the disk is full, since
-    // only then can it free anything.
+    // A new node needs its first segments of the log; one that was there before must start even if the disk is full,
+    // since only then can it free anything.
     let bytes = if is_new { 2 * u64::from(config.segment_bytes) } else { 0 };
     for finding in preflight::check_machine(config, cores, bytes) {
         match finding.severity {
@@ -302,7 +302,7 @@ fn start_cores(
     if directory == 0 {
         last_start::record_original(dir.view());
     }
-    // Only now, since it changes the times by which a copy is told.
+    // Only now, since it changes the times by which a copy is detected.
     disk::allocation::allocate_log(dir.view());
     let read_faults = ReadFaults::default();
     let new_files = FileCreations::new(dir.view().drives().map(|(drive, _)| drive));

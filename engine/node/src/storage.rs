@@ -1,7 +1,7 @@
 //! Carries out the disk operations of logic. Each is a task that ends with its completion input.
 //!
-//! A failed write or sync ends the node, or retires a further drive (promise P6). It is never retried: nobody knows what is on the disk.
-//! Expected failures, a full disk and unreadable sectors, go back to logic as results.
+//! A failed write or sync ends the node, or retires a further drive (promise P6). It is never retried: nobody knows
+//! what is on the disk. Expected failures, a full disk and unreadable sectors, go back to logic as results.
 
 pub(crate) mod drives;
 pub(crate) mod reads;
@@ -139,7 +139,7 @@ async fn reserve_space(core: &Core, drive: DriveId, reserve_bytes: u64) -> Optio
             return Some(new_file);
         }
         if files == 0 {
-            // Logic tries again when there is more room than it knows of.
+            // Logic tries again when there is more free space than it knows of.
             core.inputs.push(Input::FreeSpaceMeasured { drive, free_space: space });
             return None;
         }
@@ -227,7 +227,8 @@ pub(crate) fn segments_retire(core: &Rc<Core>, end: SegmentId) {
     });
 }
 
-/// Carries out the writes of small files on core 0, one after the other, so that an earlier vote never replaces a later one.
+/// Carries out the writes of small files on core 0, one after the other, so that an earlier vote never replaces a later
+/// one.
 pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
     loop {
         let write = core.group_files().small_writes.next().await;
@@ -235,7 +236,7 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
         let (written, done) = match write {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
             SmallWrite::Identity(ticket, bytes) => match files.write_identity(bytes.clone()).await {
-                // A member only raises its floor. That can wait, and the node must go on to free space.
+                // A member only raises its minimum version. That can wait, and the node must go on to free space.
                 Err(error) if is_shortage(&error) && core.membership.cluster() != ClusterId::UNKNOWN => {
                     tracing::warn!(%error, "cannot note a newer version in the data directory; trying again");
                     core.spawn_background("identity", write_later(core.clone(), SmallWrite::Identity(ticket, bytes)));
@@ -251,7 +252,8 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
     }
 }
 
-/// Whether space or file descriptors are lacking. Each attempt makes a new file, so nothing of the failed one is relied on.
+/// Whether space or file descriptors are lacking. Each attempt makes a new file, so nothing of the failed one is relied
+/// on.
 fn is_shortage(error: &io::Error) -> bool {
     is_no_space(error) || is_no_descriptor(error)
 }

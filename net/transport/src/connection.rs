@@ -29,9 +29,9 @@ pub struct Connection {
 /// Why a connection ended.
 #[derive(Debug)]
 pub enum ConnectionEnd {
-    /// The outbox was closed and everything in it was written.
+    /// The send queue was closed and everything in it was written.
     Finished,
-    /// The outbox was aborted.
+    /// The send queue was aborted.
     Aborted,
     /// Reading failed, or the other end closed.
     Read(ReadError),
@@ -85,17 +85,17 @@ impl Connection {
 
     /// Writes the frames of `send_queue` while `reading` runs. The connection ends when either ends.
     ///
-    /// `reading` is a loop over the reader's frames. It is dropped when writing ends. If the outbox was closed, the
+    /// `reading` is a loop over the reader's frames. It is dropped when writing ends. If the send queue was closed, the
     /// other end gets everything that was in it: this end then closes its direction and waits a moment for the other to
-    /// do so. So a loop that wants to report an error to the other end sends it, closes the outbox, and never returns.
-    /// On return the outbox is closed and empty.
+    /// do so. So a loop that wants to report an error to the other end sends it, closes the send queue, and never
+    /// returns. On return the send queue is closed and empty.
     pub async fn serve(self, send_queue: &SendQueue, reading: impl Future<Output = ReadError>) -> ConnectionEnd {
         let end = self.serve_keeping_queue(send_queue, reading).await;
         send_queue.abort();
         end
     }
 
-    /// As `serve`, but leaves the outbox as it is, with the frames that are still queued.
+    /// As `serve`, but leaves the send queue as it is, with the frames that are still queued.
     pub(crate) async fn serve_keeping_queue(
         self,
         send_queue: &SendQueue,
@@ -109,7 +109,7 @@ impl Connection {
         end
     }
 
-    /// Writes `bytes` at once, without an outbox. Only before `serve`.
+    /// Writes `bytes` at once, without a send queue. Only before `serve`.
     pub async fn write_first(&self, bytes: &[u8]) -> io::Result<()> {
         let mut written = 0;
         while written < bytes.len() {

@@ -1,4 +1,4 @@
-//! Credit in bytes: how many body bytes a sender may send, and how many the receiver has received and freed again.
+//! Credit-based flow control, as in QUIC's MAX_DATA: the receiver announces a total of body bytes that may be sent.
 //!
 //! ```text
 //! permitted = window + freed        never falls; announced to the sender as a total since the connection began
@@ -6,7 +6,8 @@
 //! ```
 //! The receiver holds at most `window` bytes of bodies for one connection: a body counts from its receipt until the
 //! last clone of its `CreditGuard` is dropped. A new total is announced when it is worth a frame, or at once if the
-//! sender may have too little credit for one more chunk. The same total once more is a pulse: the sender's bytes are arriving.
+//! sender may have too little credit for one more chunk. The same total once more is a keepalive: the sender's bytes
+//! are arriving.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -103,7 +104,7 @@ impl CreditMeter {
         self.account.changed.notify();
     }
 
-    /// Waits until a new total is worth announcing, or a pulse is due. The total then counts as announced.
+    /// Waits until a new total is worth announcing, or a keepalive is due. The total then counts as announced.
     pub async fn grant(&self) -> u64 {
         let account = &self.account;
         let keepalive = || if account.is_keepalive_due.take() { Some(account.announced.get()) } else { None };

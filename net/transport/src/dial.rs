@@ -1,4 +1,5 @@
-//! Opens a link: resolves the address, connects, sends the hello and reads the answer, each with its own time limit.
+//! Opens a connection: resolves the address, connects, sends the hello and reads the answer, each with its own time
+//! limit.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -21,7 +22,7 @@ use crate::limits::{CONNECT_TIMEOUT, SMALL_SEGMENT_BYTES, WELCOME_TIMEOUT};
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::tasks::with_timeout;
 
-/// Why there is no link.
+/// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     /// The address cannot be resolved.
@@ -48,7 +49,7 @@ pub enum DialError {
         /// Why.
         error: ReadError,
     },
-    /// The other end refused the link.
+    /// The other end refused the connection.
     #[error("{address} refused the link ({refusal:?}): {text}")]
     Refused {
         /// Where.
@@ -84,15 +85,15 @@ pub(crate) enum PacketSize {
     Small,
 }
 
-/// A link on which frames may flow.
+/// A connection on which frames may flow.
 pub(crate) struct DialedConnection {
     pub(crate) connection: Connection,
     pub(crate) reader: FrameReader,
     pub(crate) credit: u64,
 }
 
-/// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that it resolves
-/// to gets `timeout` for connecting, and as much again for encrypting.
+/// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that
+/// it resolves to gets `timeout` for connecting, and as much again for encrypting.
 ///
 /// A name may stand for a whole cluster. Each call begins at a random address, so a caller that tries again gets past
 /// one that is silent or belongs to another cluster.

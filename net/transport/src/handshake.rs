@@ -11,7 +11,8 @@ use proto::tls::{ANY_NODE, HandshakeState, TlsConnection, node_name};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 
-/// What a node encrypts its connections with. Clones share it. It may be replaced at any time, for connections that begin later.
+/// What a node encrypts its connections with. Clones share it. It may be replaced at any time, for connections that
+/// begin later.
 #[derive(Clone, Debug)]
 pub struct TlsKeys {
     configs: Arc<RwLock<TlsConfigs>>,

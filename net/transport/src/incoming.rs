@@ -1,7 +1,7 @@
-//! The listener's side of a link, on the core that the dialler asked for.
+//! The listener's side of a connection, on the core that the dialler asked for.
 //!
 //! Messages come in, only credit goes back. Each message must be between the two shards that the hello named. A frame
-//! for other shards, one that is no peer message, or a body without credit ends the link.
+//! for other shards, one that is no peer message, or a body without credit ends the connection.
 
 use std::io;
 
@@ -21,13 +21,13 @@ use crate::listener::AcceptedConnection;
 use crate::reader::{BufferSource, FrameReader, ReadError, ReadStats, ReceivedBody};
 use crate::send_queue::SendQueue;
 
-/// Why there is no link.
+/// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub enum WelcomeError {
     /// The first frame is not a peer's hello.
     #[error("the connection does not begin with the greeting of a node: {0}")]
     Hello(#[from] DecodeError),
-    /// The caller's check refused the link, and the dialler was told.
+    /// The caller's check refused the connection, and the dialler was told.
     #[error("refused a link from {from} ({refusal:?}): {text}", from = source_address)]
     Refused {
         /// Who dialled.
@@ -46,9 +46,9 @@ pub enum WelcomeError {
 pub struct IncomingMessage<B> {
     /// The shard that sent it.
     pub from: CoreAddress,
-    /// Which life of its node, as the hello said.
+    /// Which incarnation of its node, as the hello said.
     pub incarnation: Incarnation,
-    /// The number of the link. Of two links between the same shards, the newer has the larger number.
+    /// The number of the connection. Of two connections between the same shards, the newer has the larger number.
     pub connection_number: u64,
     /// The message.
     pub message: PeerMessage,
@@ -56,7 +56,7 @@ pub struct IncomingMessage<B> {
     pub body: Option<ReceivedBody<B>>,
 }
 
-/// A link that was welcomed and does not run yet.
+/// A connection that was welcomed and does not run yet.
 pub struct IncomingPeer {
     hello: PeerHello,
     number: u64,
@@ -66,8 +66,8 @@ pub struct IncomingPeer {
 }
 
 impl IncomingPeer {
-    /// Answers the hello of `accepted` with the result of `check`. The credit in a welcome is the link's window: 0 for
-    /// a lane without bodies.
+    /// Answers the hello of `accepted` with the result of `check`. The credit in a welcome is the connection's window:
+    /// 0 for a lane without bodies.
     pub async fn welcome(
         accepted: AcceptedConnection,
         check: impl FnOnce(&PeerHello) -> PeerWelcome,
@@ -98,7 +98,7 @@ impl IncomingPeer {
         &self.hello
     }
 
-    /// The lane that this link carries.
+    /// The lane that this connection carries.
     pub fn lane(&self) -> Lane {
         self.hello.lane
     }
@@ -108,7 +108,8 @@ impl IncomingPeer {
         self.number
     }
 
-    /// While bytes queue up on their way here, calls `on_keepalive` and tells the dialler, too: see `FrameReader::with_keepalive`.
+    /// While bytes queue up on their way here, calls `on_keepalive` and tells the dialler, too: see
+    /// `FrameReader::with_keepalive`.
     pub fn with_keepalive(self, on_keepalive: impl Fn() + 'static) -> IncomingPeer {
         let meter = self.meter.clone();
         let reader = self.reader.with_keepalive(move |_| {
@@ -123,8 +124,8 @@ impl IncomingPeer {
         &self.meter
     }
 
-    /// Gives each message to `on_message`, in order, and waits until `on_message` is done before it reads the next. Returns when
-    /// the link has ended. Credit of bodies that are still held is then lost, and no longer needed.
+    /// Gives each message to `on_message`, in order, and waits until `on_message` is done before it reads the next.
+    /// Returns when the connection has ended. Credit of bodies that are still held is then lost, and no longer needed.
     pub async fn run<S: BufferSource>(
         self,
         buffers: &S,

@@ -1,13 +1,13 @@
-//! Sockets and the core-to-core mesh, on glommio. Knows frames, not uploads.
+//! Sockets and the core-to-core mesh, on glommio. This crate moves frames, and knows nothing of uploads.
 //!
 //! ```text
-//!             Bound -> Listener -> Accepted (Send: moves to its core) -> Connection
-//!  clients:   Connection.reader() -> FrameReader      Connection.serve(&Outbox, reading loop)      CreditMeter
-//!  peers:     IncomingLink::welcome(accepted) .run(messages)      Peers.send(to, lane, message, body)
-//!  cores:     mesh() -> MeshSeat.send / receive
+//! accepting:  BoundPort -> Listener -> AcceptedConnection (Send: moves to its core) -> Connection
+//! clients:    Connection::reader -> FrameReader     Connection::serve(&SendQueue, reading loop)     CreditMeter
+//! peers:      IncomingPeer::welcome(accepted).run(messages)     Peers::send(to, lane, message, body)
+//! cores:      mesh() -> MeshEndpoint::send, MeshEndpoint::receive
 //! ```
-//! Everything but `BoundPort`, `Accepted` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies are not copied in
-//! user space, in either direction, except for the few bytes that were read ahead with earlier frames.
+//! Everything but `BoundPort`, `Accepted` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies are not
+//! copied in user space, in either direction, except for the few bytes that were read ahead with earlier frames.
 
 pub mod connection;
 mod connection_limit;

@@ -11,12 +11,13 @@ pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// What a reader takes from the socket beyond the frame it is reading, so that many small frames cost one call. Also
 /// the most bytes of a body that may have to be copied.
 pub const READ_AHEAD_BYTES: usize = 64 << 10;
-/// The same after a large body, since the next one is probably large, too: enough for its header and meta, and hardly any of
-/// its body.
+/// The same after a large body, since the next one is probably large, too: enough for its header and meta, and hardly
+/// any of its body.
 pub const READ_AHEAD_CHUNK_BYTES: usize = 256;
 /// The most bytes that one call receives, sends or computes a checksum of: about 100 µs on one core.
 pub const PIECE_BYTES: usize = 256 << 10;
-/// The most bytes that one call writes. A little more than a piece, so that the head of a frame does not cost a call of its own.
+/// The most bytes that one call writes. A little more than a piece, so that the head of a frame does not cost a call of
+/// its own.
 pub const CALL_BYTES_MAX: usize = PIECE_BYTES + 4096;
 /// Bytes that are encrypted before they are sent, on a connection that may be slow. Its writer sees progress only after
 /// each piece.
@@ -33,20 +34,23 @@ pub const YIELD_BYTES: usize = 512 << 10;
 pub const OVERTIME: Duration = Duration::from_millis(20);
 /// The least for each of many tasks that write at the same time.
 pub const YIELD_BYTES_MIN: usize = 32 << 10;
-/// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a lost packet.
+/// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a
+/// lost packet.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same while more than a quarter of a listener's connections have said nothing.
 pub const HANDSHAKE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_millis(500);
 /// A frame that has begun must get another byte within this time. Between frames a connection may be silent for ever.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// A reader that has been in the middle of frames for this long says so, and again after each such time in which bytes arrived.
+/// A reader that has been in the middle of frames for this long says so, and again after each such time in which bytes
+/// arrived.
 pub const READER_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
-/// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each byte leave.
+/// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each
+/// byte leave.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection between nodes ends when its packets have had no acknowledgement for this long. The kernel's timeout
 /// would also end those whose reader is busy.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time between two looks for that.
+/// Time between two checks for that.
 pub const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A connection between nodes is alive if bytes were acknowledged within this time.
 pub const ALIVE_TIME: Duration = Duration::from_secs(1);
@@ -54,11 +58,11 @@ pub const ALIVE_TIME: Duration = Duration::from_secs(1);
 pub const SLACK_ROUND_TRIPS: u32 = 4;
 /// The payload of a small packet. With its headers, it fits the least MTU of IPv6.
 pub const SMALL_SEGMENT_BYTES: u32 = 1200;
-/// A trial of small packets fails after this long.
+/// An MTU probe of small packets fails after this long.
 pub const MTU_PROBE_SMALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// One of large packets fails after this long, plus four times as long as the small ones took.
 pub const MTU_PROBE_LARGE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Time between two looks at a trial.
+/// Time between two checks of an MTU probe.
 pub const MTU_PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the other end to read the last frame and to close.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,7 +79,8 @@ pub const WARN_INTERVAL: Duration = Duration::from_secs(1);
 /// Connections that the kernel queues until they are accepted.
 pub const ACCEPT_BACKLOG: i32 = 1024;
 
-/// A link must be connected within this time, or its node counts as unreachable. The kernel repeats a lost first packet after 1 s.
+/// A connection must be connected within this time, or its node counts as unreachable. The kernel repeats a lost first
+/// packet after 1 s.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1600);
 /// The answer to `PeerHello` must come within this time. Longer than `CONNECT_TIMEOUT`: connecting needs only the
 /// kernel of the other machine, the answer needs its process.
@@ -106,7 +111,7 @@ pub struct SendQueueLimits {
 impl SendQueueLimits {
     /// To a client: its credit bounds the deliveries, its requests bound the answers.
     pub const CLIENT: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 8 << 10 };
-    /// To a peer, without bodies: room for several of the largest raft messages.
+    /// To a peer, without bodies: enough for several of the largest raft messages.
     pub const CONTROL: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 32 << 10 };
     /// To a peer, with bodies: twice what its credit permits.
     pub const CHUNKS: SendQueueLimits = SendQueueLimits { bytes: 32 << 20, frames: 4 << 10 };

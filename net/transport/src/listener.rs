@@ -38,7 +38,7 @@ use crate::socket_pairs::PairAcceptor;
 use crate::tasks::{TaskSet, with_timeout, yield_to_io};
 use crate::timers::sleep;
 
-/// Counts the connections that this process accepted. It orders links: a later one has a larger number.
+/// Counts the connections that this process accepted. It orders connections: a later one has a larger number.
 static ACCEPTED: AtomicU64 = AtomicU64::new(0);
 
 /// Why this process cannot listen. The text names the remedy.
@@ -105,7 +105,8 @@ impl BoundPort {
     }
 
     /// Moves the port into this core's executor. At most `connections_max` connections can be open at a time, on
-    /// whichever core they are served. Further ones are closed as soon as they are accepted. With `keys`, clients may encrypt.
+    /// whichever core they are served. Further ones are closed as soon as they are accepted. With `keys`, clients may
+    /// encrypt.
     pub fn adopt(self, connections_max: usize, keys: Option<TlsKeys>) -> Result<Listener, ListenError> {
         let address = self.address;
         let failed = |error| ListenError::Io { address, error };
@@ -264,7 +265,7 @@ impl Listener {
     }
 }
 
-/// A connection that has not said who it is. Strangers may open many of them and stay silent.
+/// A connection that has not said who it is. Anyone may open many of them and stay silent.
 struct PendingHandshake {
     all: Rc<Cell<usize>>,
 }

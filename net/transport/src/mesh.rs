@@ -4,12 +4,12 @@
 //! held for nanoseconds. It wakes the other core only if that one waits for items; the core then takes everything at
 //! once. A wake costs a system call if the other core sleeps, so two busy cores pay for it once a batch.
 //!
-//! Why not glommio's `shared_channel`: its round trip takes nearly three times as long, it needs two halves to be connected
-//! for each pair of cores, and it makes the sender wait when it is full. It is faster only at millions of items a second, far
-//! above the rates between the cores of a node.
+//! Why not glommio's `shared_channel`: its round trip takes nearly three times as long, it needs two halves to be
+//! connected for each pair of cores, and it makes the sender wait when it is full. It is faster only at millions of
+//! items a second, far above the rates between the cores of a node.
 //!
-//! Items that may be lost are refused at `MESH_LOSSY_ITEMS_MAX`. The protocol between the cores bounds those that must not be
-//! lost; if they ever reach `MESH_RELIABLE_ITEMS_MAX`, something is broken, and the sender gets an error.
+//! Items that may be lost are refused at `MESH_LOSSY_ITEMS_MAX`. The protocol between the cores bounds those that must
+//! not be lost; if they ever reach `MESH_RELIABLE_ITEMS_MAX`, something is broken, and the sender gets an error.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -47,7 +47,7 @@ struct MeshQueueState<T> {
     closed: bool,
 }
 
-/// A mesh of `cores` cores: one seat for each, in their order.
+/// A mesh of `cores` cores: one endpoint for each, in their order.
 pub fn mesh<T: Send>(cores: u16) -> Vec<MeshEndpoint<T>> {
     let queue =
         || MeshQueue { state: Mutex::new(MeshQueueState { items: VecDeque::new(), waker: None, closed: false }) };
@@ -56,7 +56,7 @@ pub fn mesh<T: Send>(cores: u16) -> Vec<MeshEndpoint<T>> {
 }
 
 impl<T: Send> MeshEndpoint<T> {
-    /// The core of this seat.
+    /// The core of this endpoint.
     pub fn core(&self) -> CoreId {
         self.core
     }

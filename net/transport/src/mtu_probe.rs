@@ -1,8 +1,7 @@
-//! Finds out whether a switch drops large packets on the way to a node, as when its MTU is too small. No error tells
-//! that.
+//! Detects an MTU black hole: a switch on the way to a node drops large packets, and no error says so.
 //!
-//! Each trial sends full packets on a connection of its own, and waits for the other kernel to acknowledge them. The
-//! trial of large packets lies between two of small ones, so a link that fails or returns meanwhile proves nothing.
+//! Each probe sends full packets on a connection of its own, and waits for the other kernel to acknowledge them. The
+//! probe of large packets lies between two of small ones, so a network that fails or returns meanwhile proves nothing.
 
 use std::time::Instant;
 

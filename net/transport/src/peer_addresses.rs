@@ -1,8 +1,8 @@
-//! At which address another node is dialled.
+//! The candidate addresses of another node, and which of them to dial next.
 //!
-//! The log records the address of each node, but a new one can be recorded only while a majority reaches each other. So the
-//! configuration and the node's own word count, too. No source is trusted over the others: when a dial fails, the next address is tried.
-//! A wrong one does no harm, since the handshake checks cluster and node.
+//! The log records the address of each node, but a new one can be recorded only while a majority reaches each other. So
+//! the configuration and the node's own word count, too. No source is trusted over the others: when a dial fails, the
+//! next address is tried. A wrong one does no harm, since the handshake checks cluster and node.
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,8 @@ impl PeerAddresses {
         address.clone_into(&mut self.current);
     }
 
-    /// The node says where it is. It is believed at once, unless another address works and the log does not agree with it.
+    /// The node says where it is. It is believed at once, unless another address works and the log does not agree with
+    /// it.
     pub(crate) fn announce(&mut self, address: &str) {
         address.clone_into(&mut self.announced);
         if self.current.is_empty()
@@ -51,7 +52,8 @@ impl PeerAddresses {
         }
     }
 
-    /// Whether the log and the node itself agree that it is not at `address`. A process that answers there has been replaced.
+    /// Whether the log and the node itself agree that it is not at `address`. A process that answers there has been
+    /// replaced.
     pub(crate) fn rules_out(&self, address: &str) -> bool {
         self.is_certain() && address != self.recorded
     }
@@ -71,7 +73,7 @@ impl PeerAddresses {
 
     /// A dial has failed. Returns whether it is time to tell the operator, once for each outage and address.
     pub(crate) fn on_failed(&mut self, address: &str, now: Instant) -> bool {
-        // Several links may fail at one address. Only the first moves on.
+        // Several connections may fail at one address. Only the first moves on.
         if address == self.current {
             let all = self.all();
             let next = all.iter().position(|other| *other == address).map_or(0, |at| (at + 1) % all.len());

@@ -1,4 +1,4 @@
-//! The links that one core dials: one connection for each shard and lane that it sends to.
+//! The outgoing peer connections of one core: one for each shard and lane that it sends to.
 //!
 //! ```text
 //! send --> bounded queue --> [dial when there is something to send] --> hello, welcome --> frames, as credit permits
@@ -45,20 +45,20 @@ pub struct PeerIdentity {
     pub source: CoreAddress,
     /// Its cluster; unknown until the cluster is formed.
     pub cluster: ClusterId,
-    /// The life of its node.
+    /// The incarnation of its node.
     pub incarnation: Incarnation,
     /// A random number, drawn when the process starts.
     pub boot_id: u64,
 }
 
-/// What the links report to their owner.
+/// What the connections report to their owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// A link is connected.
+    /// A connection is connected.
     Connected {
         /// The other end.
         to: CoreAddress,
-        /// The lane of the link.
+        /// The lane of the connection.
         lane: Lane,
     },
     /// A dial failed: the connection was refused, timed out, or not answered. Reported for every failed dial.
@@ -78,7 +78,7 @@ pub enum PeerEvent {
         /// `None` if small ones do not pass either.
         large_ones_pass: Option<bool>,
     },
-    /// The node answered and refused the link.
+    /// The node answered and refused the connection.
     Refused {
         /// The node that was dialled.
         node: NodeId,
@@ -91,14 +91,14 @@ pub enum PeerEvent {
     Keepalive {
         /// The other end.
         to: CoreAddress,
-        /// The lane of the link.
+        /// The lane of the connection.
         lane: Lane,
     },
-    /// The queue of a link that had answered `Full` is less than half full again.
+    /// The queue of a connection that had answered `Full` is less than half full again.
     Writable {
         /// The other end.
         to: CoreAddress,
-        /// The lane of the link.
+        /// The lane of the connection.
         lane: Lane,
     },
 }
@@ -114,13 +114,13 @@ pub struct PeerStats {
     pub refused_unknown: u64,
     /// Messages dropped from queues when a connection broke or a dial failed.
     pub dropped: u64,
-    /// Links that were connected.
+    /// Connections that were connected.
     pub connected: u64,
     /// Dials that failed.
     pub dials_failed: u64,
 }
 
-/// The outgoing links of one core.
+/// The outgoing connections of one core.
 pub struct Peers {
     inner: Rc<PeersInner>,
     tasks: TaskSet,
@@ -148,7 +148,7 @@ struct OutgoingPeer {
     sending: Cell<SendState>,
 }
 
-/// What the last look has found of a link's bytes. An idle link costs no system call.
+/// What the last check has found of a connection's bytes. An idle connection costs no system call.
 #[derive(Clone, Copy)]
 enum SendState {
     Idle,
@@ -190,7 +190,8 @@ impl OutgoingPeer {
 }
 
 impl Peers {
-    /// Links from the shard that `identity` names, encrypted if there are `keys`. Their tasks call `on_event`, which may use these links.
+    /// Connections from the shard that `identity` names, encrypted if there are `keys`. Their tasks call `on_event`,
+    /// which may use these connections.
     pub fn new(identity: PeerIdentity, keys: Option<TlsKeys>, on_event: impl Fn(PeerEvent) + 'static) -> Peers {
         let inner = PeersInner {
             identity: Cell::new(identity),
@@ -207,13 +208,13 @@ impl Peers {
         Peers { inner: Rc::new(inner), tasks: TaskSet::new(), next_stall_check: Cell::new(Instant::now()) }
     }
 
-    /// Sets the address of `node`, "host:port". It is used from the next dial on. While dials fail, the first address that was set and
-    /// the one that the node names itself are tried, too.
+    /// Sets the address of `node`, "host:port". It is used from the next dial on. While dials fail, the first address
+    /// that was set and the one that the node names itself are tried, too.
     pub fn set_address(&self, node: NodeId, address: &str) {
         self.inner.addresses.borrow_mut().entry(node).or_default().set(address);
     }
 
-    /// Sets the address at which others reach this node. Each new link tells it to them.
+    /// Sets the address at which others reach this node. Each new connection tells it to them.
     pub fn advertise(&self, address: &str) {
         address.clone_into(&mut self.inner.advertised.borrow_mut());
     }
@@ -228,8 +229,8 @@ impl Peers {
         }
     }
 
-    /// Opens a connection to the port for peers of `node` that is not a link, on behalf of `client`. It counts as one more connection of
-    /// the listener that accepted the client. `None` if that is full, or the node cannot be reached.
+    /// Opens a connection to the port for peers of `node` that carries no lane, on behalf of `client`. It counts as one
+    /// more connection of the listener that accepted the client. `None` if that is full, or the node cannot be reached.
     pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<Connection> {
         let slot = client.take_slot()?;
         let address = self.inner.address_of(node)?;
@@ -243,7 +244,7 @@ impl Peers {
 
     /// Queues a message, with its body if it has one, and dials if there is no connection. After `Full`,
     /// `PeerEvent::Writable` tells when to try again. `Closed` means that no address of that node is known, or that the
-    /// links were stopped.
+    /// connections were stopped.
     pub fn send(
         &self,
         to: CoreAddress,
@@ -273,7 +274,7 @@ impl Peers {
         sent
     }
 
-    /// Bytes queued for a link, bodies included.
+    /// Bytes queued for a connection, bodies included.
     pub fn queued_bytes(&self, to: CoreAddress, lane: Lane) -> u64 {
         self.inner.connections.borrow().get(&(to, lane)).map_or(0, |peer| peer.send_queue.queued_bytes())
     }
@@ -283,8 +284,8 @@ impl Peers {
         self.inner.stats.get()
     }
 
-    /// Closes all links and drops their queues. New links use this identity. For a node that has joined a cluster or
-    /// begun a new life.
+    /// Closes all connections and drops their queues. New connections use this identity. For a node that has joined a
+    /// cluster or begun a new incarnation.
     pub fn reset(&self, cluster: ClusterId, incarnation: Incarnation) {
         let identity = PeerIdentity { cluster, incarnation, ..self.inner.identity.get() };
         self.inner.identity.set(identity);
@@ -294,12 +295,12 @@ impl Peers {
         }
     }
 
-    /// Closes the links that carry bytes to `node`, and drops their queues. The next message dials again.
+    /// Closes the connections that carry bytes to `node`, and drops their queues. The next message dials again.
     pub fn close_data_lanes(&self, node: NodeId) {
         self.close(|peer| peer.to.node == node && peer.lane != Lane::Control);
     }
 
-    /// Closes the links whose packets get no acknowledgement. Call it often.
+    /// Closes the connections whose packets get no acknowledgement. Call it often.
     pub fn close_stalled(&self) {
         let now = Instant::now();
         if now >= self.next_stall_check.get() {
@@ -308,12 +309,12 @@ impl Peers {
         }
     }
 
-    /// Closes the links to `node` that a firewall may have forgotten: those without a recent acknowledgement.
+    /// Closes the connections to `node` that a firewall may have forgotten: those without a recent acknowledgement.
     pub fn close_if_dead(&self, node: NodeId) {
         self.close(|peer| peer.to.node == node && peer.may_be_dead());
     }
 
-    /// Closes all links to `node`. New ones use small packets, or the usual ones again.
+    /// Closes all connections to `node`. New ones use small packets, or the usual ones again.
     pub fn set_small_packets(&self, node: NodeId, is_small: bool) {
         if is_small {
             self.inner.small_packet_nodes.borrow_mut().insert(node);
@@ -338,7 +339,7 @@ impl Peers {
         });
     }
 
-    /// Closes all links and ends their tasks. After that nothing is sent.
+    /// Closes all connections and ends their tasks. After that nothing is sent.
     pub async fn stop(&self) {
         self.inner.addresses.borrow_mut().clear();
         let connections = self.inner.connections.take();
@@ -474,7 +475,7 @@ impl PeersInner {
     }
 }
 
-/// Dials, carries the link's frames, and dials again, until the link is closed.
+/// Dials, carries the connection's frames, and dials again, until the connection is closed.
 async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
     let mut pause = Duration::ZERO;
     let mut was_connected = false;
@@ -495,7 +496,7 @@ async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
         let packets = inner_now.packets_for(peer.to.node);
         let address = inner_now.address_of(peer.to.node);
         let expected = inner_now.keys.as_ref().map(|keys| ExpectedPeer::node(keys, peer.to.node));
-        // Do not keep the links alive while waiting: their owner may drop them.
+        // Do not keep the connections alive while waiting: their owner may drop them.
         drop(inner_now);
         let Some(address) = address else { return };
         let opened = open(&address, &hello, expected.as_ref(), packets).await;
@@ -565,7 +566,7 @@ async fn serve_connection(
     end
 }
 
-/// Applies the credit that the listener grants, until the link ends.
+/// Applies the credit that the listener grants, until the connection ends.
 async fn receive_credit(
     reader: &mut FrameReader,
     send_queue: &SendQueue,

@@ -18,7 +18,8 @@ pub struct RawStream {
 }
 
 impl RawStream {
-    /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for `timeout`.
+    /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for
+    /// `timeout`.
     pub async fn copy_to(&self, target: &RawStream, timeout: Duration) -> io::Result<()> {
         let mut buffer = vec![0; ENCRYPTED_BYTES_MAX];
         let mut yield_budget = YieldBudget::default();

@@ -1,4 +1,4 @@
-//! Why no more frames can be read.
+//! The errors that end the reading of a connection.
 
 use std::io;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub enum ReadError {
     /// The message is malformed, or not allowed on this connection.
     #[error(transparent)]
     Message(#[from] DecodeError),
-    /// A peer message whose source or target is not that of its link.
+    /// A peer message whose source or target is not that of its connection.
     #[error("a message from {from} to {to} came on a link between others", from = source_address, to = target_address)]
     Misrouted {
         /// From the header.

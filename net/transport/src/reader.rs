@@ -139,8 +139,8 @@ impl FrameReader {
         self
     }
 
-    /// While frames are slow to arrive, or one follows the other without a pause, calls `on_keepalive` every `READER_KEEPALIVE_INTERVAL` with the
-    /// bytes that arrived, if any did.
+    /// While frames are slow to arrive, or one follows the other without a pause, calls `on_keepalive` every
+    /// `READER_KEEPALIVE_INTERVAL` with the bytes that arrived, if any did.
     pub fn with_keepalive(mut self, on_keepalive: impl Fn(u64) + 'static) -> FrameReader {
         self.input.on_keepalive = Some(Box::new(on_keepalive));
         self

@@ -4,9 +4,10 @@
 //! small frames --encoded--> the last segment (up to 256 KiB together) --one writev--> socket
 //! a frame with a large body --header and meta in a segment of its own, the body stays where it is--> same writev
 //! ```
-//! A small body is copied, and its buffer is free at once. That of a large one is dropped as soon as the last byte is in the
-//! socket, or when the queue is dropped. Frames leave in the order in which they were taken. If the other end grants credit,
-//! frames with bodies wait for theirs, small ones that leave together for all of it, and later frames wait with them.
+//! A small body is copied, and its buffer is free at once. That of a large one is dropped as soon as the last byte is
+//! in the socket, or when the queue is dropped. Frames leave in the order in which they were taken. If the other end
+//! grants credit, frames with bodies wait for theirs, small ones that leave together for all of it, and later frames
+//! wait with them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -37,8 +38,8 @@ pub struct OutBody {
 }
 
 impl OutBody {
-    /// The `length` bytes of `buffer` from `start` on. `buffer` is dropped once they are sent; that gives back its memory and
-    /// credit.
+    /// The `length` bytes of `buffer` from `start` on. `buffer` is dropped once they are sent; that gives back its
+    /// memory and credit.
     pub fn new(buffer: Rc<dyn AsRef<[u8]>>, start: usize, length: u32) -> OutBody {
         let bytes = (*buffer).as_ref().len();
         assert!(bytes >= start + length as usize, "a payload of {length} from {start} in {bytes} bytes");
@@ -95,10 +96,10 @@ struct SendQueueInner {
     bodies_begun: Cell<u64>, // body bytes written or being written since then; <= credit
     changed: Notify,         // wakes the writer that has nothing to write
     aborted: Notify,         // wakes the writer in the middle of a frame
-    drained: Notify,         // wakes tasks that wait for room
+    drained: Notify,         // wakes tasks that wait for space
     writable_hook: RefCell<Option<WritableHook>>,
     body_prefix: Cell<Option<BodyPrefix>>, // by the other end, of a body that is still to come
-    refused: Cell<bool>,                   // a frame was refused since the queue last had room
+    refused: Cell<bool>,                   // a frame was refused since the queue was last writable
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -163,7 +164,7 @@ impl SendQueue {
         SendQueue { inner: Rc::new(inner) }
     }
 
-    /// Takes one frame: `encode` appends its header and meta, and must not use this outbox; `body` follows them.
+    /// Takes one frame: `encode` appends its header and meta, and must not use this send queue; `body` follows them.
     ///
     /// On return the frame is queued and will leave after all earlier ones. On an error nothing was taken.
     pub fn try_send(&self, body: Option<OutBody>, encode: impl FnOnce(&mut Vec<u8>)) -> Result<(), SendQueueError> {
@@ -297,7 +298,7 @@ impl SendQueue {
     }
 
     /// Calls `hook` with the bytes still queued once the queue is less than half full again after it refused a frame as
-    /// `Full`. The hook may use this outbox.
+    /// `Full`. The hook may use this send queue.
     pub fn on_writable(&self, hook: impl Fn(u64) + 'static) {
         *self.inner.writable_hook.borrow_mut() = Some(Rc::new(hook));
     }

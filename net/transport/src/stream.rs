@@ -1,7 +1,7 @@
 //! One TCP connection, shared by its reader and its writer on one core.
 //!
-//! Both use the same glommio stream, each with its own readiness; a borrow lasts for one poll. Without encryption, reads go
-//! straight into the given memory. With it, each byte is copied once more in either direction.
+//! Both use the same glommio stream, each with its own readiness; a borrow lasts for one poll. Without encryption,
+//! reads go straight into the given memory. With it, each byte is copied once more in either direction.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -127,7 +127,7 @@ impl SharedStream {
         TcpState::from_socket(&*self.tcp.borrow()).ok()
     }
 
-    /// Has the kernel drop what is unsent at the end. Otherwise it would go on trying, on a line that may be full.
+    /// Has the kernel drop what is unsent at the end. Otherwise it would go on trying, on a network that may be full.
     pub(crate) fn reset_on_close(&self) {
         let _ = tcp_state::reset_on_close(&*self.tcp.borrow());
     }

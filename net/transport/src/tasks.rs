@@ -1,5 +1,5 @@
-//! Small tools for the tasks of one core: a condition to wait for, a deadline, a pause that lets I/O happen, and a set
-//! of tasks that can be stopped.
+//! Primitives for the tasks of one core: a condition variable, a timeout, a yield to I/O, and a set of tasks that can
+//! be stopped.
 //!
 //! Everything here stays on one core. Nothing holds a borrow while it waits or wakes a task.
 
@@ -18,7 +18,7 @@ use glommio::timer::Timer;
 
 use crate::timers::{Deadline, sleep};
 
-/// Tasks that may have a timer of glommio for their breath: see `timers`.
+/// Tasks that may have a timer of glommio while they yield: see `timers`.
 const YIELDING_TASKS_MAX: usize = 192;
 
 /// Wakes the tasks of this core that wait for something to become true.
@@ -98,8 +98,8 @@ pub async fn yield_to_io() {
         drop(counted);
         return sleep(Duration::from_millis(1)).await;
     }
-    // A timer is ready whenever it is polled after its time, whether or not the executor has polled its I/O. So it gets a task
-    // that nothing else wakes, and it must not be due at its first poll.
+    // A timer is ready whenever it is polled after its time, whether or not the executor has polled its I/O. So it gets
+    // a task that nothing else wakes, and it must not be due at its first poll.
     let mut timer = None;
     let mut time = Duration::from_micros(1);
     let sleep = poll_fn(move |context| {

@@ -23,7 +23,7 @@ pub(crate) struct TcpState {
 pub(crate) enum TcpBacklog {
     /// All are acknowledged.
     None,
-    /// The other end has no room for them.
+    /// The other end has closed its receive window.
     Reader,
     /// They are on their way, or this machine's own port has refused them.
     Network { has_timed_out: bool },

@@ -1,8 +1,8 @@
-//! Takes the bytes of a connection as they arrive, and tells a slow line from a dead one.
+//! Reads a connection with an idle timeout, which tells a slow network from a dead one.
 //!
-//! Between frames a connection may be silent for ever. While the reader waits inside frames, it looks every `READER_KEEPALIVE_INTERVAL`
-//! whether bytes have arrived: any byte is progress, and causes a pulse. A line that is fast enough lets the reader wait between
-//! frames, and never gets that far.
+//! Between frames a connection may be silent for ever. While the reader waits inside frames, it checks every
+//! `READER_KEEPALIVE_INTERVAL` whether bytes have arrived: any byte is progress, and causes a keepalive. A network that
+//! is fast enough lets the reader wait between frames, and never gets that far.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -19,7 +19,7 @@ pub(crate) struct TimedReader {
     stream: SharedStream,
     /// Longest time without a byte inside a frame.
     pub(crate) timeout: Duration,
-    /// Called with the bytes that arrived since the last look.
+    /// Called with the bytes that arrived since the last check.
     pub(crate) on_keepalive: Option<Box<dyn Fn(u64)>>,
     /// The first byte of a frame has arrived.
     pub(crate) is_inside_frame: bool,
@@ -27,7 +27,7 @@ pub(crate) struct TimedReader {
     yield_budget: YieldBudget,
 }
 
-/// The next look at a reader that waits inside frames.
+/// The next check of a reader that waits inside frames.
 struct ProgressCheck {
     due: Deadline,
     received: u64,  // at the last one
@@ -46,12 +46,12 @@ impl TimedReader {
         }
     }
 
-    /// The reader had to wait for something else than bytes. That does not count against the line.
+    /// The reader had to wait for something else than bytes. That does not count against the timeout.
     pub(crate) fn restart(&mut self) {
         self.check = None;
     }
 
-    /// Reads some bytes, or returns 0 after a look that found the line slow.
+    /// Reads some bytes, or returns 0 after a check that found the network slow.
     pub(crate) async fn read(&mut self, into: &mut [u8]) -> Result<usize, ReadError> {
         assert!(!into.is_empty());
         self.yield_budget.yield_if_due(1).await;

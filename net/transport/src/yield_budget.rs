@@ -1,4 +1,4 @@
-//! When a task that moves bytes without waiting lets the executor poll its I/O.
+//! Cooperative scheduling: how many bytes a task may move before it yields, so that the executor can poll its I/O.
 //!
 //! Images that are read or sent in one go share their wake-ups, disk flushes and rounds of the log. So a task may go on
 //! up to `YIELD_BYTES_MAX`. On a slow or crowded core that would delay heartbeats, so all its tasks together get only
@@ -32,7 +32,7 @@ impl YieldBudget {
         self.bytes = 0;
     }
 
-    /// Breathes if that is due. So many `tasks` share the limits: together they take about as long as a single one.
+    /// Yields if that is due. So many `tasks` share the limits: together they take about as long as a single one.
     pub async fn yield_if_due(&mut self, tasks: usize) {
         let share = |bytes: usize| (bytes / tasks).max(YIELD_BYTES_MIN);
         if self.bytes >= share(YIELD_BYTES_MAX) || self.bytes >= share(YIELD_BYTES) && !has_overtime() {
@@ -47,7 +47,7 @@ fn has_overtime() -> bool {
         return begun.elapsed() < OVERTIME;
     }
     OVERTIME_BEGUN.set(Some(Instant::now()));
-    // The caller may wait for its socket next, and never breathe.
+    // The caller may wait for its socket next, and never yield.
     let renewal = async {
         yield_to_io().await;
         OVERTIME_BEGUN.set(None);

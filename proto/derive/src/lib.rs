@@ -1,5 +1,5 @@
-//! `#[derive(Wire)]` writes the codec of a type in `proto`. It calls the code that flatc generated, so a field that the schema
-//! lacks, or has with another type, does not compile.
+//! `#[derive(Wire)]` writes the codec of a type in `proto`. It calls the code that flatc generated, so a field that the
+//! schema lacks, or has with another type, does not compile.
 //!
 //! | `#[wire(...)]` on | means |
 //! |---|---|
@@ -16,8 +16,9 @@
 //! | a field: `parts(a, b)` | it is stored as these fields of the table |
 //! | a field: `union` | it is the `body` |
 //!
-//! A field `is_x` is called `x` in the schema. A variant that holds one value without an attribute has that value's table.
-//! Strings and lists are written in the order of their fields, so that order decides the bytes, though not what they mean.
+//! A field `is_x` is called `x` in the schema. A variant that holds one value without an attribute has that value's
+//! table. Strings and lists are written in the order of their fields, so that order decides the bytes, though not what
+//! they mean.
 
 mod table;
 
@@ -28,7 +29,7 @@ use syn::{Attribute, Data, DataEnum, DeriveInput, Error, Ident, LitInt, Path, Re
 
 use crate::table::Table;
 
-/// See the top of this crate.
+/// Derives the flatbuffers codec of a message, and its frame kinds. The crate's comment lists the attributes.
 #[proc_macro_derive(Wire, attributes(wire))]
 pub fn wire(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     let input = syn::parse_macro_input!(input as DeriveInput);

@@ -1,4 +1,4 @@
-//! The rules for the audit trail.
+//! Validation of audit events and their authors.
 
 use super::{CheckError, length};
 use crate::audit::{AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_PAGE};

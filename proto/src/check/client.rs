@@ -1,4 +1,4 @@
-//! The rules of the client protocol's messages.
+//! Validation of the client protocol's messages.
 
 use super::{
     CheckError, at_least_one, chunk_offset, client_name, cluster_change, core, file_name, fingerprint, grant, holders,

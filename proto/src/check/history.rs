@@ -1,4 +1,4 @@
-//! The rules for what is asked and said about history.
+//! Validation of history changes, forwards and queries.
 
 use super::{
     CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, internal_name, length, range,

@@ -1,4 +1,4 @@
-//! The rules of the peer protocol's messages.
+//! Validation of the peer protocol's messages.
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, chunk_offset, cluster_change, cores, distinct, file_name,

@@ -1,4 +1,4 @@
-//! The rules for changes of an inbox, and for what is said about a pool.
+//! Validation of inbox changes and of a pool's status.
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
 use crate::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX};

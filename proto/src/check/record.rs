@@ -1,4 +1,4 @@
-//! The rules of log records.
+//! Validation of log records.
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, cores, distinct, file_name, fingerprint, grant, holders,

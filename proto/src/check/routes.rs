@@ -1,4 +1,4 @@
-//! The rules for what is asked and said about routes.
+//! Validation of routes and their changes.
 
 use super::{CheckError, client_name, length, range, receiver_names};
 use crate::description::Details;

@@ -1,4 +1,4 @@
-//! The rules for each item of a snapshot's pieces. The rules between items are checked when the state is rebuilt.
+//! Validation of each item in a snapshot's pieces. Relations between items are checked when the state is rebuilt.
 
 use super::{
     CheckError, distinct, file_name, fingerprint, grant, holders, image, inbox, internal_name, length, link, members,

@@ -1,7 +1,8 @@
-//! Folds long inputs of a reflected CRC-64 with 256-bit multiplications. `crc-fast` has 128 bits unless the CPU has AVX-512.
+//! Folds long inputs of a reflected CRC-64 with 256-bit multiplications. `crc-fast` has 128 bits unless the CPU has
+//! AVX-512.
 //!
-//! Eight bytes that move one block towards the end keep their effect on the checksum if they are multiplied by x^(8 * BLOCK). So all
-//! blocks can be added up into the last one, which the library then finishes.
+//! Eight bytes that move one block towards the end keep their effect on the checksum if they are multiplied by x^(8 *
+//! BLOCK). So all blocks can be added up into the last one, which the library then finishes.
 
 use std::arch::x86_64::{__m256i, _mm256_clmulepi64_epi128, _mm256_extract_epi64, _mm256_set_epi64x, _mm256_xor_si256};
 
@@ -9,7 +10,8 @@ const BLOCK: usize = 128;
 /// Fewer bytes gain nothing.
 const BYTES_MIN: usize = 16 * BLOCK;
 
-/// A block, and the bytes after it. From a register of 0, they lead where `bytes` lead from `register`. `None` if that saves no time.
+/// A block, and the bytes after it. From a register of 0, they lead where `bytes` lead from `register`. `None` if that
+/// saves no time.
 #[allow(unsafe_code)]
 pub(super) fn fold<const POLYNOMIAL: u64>(register: u64, bytes: &[u8]) -> Option<([u8; BLOCK], &[u8])> {
     let is_possible = is_x86_feature_detected!("avx2") && is_x86_feature_detected!("vpclmulqdq");

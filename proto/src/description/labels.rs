@@ -1,4 +1,4 @@
-//! The labels of an image, and their limits. A sender has half of the room, so that workers can always add theirs.
+//! The labels of an image, and their limits. A sender may use half of the total, so that workers can always add theirs.
 
 use super::{Details, DetailsError};
 use crate::limits::{
@@ -8,7 +8,7 @@ use crate::limits::{
 use crate::name::check_name;
 use crate::text_matching::is_same_value;
 
-/// The labels that results and outputs get by themselves. They have room of their own.
+/// The labels that results and outputs get by themselves. They have a limit of their own.
 pub const OWN_LABELS: [&str; OWN_LABELS_MAX] = ["input", "output", "output_of"];
 
 type Label<'a> = (&'a str, &'a str);
@@ -36,7 +36,7 @@ impl Details {
         self.with_any_label(key, value)
     }
 
-    /// The same for an image that workers have labelled, which has room for more.
+    /// The same for an image that workers have labelled, which may have more.
     pub fn with_worked_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
         let details = self.with_any_label(key, value)?;
         let user_labels = || details.labels().filter(|(key, _)| !OWN_LABELS.contains(key));

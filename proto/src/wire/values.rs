@@ -76,7 +76,8 @@ numbers! {
 
 impl Item for u64 {}
 
-/// `namespace::Struct(fields) = Type: shape;` stores a type as a struct of the schemas. The shape names each field once.
+/// `namespace::Struct(fields) = Type: shape;` stores a type as a struct of the schemas. The shape names each field
+/// once.
 macro_rules! structs {
     ($($space:ident::$name:ident($($field:ident),*) = $type:ty: $shape:tt;)*) => {$(
         #[allow(unused_parens)]

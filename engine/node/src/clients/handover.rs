@@ -1,13 +1,14 @@
-//! Connections to the port for clients that are meant for another part of this process: the gateway.
+//! Hands connections on the client port over to another part of this process: the gateway.
 //!
 //! ```text
-//! guest                                        node
-//! Hello, unencrypted, with the mark --------->
-//!                                   <--------- the mark, outside any frame
+//! client                                       node
+//! Hello, unencrypted, with the magic -------->
+//!                                   <--------- the magic, outside any frame
 //! whatever the two speak <-------------------> whoever takes the socket
 //! ```
-//! The mark stands in the `credentials` of the hello, and is no secret. The node checks nothing: whoever takes the socket encrypts it,
-//! judges the guest, and bounds such connections. A node that takes no guests answers with a frame, as it does to any hello.
+//! The magic stands in the `credentials` of the hello, and is no secret. The node checks nothing: whoever takes the
+//! socket encrypts it, authenticates the client, and bounds such connections. A node without a `Handover` answers with
+//! a frame, as it does to any hello.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -35,7 +36,7 @@ pub struct Handover {
     pub traffic: fn() -> (u64, u64),
 }
 
-/// Keeps the logic told of `Handover::traffic`.
+/// Keeps logic informed of `Handover::traffic`.
 pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
     loop {
         sleep(REPORT_INTERVAL / 2).await;
@@ -57,7 +58,7 @@ impl Handover {
     /// Confirms that, and hands it over.
     pub(crate) fn hand_over(&self, accepted: AcceptedConnection) {
         let Some(mut socket) = accepted.into_plain() else { return };
-        // The socket is empty, so this fails only if the guest is gone.
+        // The socket is empty, so this fails only if the client is gone.
         if socket.write_all(self.magic).is_ok() {
             (self.take)(socket);
         }

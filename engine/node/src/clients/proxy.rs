@@ -1,17 +1,18 @@
-//! Passes the connection of a receiver on to its home, for a client that cannot reach the home itself.
+//! Proxies a receiver's connection to its home, for a client that cannot reach the home itself.
 //!
 //! ```text
 //! receiver                 this node                            home, at its port for peers
 //! Hello -----------------> Welcome
-//! OpenInbox -------------> Hello, with a voucher -------------> Welcome
+//! OpenInbox -------------> Hello, with its identity ----------> Welcome
 //!          requests ------------------------------------------>
 //!          <-------------- bytes, unread ----------------------- replies and images
 //! ```
-//! The home serves the connection like any other: it alone decides which session of an inbox is the newest, and judges each request by
-//! the client's key. It never passes the connection on again. If passing fails, logic answers `NotHome`.
+//! The home serves the connection like any other: it alone decides which session of an inbox is the newest, and judges
+//! each request by the client's key. It never passes the connection on again. If passing fails, logic answers
+//! `NotHome`.
 //!
-//! Bounds: a passed connection counts twice at this node's port for clients and has one buffer. The home takes none while its port for
-//! peers is half full.
+//! Bounds: a passed connection counts twice at this node's port for clients and has one buffer. The home takes none
+//! while its port for peers is half full.
 
 use std::future;
 
@@ -37,7 +38,7 @@ use crate::keys::key_id;
 use crate::limits::{PROXY_CONNECT_TIMEOUT, PROXY_POLL_INTERVAL, PROXY_STALL_TIMEOUT};
 
 impl ForwardedIdentity {
-    /// The voucher in the hello of a connection to the port for peers, if there is one and it can be believed.
+    /// The identity in the hello of a connection to the port for peers, if there is one and it can be believed.
     pub(crate) fn verify(
         core: &Core,
         accepted: &AcceptedConnection,

@@ -1,4 +1,4 @@
-//! This node as a client of another one.
+//! Single requests that this node sends as a client of another node.
 
 use transport::{Connection, FrameReader, FreshBuffers, ReadError};
 

@@ -1,13 +1,14 @@
-//! Memory for the chunks that clients send. A slow client keeps nobody waiting, and loses nothing with its connection.
+//! Allocates the buffers for one client's chunks. A slow client blocks nobody, and after a broken connection it resumes
+//! in the middle of a chunk.
 //!
 //! ```text
 //! share and pool --slow--> Arriving --complete--> share and pool
 //!                            |   ^
-//!           connection ends  v   |  on a new connection: `Begin` that resumes, `Kept` to the client, the rest of the body
-//!                             Cut --too old, or room is needed--> dropped
+//!           connection ends  v   |  on a new one: `Begin` resumes, `BodyPrefix` to the client, the rest of the body
+//!                             Interrupted --too old, or evicted--> dropped
 //! ```
-//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. Without room there, it
-//! stays in the pool and in its client's share.
+//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. If
+//! that is full, it stays in the pool and in its client's share.
 
 use std::cell::Cell;
 
@@ -58,7 +59,7 @@ impl<'a> UploadBuffers<'a> {
         UploadBuffers { core, conn, caller, share, send_queue, is_slow: Cell::new(false), offered: Cell::new(None) }
     }
 
-    /// A body is complete. If it was slow, waits until it has room in the share and in the pool again.
+    /// A body is complete. If it was slow, waits until the share and the pool admit it again.
     pub(crate) async fn on_complete(&self, buffer: &mut ClientBuffer) {
         if self.is_slow.get() {
             buffer.share = self.take_share(buffer.chunk.blocks()).await;

@@ -1,8 +1,8 @@
 //! Where others reach this node, which need not be where it listens.
 //!
-//! For each of its two ports, the first of these counts: `advertise_client` or `advertise_peer`, the node's own entry in `members`,
-//! where it listens. A wildcard such as `0.0.0.0` says nothing to another machine, so an address of this machine takes its place:
-//! the one from which it reaches the other nodes.
+//! For each of its two ports, the first of these counts: `advertise_client` or `advertise_peer`, the node's own entry
+//! in `members`, where it listens. A wildcard such as `0.0.0.0` says nothing to another machine, so an address of this
+//! machine takes its place: the one from which it reaches the other nodes.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -20,7 +20,8 @@ struct ListenPort<'a> {
 }
 
 impl NodeConfig {
-    /// The initial members and this node, sorted by id, with the addresses at which they are reached. None of these is a wildcard.
+    /// The initial members and this node, sorted by id, with the addresses at which they are reached. None of these is
+    /// a wildcard.
     pub fn members_or_self(&self) -> Vec<MemberConfig> {
         let others = self.members.iter().filter(|member| member.node != self.node).map(|member| MemberConfig {
             node: member.node,
@@ -49,8 +50,8 @@ fn dialable(address: &str) -> String {
     wildcard(address).map_or_else(|| address.to_owned(), |any| SocketAddr::new(loopback(any), any.port()).to_string())
 }
 
-/// The address that a node names for itself, as seen from a machine that reached it at `asked`. If it only holds on the node's own
-/// machine, the host that worked takes its place.
+/// The address that a node names for itself, as seen from a machine that reached it at `asked`. If it only holds on the
+/// node's own machine, the host that worked takes its place.
 pub(crate) fn seen_from(asked: &str, address: &str) -> String {
     let is_local = |socket: &SocketAddr| socket.ip().is_loopback() || socket.ip().is_unspecified();
     match address.parse().ok().filter(is_local) {
@@ -95,7 +96,8 @@ impl ListenPort<'_> {
             ));
         }
         let is_elsewhere = || neighbours(config).any(|neighbour| !neighbour.ip().is_loopback());
-        // A proxy on this machine may stand in front of a port on loopback. Then the node is reached at another address.
+        // A proxy on this machine may stand in front of a port on loopback. Then the node is reached at another
+        // address.
         let ip = loopback_of(&reached_at)?;
         let host = host_of(&reached_at);
         let is_name = reached_at.parse::<SocketAddr>().is_err() && host != "localhost";

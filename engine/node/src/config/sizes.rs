@@ -37,8 +37,8 @@ impl NodeConfig {
         MachineResources::detect(&self.data).with_overrides(self.machine_cpus.into(), self.machine_memory_bytes)
     }
 
-    /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one gets one for each of
-    /// `cpus`, or as many as the machine has room for.
+    /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one gets one
+    /// for each of `cpus`, or as many as the machine can serve.
     pub fn cores_or_default(&self) -> u16 {
         if self.cores > 0 {
             return self.cores;

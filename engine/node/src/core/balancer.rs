@@ -1,4 +1,4 @@
-//! Chooses the core that serves a client's connection, so that the senders to one name use all data cores.
+//! Balances client connections over the cores, so that many senders to one name use all data cores.
 //!
 //! The core of a name gets its first two connections: a lone camera and its receiver then need no hop between cores.
 //! Each further one goes to the data core that has the fewest of that name.

@@ -1,7 +1,8 @@
 //! The memory of one core for bytes in transit, by origin.
 //!
-//! Each origin has its own bound, so that bytes of one kind never wait for room that another kind takes: chunks from
-//! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit ends (`buffers`).
+//! Each origin has its own bound, so that bytes of one kind never wait for memory that another kind takes: chunks from
+//! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit
+//! ends (`buffers`).
 
 use disk::{BufferPool, ChunkBuffer, LentBuffer};
 use transport::{BufferSource, ReceivedBody};
@@ -25,7 +26,7 @@ pub(crate) struct BufferPools {
 pub(crate) struct LanePool(BufferPool);
 
 impl LanePool {
-    /// Waits for room for a buffer of another core.
+    /// Waits until the pool admits a buffer of another core.
     pub(crate) async fn borrow(&self, lent: LentBuffer) -> ChunkBuffer {
         self.0.borrow(lent).await
     }
@@ -60,8 +61,8 @@ impl BufferPools {
         &self.client
     }
 
-    /// For bytes that arrive from another core. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
-    /// a holder.
+    /// For bytes that arrive from another core. `Control` has no bodies; if a peer sends one anyway, it is treated as
+    /// one for a holder.
     pub(crate) fn for_lane(&self, lane: Lane) -> &LanePool {
         match lane {
             Lane::Control | Lane::Store => &self.store,

@@ -1,13 +1,13 @@
-//! The live chunk buffers of a core, by the numbers that logic uses for them, and their users.
+//! The reference-counted table of a core's chunk buffers. Logic knows a buffer only by its `BufId`.
 //!
 //! ```text
 //! add ------> holds = 1 (an input gives logic its hold)        each operation that runs: uses += 1, by a BufferUse
 //! Effect::Release: holds -= 1                                  its end, or its cancellation: uses -= 1, by Drop
 //! holds = 0 and uses = 0: the buffer goes back to its pool, its number is never used again
 //! ```
-//! Dues: a buffer that came over a connection keeps the credit of its sender and its room in a pool, as long as it is in transit.
-//! That ends when it is on disk, cached or released, and has left for the other holders. Whatever keeps it after that has a bound
-//! of its own and must not stop any sender: the cache, or the queue of a slow receiver.
+//! A buffer that came over a connection keeps the credit of its sender and its permit from a pool, as long as it is in
+//! transit. That ends when it is on disk, cached or released, and has left for the other holders. Whatever keeps it
+//! after that has a bound of its own and must not stop any sender: the cache, or the queue of a slow receiver.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -60,7 +60,7 @@ struct BufferEntry {
     uses: u32,                                             // by operations; holds + uses > 0
     transits: u32,                                         // those of the uses that its sender waits for
     is_kept: bool,                                         // written to disk, or cached
-    sender_credit: Option<(SenderCredit, Option<Permit>)>, // with its room in the pool
+    sender_credit: Option<(SenderCredit, Option<Permit>)>, // with its permit from the pool
 }
 
 /// What the sender of some bytes gets back once they are on disk.
@@ -167,7 +167,7 @@ impl Buffers {
         BufferUse { table: self.table.clone(), buf, chunk, length, transits }
     }
 
-    /// Lends the buffer to another core. It is in use until that core has room for it.
+    /// Lends the buffer to another core. It is in use until that core admits it.
     pub(crate) fn lend(&self, buf: BufId, purpose: BufferPurpose) -> LentBuffer {
         let used = self.use_for(buf, purpose);
         self.lender.lend(used.chunk.clone(), used)

@@ -1,4 +1,4 @@
-//! The time of a core.
+//! A core's monotonic and wall clocks, and the timer for its ticks.
 
 use std::io;
 use std::os::fd::OwnedFd;

@@ -1,6 +1,8 @@
-//! Messages from other cores of this node on the lanes that carry bytes. They wait here, in order, for room in the pool of their lane.
+//! Cross-core messages on the lanes that carry bytes. They wait here, in order, until their lane's buffer pool admits
+//! them.
 //!
-//! A buffer keeps its sender's credit while it waits, so a slow disk slows the senders down, as it does over a connection.
+//! A buffer keeps its sender's credit while it waits, so a slow disk slows the senders down, as it does over a
+//! connection.
 
 use disk::LentBuffer;
 
@@ -19,7 +21,7 @@ pub(crate) struct CoreMessage {
     pub(crate) body: Option<(LentBuffer, Body)>,
 }
 
-/// The parcels that wait at one core.
+/// The messages that wait at one core.
 #[derive(Default)]
 pub(crate) struct CoreMessageQueues {
     store: TaskQueue<Box<CoreMessage>>,

@@ -1,4 +1,4 @@
-//! The messages that the shell of one core has discarded. Logic reports them together with its own.
+//! Counts the messages that one core has discarded outside logic. Logic reports them together with its own.
 
 use std::cell::Cell;
 use std::rc::Rc;

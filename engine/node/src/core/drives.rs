@@ -1,4 +1,4 @@
-//! What a core has under way on each drive, so that it can stop waiting for one that is_hung.
+//! One core's reads and writes in flight on each drive, so that it can stop waiting for a drive that hangs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! The chunk files that the cores of a node are creating. Each core decides that by a measurement of its own, so together they could
-//! take the reserve that the log needs.
+//! Counts the chunk files that a node's cores are creating. Each core measures the free space for itself, so together
+//! they could otherwise take the reserve that the log needs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! What a node says of a client whose connection it passes on.
+//! The identity of a client, as a proxying node forwards it to the client's home.
 //!
-//! The voucher stands in the `credentials` of the hello, and says whom this node has authenticated. With keys, the home believes it only
-//! if the connection shows the certificate of that member.
+//! It stands in the `credentials` of the hello, and says whom this node has authenticated. With keys, the home believes
+//! it only if the connection shows the certificate of that member.
 //!
 //! ```text
 //! "pass" | node, u64 little-endian | 0 anyone, 1 client, 2 administrator, 3 node | id of the key, 32 bytes

@@ -30,7 +30,7 @@ impl InputQueue {
         self.filled.notify();
     }
 
-    /// Appends when there is room.
+    /// Appends once the queue is below its limit.
     pub(crate) async fn push_bounded(&self, input: Input) {
         if self.len() >= QUEUED_INPUTS_MAX {
             self.drained.until_true(|| self.len() < QUEUED_INPUTS_MAX).await;

@@ -1,8 +1,8 @@
-//! Messages that wait for room in the queue of a connection that carries bytes.
+//! Overflow queues for peer messages whose connection's send queue is full.
 //!
-//! A connection accepts a limited number of bytes. Further messages wait here, in order, until the connection has room again. Their
-//! bytes are in memory anyway: the buffers keep the credit of their senders, so a slow node slows down its senders and
-//! loses nothing. Messages for a node that cannot be reached are dropped.
+//! A connection accepts a limited number of bytes. Further messages wait here, in order, until the connection is
+//! writable again. Their bytes are in memory anyway: the buffers keep the credit of their senders, so a slow node slows
+//! down its senders and loses nothing. Messages for a node that cannot be reached are dropped.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
@@ -67,13 +67,13 @@ impl OverflowQueues {
         queue.messages.push_back(queued);
     }
 
-    /// The connection has room again.
+    /// The connection is writable again.
     pub(crate) fn on_writable(&self, connection: ConnectionKey) {
         self.writable.borrow_mut().push_back(connection);
         self.changed.notify();
     }
 
-    /// Waits for a connection to have room again.
+    /// Waits for a connection to be writable again.
     pub(crate) async fn next_writable(&self) -> ConnectionKey {
         self.changed.until(|| self.writable.borrow_mut().pop_front()).await
     }

@@ -1,4 +1,4 @@
-//! A queue from those who request something to the one task that does it.
+//! An unbounded queue from any task of a core to the one task that consumes it.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
-//! The reads that one core has under way on one drive, so that it can stop waiting for those that never end.
+//! Times out one core's reads on one drive, so that a read which never ends blocks nothing.
 //!
-//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANG_TIMEOUT`. So a long queue on a slow drive
-//! is waited for, but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the
+//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANG_TIMEOUT`. So a long queue on a slow
+//! drive is waited for, but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the
 //! process is not blamed on the drive.
 //!
 //! Logic hears that a late read has failed, which says nothing about the bytes. The kernel keeps its buffer until it

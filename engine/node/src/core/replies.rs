@@ -33,7 +33,8 @@ impl ClientReplies {
         drop(send_queue);
     }
 
-    /// `Effect::ClientSend`. A client that does not read its replies is disconnected. Returns whether the reply was queued.
+    /// `Effect::ClientSend`. A client that does not read its replies is disconnected. Returns whether the reply was
+    /// queued.
     pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
         let Some(send_queue) = self.send_queue(conn) else { return false };
         if matches!(reply, ClientReply::Welcome { .. }) {

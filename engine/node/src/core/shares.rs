@@ -1,5 +1,5 @@
-//! What one client may take: connections of the node, and a core's memory for bytes that are not on disk yet. All connections with one
-//! key count together. Without keys there are no shares: such nodes trust whoever reaches them.
+//! Per-client quotas: connections to the node, and a core's memory for bytes that are not on disk yet. All connections
+//! with one key count together. A node without keys has no quotas, since it trusts whoever reaches it.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -12,7 +12,8 @@ use logic::io::events::Caller;
 use logic::io::view::KeyTerms;
 use proto::grants::KeyId;
 
-/// The connections of each client, on all cores: the workers of one pool may all come to the same. Clones share the counts.
+/// The connections of each client, on all cores: the workers of one pool may all come to the same. Clones share the
+/// counts.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionCounts {
     client_max: usize,

@@ -1,4 +1,4 @@
-//! The room for chunks that arrive slowly or were cut off. `uploads` moves them in and out.
+//! A bounded table of the chunks that arrive slowly or were cut off. `upload_buffers` moves them in and out.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -42,7 +42,7 @@ impl SlowChunk {
 }
 
 impl SlowChunks {
-    /// One key may have so many percent of the room.
+    /// One key may have so many percent of the table.
     pub(crate) fn new(client_percent: u8) -> SlowChunks {
         let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
         SlowChunks { chunks: RefCell::default(), client_max, changed: Notify::new() }
@@ -112,7 +112,7 @@ impl SlowChunks {
         });
     }
 
-    /// Whether there is room for one more chunk of `caller`, if need be that of the oldest one that was cut off.
+    /// Whether one more chunk of `caller` fits. If need be, it evicts the oldest one that was cut off.
     pub(crate) fn reserve(&self, caller: Caller) -> bool {
         let mut chunks = self.chunks.borrow_mut();
         let own = chunks.values().filter(|slow| slow.caller == caller).count();

@@ -1,8 +1,9 @@
-//! Notices a disk that hangs: writes are under way on a drive, and none ends. The whole node pauses then, as if its process was stopped,
-//! and goes on when the disk does, or when that drive is retired.
+//! Detects a hung disk: writes are in flight on a drive, and none ends. The whole node then pauses, as if its process
+//! was stopped, until the disk works again or that drive is retired.
 //!
-//! A node that went on answering would stay the home of its receivers, and images would wait for its copy for ever. While it is silent,
-//! the others take its place. They do the same for a process that was paused or a machine that is gone, so nothing else has to know.
+//! A node that went on answering would stay the home of its receivers, and images would wait for its copy for ever.
+//! While it is silent, the others take its place. They do the same for a process that was paused or a machine that is
+//! gone, so nothing else has to know.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,12 +72,12 @@ impl WriteWatchdog {
         self.drives[&drive].note_activity(self.clock.mono());
     }
 
-    /// How long no core has had news of this drive.
+    /// How long no core has seen activity on this drive.
     pub(crate) fn silent_for(&self, drive: DriveId) -> Duration {
         self.clock.mono() - self.drives[&drive].last_activity()
     }
 
-    /// No core may confirm a write on this drive any more. Returns whether that is news.
+    /// No core may confirm a write on this drive any more. Returns whether it was still in use.
     pub(crate) fn retire(&self, drive: DriveId) -> bool {
         !self.drives[&drive].is_retired.swap(true, Ordering::AcqRel)
     }

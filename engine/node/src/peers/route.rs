@@ -6,8 +6,8 @@
 //! other core of this node     the mesh; bytes stay where they are, and their buffer is lent
 //! other node                  a connection of that lane
 //! ```
-//! A message may be lost on the way (a full queue, a broken connection): logic asks again if it needs an answer. Bytes are
-//! never lost to a full queue: they wait (`waiting`, `parcels`).
+//! A message may be lost on the way (a full queue, a broken connection): logic asks again if it needs an answer. Bytes
+//! are never lost to a full queue: they wait (`overflow`, `core_messages`).
 
 use std::rc::Rc;
 
@@ -64,7 +64,7 @@ fn send_to_node(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessag
     }
 }
 
-/// Passes a message to its connection. Returns it if it must wait for room: if it has bytes, or accompanies bytes.
+/// Passes a message to its connection. Returns it if it must wait for space: if it has bytes, or accompanies bytes.
 fn send_on_connection(core: &Core, to: CoreAddress, lane: Lane, queued: OverflowMessage) -> Option<OverflowMessage> {
     match core.peers.send(to, lane, &queued.message, queued.body.clone()) {
         Ok(()) => None,
@@ -80,7 +80,7 @@ fn send_on_connection(core: &Core, to: CoreAddress, lane: Lane, queued: Overflow
     }
 }
 
-/// Sends waiting messages as soon as there is room.
+/// Sends waiting messages as soon as their connection is writable.
 pub(crate) async fn drain_overflow(core: Rc<Core>) {
     loop {
         let (to, lane) = core.overflow.next_writable().await;

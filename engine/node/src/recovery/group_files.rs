@@ -68,7 +68,7 @@ impl GroupRecoveryFiles {
         }
         let vote = small_files::read_vote(dir).map_err(read_error(dir.vote_path()))?;
         let found = GroupRecoveryFiles { log, snapshots, identity, vote };
-        // Healing would cut off the log that continues the snapshot.
+        // A log repair would cut off the log that continues the snapshot.
         if let Some(index) = found.snapshots.unreadable()
             && matches!(
                 forecast(dir.node(), dir.cores(), &found.start()).0.plan,

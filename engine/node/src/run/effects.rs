@@ -63,7 +63,7 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             core.overflow.forget(node);
             core.peers.close_data_lanes(node);
         }
-        // Bytes that wait for room go to the new connections.
+        // Bytes that wait in the overflow queues go to the new connections.
         Effect::Reconnect { node } => core.peers.close_if_dead(node),
         Effect::SmallPackets { node, is_small } => {
             core.overflow.forget(node);

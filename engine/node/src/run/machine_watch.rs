@@ -1,5 +1,5 @@
-//! On core 0: looks each second for what would keep the node from storing, or from starting again.
-//! Also notes when a copied directory has become the original.
+//! On core 0: checks each second for faults of the machine that would keep the node from storing, or from starting
+//! again. It also records when a copied directory has become the original.
 
 use std::collections::BTreeSet;
 use std::fs::File;

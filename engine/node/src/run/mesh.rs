@@ -27,7 +27,7 @@ pub(crate) async fn receive(core: Rc<Core>) {
     }
 }
 
-/// Passes the parcels of a lane to logic, each as soon as there is room for its bytes.
+/// Passes the cross-core messages of a lane to logic, each as soon as the lane's pool admits its bytes.
 pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
     loop {
         let CoreMessage { from, message, body, .. } = *core.core_messages.for_lane(lane).next().await;

@@ -1,5 +1,5 @@
-//! Tells the operator when the other nodes may need more connections than this one accepts. Each of their cores opens one for each
-//! lane to each core here, so the number grows with the square of the cores.
+//! Tells the operator when the other nodes may need more connections than this one accepts. Each of their cores opens
+//! one for each lane to each core here, so the number grows with the square of the cores.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use proto::peer::Lane;
 
 use crate::core::Core;
 
-/// Time between two looks at the members.
+/// Time between two checks of the members.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Connections from peers get at least this part of the limit of open files (`disk::descriptors`).
 const FILES_PER_CONNECTION: usize = 8;

@@ -53,8 +53,8 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
     }
 }
 
-/// Passes the waiting inputs to logic, and those that they cause at once, until `deadline`. Then lets logic send what it
-/// gathered.
+/// Passes the waiting inputs to logic, and those that they cause at once, until `deadline`. Then lets logic send what
+/// it gathered.
 fn turn(
     core: &Rc<Core>,
     shard: &mut Shard,

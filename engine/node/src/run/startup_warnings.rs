@@ -29,7 +29,8 @@ pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: R
     zip(warn_of_missing(&core, &members, &reached, is_admitted), warn_if_unreachable(&core, own, &reached)).await;
 }
 
-/// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
+/// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given
+/// a wrong address.
 async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes) {
     let has_incoming_peer = || core.membership.has_incoming_peer();
     while !has_incoming_peer() {
@@ -68,7 +69,8 @@ async fn warn_of_missing(core: &Core, members: &[InitialMember], reached: &Reach
 
 /// What the node waits for, if anything: before the cluster is formed, all initial members; after that, another voter.
 ///
-/// A follower has a connection only to its leader. So a connection to one other voter may be enough, but no connection never is.
+/// A follower has a connection only to its leader. So a connection to one other voter may be enough, but no connection
+/// never is.
 fn waiting_text(members: &[InitialMember], own: NodeId, reached: &BTreeSet<NodeId>, is_formed: bool) -> Option<String> {
     let voters = voters_of(&members.iter().map(|member| member.node).collect::<Vec<_>>());
     let others = || members.iter().filter(|member| member.node != own && (!is_formed || voters.contains(&member.node)));

@@ -1,5 +1,5 @@
-//! A start with `--join`: a new node asks one of the cluster for the others, before any core starts. A member asks it again while
-//! it has no leader, since the others may have moved.
+//! A start with `--join`: a new node asks one of the cluster for the others, before any core starts. A member asks it
+//! again while it has no leader, since the others may have moved.
 
 use std::net::TcpListener;
 use std::rc::Rc;

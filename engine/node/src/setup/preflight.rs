@@ -1,4 +1,5 @@
-//! What a start with a configuration would stumble over, apart from the log: for `helio doctor`.
+//! Preflight checks of a configuration against this machine, for a start and for `helio doctor`. They do not read the
+//! log.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -13,7 +14,8 @@ use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::setup::{first_start, growth, join, volumes};
 
-/// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
+/// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no
+/// other node. Blocking.
 pub fn preflight(config: &NodeConfig) -> Vec<MachineIssue> {
     let mut findings = Vec::new();
     findings.extend(check_directory(config));
@@ -24,7 +26,8 @@ pub fn preflight(config: &NodeConfig) -> Vec<MachineIssue> {
     findings
 }
 
-/// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same. Blocking.
+/// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same.
+/// Blocking.
 pub fn check_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<MachineIssue> {
     let capacity = config.resources();
     let sizes = config.sizes(cores);
