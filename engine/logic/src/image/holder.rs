@@ -13,7 +13,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `object` | the chunks of an image |
-//! | `packed`, `packing` | images that nothing is happening to, as rows |
+//! | `packed` | images that nothing is happening to, as rows |
 //! | `batch_reports` | one report to each ingest for all that a write has finished |
 //! | `scrub`, `scrub_order` | finds damaged bytes; in which order it reads |
 //! | `sample` | tries each drive when the leader asks |
@@ -22,17 +22,15 @@
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
 //! | `erase_schedule` | when the free blocks are overwritten after an erasure |
 //! | `startup_cleanup` | when the room is known after a start |
-//! | `moves`, `moving` | moves chunks to make room |
+//! | `moves` | moves chunks to make room |
 //! | `siblings`, `replacement` | the free space of the other cores; a full holder leaves an image to another node |
 
 mod batch_reports;
 mod erase_schedule;
 mod faults;
 mod moves;
-mod moving;
 mod object;
 mod packed;
-mod packing;
 mod repair;
 mod repair_order;
 mod repair_queue;
