@@ -17,11 +17,11 @@ use crate::group::consensus::{RaftManager, RaftStatus};
 use crate::group::forecast::StartForecast;
 use crate::group::snapshot::LoadedSnapshot;
 use crate::image::clients::ClientStage;
-use crate::image::delivery::DeliveryStage;
-use crate::image::holder::{HolderStage, is_repair_request};
+use crate::image::delivery::{ChunkKey, DeliveryStage, ResumePoint};
+use crate::image::holder::{HolderStage, StoreRequest, is_repair_request};
 use crate::image::ingest::{IngestStage, StoreProgress};
 use crate::image::relays::RelayStage;
-use crate::image::store::chunks::{ChunkStore, ReadPurpose};
+use crate::image::store::chunks::{ChunkStore, FetchRequest, ReadPurpose};
 use crate::image::store::drives::Drives;
 use crate::io::bookmark::Bookmark;
 use crate::io::context::{Context, Tickets};
@@ -66,7 +66,9 @@ impl RecoveredStore {
     ) -> RecoveredStore {
         let chunks = ChunkStore::new(Drives::new(drives, config.reserve_bytes, config.drives_only), config.cache_bytes);
         let mut holder = HolderStage::new(chunks, config, now);
-        files.into_iter().for_each(|found| holder.on_file_found(found, now));
+        for found in files {
+            holder.on_file_found(found, now);
+        }
         RecoveredStore { holder }
     }
 }
@@ -210,7 +212,8 @@ impl Shard {
 
     /// Takes one input. Never waits, never fails; appends to `effects`.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
-        let (node, before) = (self.me.node, effects.len());
+        let node = self.me.node;
+        let before = effects.len();
         if let Input::Peer { from, message, .. } = &input
             && from.node != node
         {
@@ -250,7 +253,7 @@ impl Shard {
 }
 
 /// Counts what the leader answered after `waited_us`.
-fn count_reply(counts: &mut NodeCounters, (asked, answer): (&LeaderRequest, &LeaderReply), waited_us: u64) {
+fn count_reply(counts: &mut NodeCounters, asked: &LeaderRequest, answer: &LeaderReply, waited_us: u64) {
     match (asked, answer) {
         (LeaderRequest::Intent(intent), LeaderReply::Ready { .. }) => {
             counts.accepted_images += 1;
@@ -307,11 +310,15 @@ impl ShardStages {
             }
             Input::ClientKeepalive { .. } => {}
             Input::PeerKeepalive { at, lane: Lane::Control } => {
-                self.group.iter_mut().for_each(|group| group.on_keepalive(at))
+                if let Some(group) = &mut self.group {
+                    group.on_keepalive(at);
+                }
             }
             Input::PeerKeepalive { at, lane } => {
                 cx.lanes.on_keepalive(at, lane, cx.now);
-                self.traffic.queued.extend((lane == Lane::Store).then_some(at.node));
+                if lane == Lane::Store {
+                    self.traffic.queued.insert(at.node);
+                }
             }
             Input::StoreQueued { from } => _ = self.traffic.queued.insert(from.node),
             Input::Transferred(carried) => self.traffic.bytes += carried,
@@ -320,10 +327,14 @@ impl ShardStages {
                 self.group.as_mut().expect("only core 0 tests them").path_monitor.on_tested(cx, node, result);
             }
             Input::Peer { from, incarnation, connection, message, body } => {
-                self.on_peer(cx, (from, incarnation), connection, message, body);
+                self.on_peer(cx, from, incarnation, connection, message, body);
             }
             Input::PeerUnreachable { node } => self.on_unreachable(cx, node),
-            Input::PeerLoading { node } => self.group.iter_mut().for_each(|group| group.on_loading(node, cx.now)),
+            Input::PeerLoading { node } => {
+                if let Some(group) = &mut self.group {
+                    group.on_loading(node, cx.now);
+                }
+            }
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
             Input::Overwritten { file, result } => {
@@ -339,7 +350,9 @@ impl ShardStages {
                 self.holder.chunks.drives.on_free_space(drive, free_space)
             }
             Input::DriveFailed { drive } => {
-                self.holder.on_drive_failed(cx, drive).into_iter().for_each(|write| self.lag.forget(write));
+                for write in self.holder.on_drive_failed(cx, drive) {
+                    self.lag.forget(write);
+                }
             }
             Input::FileFound(found) => self.holder.on_file_found(found, cx.now),
             Input::FileRemoved { file } => self.holder.chunks.drives.on_file_removed(file),
@@ -407,11 +420,13 @@ impl ShardStages {
             ClientRequest::Begin(begin) if !must_wait => {
                 let quota_owner = self.clients.quota_owner(conn);
                 self.clients.on_image(cx, conn);
-                self.ingest.on_begin(cx, (conn, quota_owner), begin, fault, &mut self.clients.quotas);
+                self.ingest.on_begin(cx, conn, quota_owner, begin, fault, &mut self.clients.quotas);
             }
             _ if let Some((refusal, why)) = fault => {
-                body.into_iter().for_each(|body| cx.release(body.buf));
-                self.clients.refuse(cx, conn, &message, (refusal, &why));
+                if let Some(body) = body {
+                    cx.release(body.buf);
+                }
+                self.clients.refuse(cx, conn, &message, refusal, &why);
                 let quota_owner = self.clients.quota_owner(conn);
                 if self.clients.quotas.on_refused(quota_owner, cx.now.mono.as_micros()) {
                     cx.out.push(Effect::ThrottleClient { conn });
@@ -445,7 +460,9 @@ impl ShardStages {
             }
             ClientRequest::GiveUp { request, .. } => {
                 tracing::warn!("giving up the copies that cannot be read now, on an operator's order");
-                (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::GiveUp));
+                for core in 0..self.cores {
+                    cx.notify(CoreId(core), CoreNote::GiveUp);
+                }
                 cx.reply(conn, ClientReply::Done { request, index: LogIndex(0) });
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
@@ -474,7 +491,7 @@ impl ShardStages {
                 self.ingest.on_chunk(cx, conn, head, body);
             }
             ClientRequest::OpenInbox { name, credit, resume_seq, resume_from } => {
-                self.delivery.on_open(cx, conn, name, credit, (resume_seq, resume_from));
+                self.delivery.on_open(cx, conn, name, credit, ResumePoint { seq: resume_seq, offset: resume_from });
             }
             ClientRequest::InboxCredit { credit } => self.delivery.on_credit(cx, &mut self.holder, conn, credit),
             ClientRequest::Ack { inbox, upto } => self.delivery.on_ack(cx, &mut self.holder, conn, inbox, upto),
@@ -537,7 +554,8 @@ impl ShardStages {
     fn on_peer(
         &mut self,
         cx: &mut Context<'_>,
-        (from, incarnation): (CoreAddress, Incarnation),
+        from: CoreAddress,
+        incarnation: Incarnation,
         connection: u64,
         message: PeerMessage,
         body: Option<Body>,
@@ -578,7 +596,8 @@ impl ShardStages {
             PeerMessage::Reply { request, body } => self.on_answer(cx, request, body),
             PeerMessage::AcceptedBatch(accepted) => {
                 for (request, index, holders) in accepted.iter() {
-                    let (holders, timeline) = (holders.to_vec(), accepted.timeline);
+                    let holders = holders.to_vec();
+                    let timeline = accepted.timeline;
                     self.on_answer(cx, request, LeaderReply::Ready { index, holders, full: Vec::new(), timeline });
                 }
             }
@@ -587,7 +606,8 @@ impl ShardStages {
             }
             PeerMessage::Store { image, fingerprint, offset, is_outbound, is_batched, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
-                holder.on_store(cx, from, (ObjectId { image, fingerprint }, is_outbound, is_batched), offset, body);
+                let object = ObjectId { image, fingerprint };
+                holder.on_store(cx, from, StoreRequest { object, offset, is_outbound, is_batched }, body);
             }
             PeerMessage::StoreQuery { image, fingerprint } => {
                 holder.on_store_query(cx, from, ObjectId { image, fingerprint })
@@ -601,15 +621,16 @@ impl ShardStages {
                 );
             }
             PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core } => {
-                ingest.on_refused(cx, from, ObjectId { image, fingerprint }, (refusal, text), other_core);
+                ingest.on_refused(cx, from, ObjectId { image, fingerprint }, refusal, text, other_core);
             }
             PeerMessage::Fetch { request, image, fingerprint, offset } => {
-                delivery.on_fetch(cx, holder, (from, request), (ObjectId { image, fingerprint }, offset));
+                let object = ObjectId { image, fingerprint };
+                delivery.on_fetch(cx, holder, FetchRequest { from, request, object, offset });
             }
             PeerMessage::Fetched { request, offset, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
                 if is_repair_request(request) {
-                    holder.on_repair_fetched(cx, (request, offset), body);
+                    holder.on_repair_fetched(cx, request, offset, body);
                 } else {
                     delivery.on_fetched(cx, holder, request, body);
                 }
@@ -628,7 +649,7 @@ impl ShardStages {
         let Some((purpose, asked, opened_us)) = cx.requests.take(request) else {
             return cx.discard(DiscardReason::Outdated);
         };
-        count_reply(cx.counts, (&asked, &body), cx.now.mono.as_micros() - opened_us);
+        count_reply(cx.counts, &asked, &body, cx.now.mono.as_micros() - opened_us);
         if let (LeaderRequest::OpenSession { .. }, LeaderReply::Refused { refusal, .. }) = (&asked, &body) {
             clients.refusals.on_answer(cx.now.mono.as_micros(), *refusal);
         }
@@ -639,8 +660,16 @@ impl ShardStages {
                 holder.on_session_unknown(cx, object)
             }
             (LeaderCallPurpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
-            (LeaderCallPurpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
-            (LeaderCallPurpose::CatchUp, answer) => group.iter_mut().for_each(|group| group.on_catch_up(cx, &answer)),
+            (LeaderCallPurpose::Barrier, answer) => {
+                if let Some(group) = group {
+                    group.on_barrier(cx, &answer);
+                }
+            }
+            (LeaderCallPurpose::CatchUp, answer) => {
+                if let Some(group) = group {
+                    group.on_catch_up(cx, &answer);
+                }
+            }
             (LeaderCallPurpose::Lost, _) => holder.on_lost_answer(),
             (LeaderCallPurpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
             // Their records tell the result.
@@ -693,7 +722,11 @@ impl ShardStages {
     fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
             CoreNote::View(_) => unreachable!("taken by Shard::step"),
-            CoreNote::Claims(claims) => claims.into_iter().for_each(|claim| self.holder.on_claim(cx, claim)),
+            CoreNote::Claims(claims) => {
+                for claim in claims {
+                    self.holder.on_claim(cx, claim);
+                }
+            }
             CoreNote::Applied(changes) => {
                 for change in changes {
                     match change {
@@ -741,7 +774,7 @@ impl ShardStages {
             }
             CoreNote::Peek { conn, request, chunk } => {
                 let quota_owner = self.clients.quota_owner(conn);
-                if self.delivery.on_peek(cx, &mut self.holder, (conn, quota_owner, request), *chunk) {
+                if self.delivery.on_peek(cx, &mut self.holder, conn, quota_owner, request, *chunk) {
                     self.clients.quotas.on_transfer(quota_owner);
                 }
             }
@@ -749,7 +782,9 @@ impl ShardStages {
             CoreNote::RepairPace(pace) => self.holder.on_pace(pace),
             CoreNote::GiveUp => {
                 self.holder.chunks.drives.give_up_unreadable();
-                self.group.iter_mut().for_each(|group| group.on_note(cx, from, CoreNote::GiveUp));
+                if let Some(group) = &mut self.group {
+                    group.on_note(cx, from, CoreNote::GiveUp);
+                }
             }
             CoreNote::RecheckHomes => self.delivery.check_homes(cx),
             CoreNote::SampleRequest => {
@@ -787,30 +822,42 @@ impl ShardStages {
         match purpose {
             ReadPurpose::Scrub => {
                 self.holder.scrub.on_read(&slot, is_refused);
-                read.into_iter().for_each(|body| cx.release(body.buf));
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
             }
             ReadPurpose::Probe => {
                 self.holder.chunks.drives.on_probed(&slot, read.is_ok());
-                read.into_iter().for_each(|body| cx.release(body.buf));
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
             }
-            ReadPurpose::Spare => read.into_iter().for_each(|body| cx.release(body.buf)),
+            ReadPurpose::Spare => {
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
+            }
             ReadPurpose::Sample => {
-                read.into_iter().for_each(|body| cx.release(body.buf));
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
                 self.holder.sample.on_read(read.is_ok());
                 self.report_sample(cx);
             }
             ReadPurpose::Verify => {
                 self.holder.on_verified(cx, slot, read.map(drop));
-                read.into_iter().for_each(|body| cx.release(body.buf));
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
             }
             ReadPurpose::Move => self.holder.on_move_read(cx, slot, read),
             ReadPurpose::Repair => self.holder.on_repair_read(cx, slot, read),
             ReadPurpose::Deliver { object, offset } => {
-                self.delivery.on_read(cx, &mut self.holder, (object, offset), read.ok());
+                self.delivery.on_read(cx, &mut self.holder, ChunkKey { object, offset }, read.ok());
             }
-            ReadPurpose::Fetch { to, request, object, offset } => {
-                let read = read.map_err(|_| self.holder.why_not_sent(object, offset));
-                self.delivery.on_fetch_read(cx, (to, request), (object.image, offset), read);
+            ReadPurpose::Fetch(fetch) => {
+                let read = read.map_err(|_| self.holder.why_not_sent(fetch.object, fetch.offset));
+                self.delivery.on_fetch_read(cx, fetch, read);
             }
         }
     }

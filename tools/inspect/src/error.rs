@@ -64,5 +64,7 @@ pub fn on_warning(show: fn(fmt::Arguments<'_>)) {
 }
 
 pub(crate) fn warn(text: fmt::Arguments<'_>) {
-    WARN.get().into_iter().for_each(|show| show(text));
+    if let Some(show) = WARN.get() {
+        show(text);
+    }
 }

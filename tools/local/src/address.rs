@@ -15,7 +15,8 @@ pub fn own_address() -> IpAddr {
     let count = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     // The process is in the middle bytes, the cluster in the last one. 127.0.* is left to all other programs.
     let process = std::process::id();
-    let (a, b) = (1 + (process >> 8) % 254, process % 256);
+    let a = 1 + (process >> 8) % 254;
+    let b = process % 256;
     IpAddr::V4(Ipv4Addr::new(127, a as u8, b as u8, 1 + (count % 254) as u8))
 }
 
@@ -34,7 +35,8 @@ mod tests {
 
     #[test]
     fn clusters_have_addresses_of_their_own_and_distinct_ports() {
-        let (one, other) = (own_address(), own_address());
+        let one = own_address();
+        let other = own_address();
         assert!(one.is_loopback() && other.is_loopback());
         assert_ne!(one, other);
         let mut ports = free_ports(one, 6).unwrap();

@@ -167,7 +167,8 @@ impl Ledger {
             {
                 found.out_of_order += 1;
                 found.describe_first(|| {
-                    let (first, second) = (&sent.name, &other.name);
+                    let first = &sent.name;
+                    let second = &other.name;
                     format!("{receiver}: {first} was accepted before {second} was begun, but comes after it")
                 });
             }
@@ -273,9 +274,10 @@ pub fn receive_some(
         }
     }
     let left = timeout.saturating_sub(start.elapsed()).max(Duration::from_secs(2));
-    match inbox.flush(left).map_err(problem(format!("inbox {name}: acknowledgements")))? {
-        true => Ok(received),
-        false => Err(Problem(format!("inbox {name}: acknowledgements not committed within {left:?}"))),
+    if inbox.flush(left).map_err(problem(format!("inbox {name}: acknowledgements")))? {
+        Ok(received)
+    } else {
+        Err(Problem(format!("inbox {name}: acknowledgements not committed within {left:?}")))
     }
 }
 
@@ -329,7 +331,9 @@ mod tests {
 
     #[test]
     fn ledger_finds_images_that_are_missing_doubled_changed_or_out_of_order() {
-        let (a, b, c) = (received(1, "a", 0), received(2, "b", 1), received(3, "c", 2));
+        let a = received(1, "a", 0);
+        let b = received(2, "b", 1);
+        let c = received(3, "c", 2);
         check(&[a.clone(), b.clone()], "ok");
         check(&[a.clone(), b.clone(), c.clone()], "ok");
         check(&[a.clone(), c.clone()], "place 3 follows 1");

@@ -57,7 +57,9 @@ mod tests {
                 mono: proto::time::Timestamp::from_micros(1_000_000),
                 wall: proto::time::WallTime::from_millis(0),
             };
-            (0..TICKS_MIN).for_each(|_| crowding.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), 0), images)));
+            for _ in 0..TICKS_MIN {
+                crowding.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), 0), images));
+            }
             assert_eq!(crowding.is_behind(NodeId(1)), expected, "{images} at each of {data_cores}");
         }
     }

@@ -85,7 +85,8 @@ impl IntentBatcher {
                 continue;
             }
             let Some(intent) = cx.requests.for_batch(cx.now, batched.request) else { continue };
-            let (request, holders) = (batched.request, batched.holders.clone());
+            let request = batched.request;
+            let holders = batched.holders.clone();
             weight += batch_weight(intent);
             match runs.last_mut().filter(|run| run.is_continued_by(intent)) {
                 Some(run) => run.push(request, intent, holders),

@@ -70,7 +70,9 @@ fn begin(batching: &mut IntentBatcher, cx: &mut Context<'_>, intent: Intent) {
 
 fn report(batching: &mut IntentBatcher, node: u64, sequences: &[u64]) {
     let holder = Holder { address: CoreAddress { node: NodeId(node), ..ME }, incarnation: Incarnation(1) };
-    sequences.iter().for_each(|&sequence| batching.on_complete(holder, object(sequence), 2));
+    for &sequence in sequences {
+        batching.on_complete(holder, object(sequence), 2);
+    }
 }
 
 /// The runs that a turn sends, each batch by way of a frame.
@@ -98,7 +100,9 @@ fn spans(runs: &[IntentRun]) -> Vec<(u64, u64)> {
 #[test]
 fn images_leave_in_the_order_of_their_session_and_again_for_a_new_leader() {
     with_ingest(|batching, cx| {
-        (1..=4).for_each(|sequence| begin(batching, cx, intent(sequence)));
+        for sequence in 1..=4 {
+            begin(batching, cx, intent(sequence));
+        }
         begin(batching, cx, Intent { receivers: vec!["b".into()], ..intent(5) });
         report(batching, 1, &[1, 2, 3, 4, 5]);
         report(batching, 2, &[1, 3, 4, 5]);
@@ -118,7 +122,9 @@ fn image_that_has_asked_alone_holds_up_no_batch() {
         begin(batching, cx, intent(1));
         cx.now.mono = proto::time::Timestamp::from_micros(proto::time::micros(REQUEST_RETRY));
         begin(batching, cx, intent(2));
-        (1..=2).for_each(|node| report(batching, node, &[2]));
+        for node in 1..=2 {
+            report(batching, node, &[2]);
+        }
         assert_eq!(turn(batching, cx), []);
         cx.requests.retransmit(ME, cx.now, proto::ids::RequestId(1), cx.out);
         batching.on_tick(cx);
@@ -135,7 +141,9 @@ fn any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
         batching.on_complete(other, ObjectId { fingerprint: object(2).fingerprint, ..object(1) }, 2);
         assert_eq!(turn(batching, cx), []);
         // The rival, and then the holder that it has replaced.
-        [3, 2].into_iter().for_each(|node| report(batching, node, &[1]));
+        for node in [3, 2] {
+            report(batching, node, &[1]);
+        }
         let runs = turn(batching, cx);
         assert_eq!(runs[0].holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(), [1, 3]);
     });
@@ -155,10 +163,13 @@ fn batch_of_the_largest_images_is_cut_into_frames() {
         with_ingest(|batching, cx| {
             let sequences = Vec::from_iter(1..=300);
             for &sequence in &sequences {
-                let (description, receivers) = (labelled(labels), receivers(sequence, names));
+                let description = labelled(labels);
+                let receivers = receivers(sequence, names);
                 begin(batching, cx, Intent { description, receivers, ..intent(sequence) });
             }
-            (1..=2).for_each(|node| report(batching, node, &sequences));
+            for node in 1..=2 {
+                report(batching, node, &sequences);
+            }
             assert_eq!(turn(batching, cx).len(), 300);
         });
     }

@@ -200,11 +200,10 @@ impl ClientStage {
         }
         if let Some(why) = client.grant.as_deref().and_then(|grant| check_right(grant, class.right)) {
             // The key may have got more rights since this node lost its leader.
-            return Some(match cx.view.has_leader {
-                true => (Refusal::NotPermitted, why),
-                false => {
-                    (Refusal::NotReady, format!("{why}, as far as this node knows; it has no leader, so try again"))
-                }
+            return Some(if cx.view.has_leader {
+                (Refusal::NotPermitted, why)
+            } else {
+                (Refusal::NotReady, format!("{why}, as far as this node knows; it has no leader, so try again"))
             });
         }
         // Only administrators may send these, to measure commits. They leave nothing in the state.
@@ -260,13 +259,7 @@ impl ClientStage {
     }
 
     /// A client asked for something that it may not do.
-    pub fn refuse(
-        &mut self,
-        cx: &mut Context<'_>,
-        conn: ConnId,
-        message: &ClientRequest,
-        (refusal, why): (Refusal, &str),
-    ) {
+    pub fn refuse(&mut self, cx: &mut Context<'_>, conn: ConnId, message: &ClientRequest, refusal: Refusal, why: &str) {
         // A sender asks for these before its first image.
         if matches!(message, ClientRequest::OpenSession { .. } | ClientRequest::Seals { .. }) {
             self.refusals.on_answer(cx.now.mono.as_micros(), refusal);
@@ -302,7 +295,8 @@ impl ClientStage {
     pub fn on_find(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String) {
         let guide = cx.view.guide_for_sender(&name, cx.me.node);
         if let Some(client) = self.conns.get_mut(&conn) {
-            (client.epoch, client.name) = (guide.epoch, name);
+            client.epoch = guide.epoch;
+            client.name = name;
             client.is_sender = true;
         }
         cx.reply(conn, ClientReply::HomeInfo(guide));
@@ -341,7 +335,9 @@ impl ClientStage {
         }
         let author = self.conns.get(&conn).filter(|_| body.needs_author()).map(|client| client.author(&cx.view.grants));
         let request = cx.requests.defer(cx.now, LeaderCallPurpose::Client { conn, request }, body);
-        author.into_iter().for_each(|author| cx.requests.set_author(request, author));
+        if let Some(author) = author {
+            cx.requests.set_author(request, author);
+        }
         cx.requests.send_deferred(cx.me, cx.now, request, cx.out);
     }
 

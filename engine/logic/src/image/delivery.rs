@@ -17,9 +17,7 @@ use std::ops::Bound;
 
 use proto::client::{ClientReply, ImageHead};
 use proto::discards::DiscardReason;
-use proto::ids::{
-    CoreAddress, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId,
-};
+use proto::ids::{CoreAddress, CoreId, Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
 use proto::inboxes::PlacedImage;
 use proto::limits::{ACKS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
@@ -28,7 +26,7 @@ use proto::refusal::Refusal;
 
 use crate::image::holder::HolderStage;
 use crate::image::quotas::QuotaOwner;
-use crate::image::store::chunks::ReadPurpose;
+use crate::image::store::chunks::{FetchRequest, ReadPurpose};
 use crate::image::store::layout::chunk_length;
 use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
@@ -73,21 +71,35 @@ struct ReceiverSession {
     entries: VecDeque<InboxEntry>, // to be sent, in order, the first one perhaps in part
     pulled: InboxSeq,              // the last one asked of core 0 and received
     is_pulling: bool,
-    acked: InboxSeq,         // by the receiver
-    credit: u64,             // body bytes permitted in all
-    first_credit: u64,       // what was permitted at first; the rest was permitted as it took bytes
-    resume: (InboxSeq, u64), // an image that the receiver has up to that byte
-    sent_bytes: u64,         // body bytes sent in all
-    is_head_sent: bool,      // of the first entry
-    sent_end: u64,           // bytes of the first entry that were sent
-    pause_until_us: u64,     // no holder could serve: wait
+    acked: InboxSeq,     // by the receiver
+    credit: u64,         // body bytes permitted in all
+    first_credit: u64,   // what was permitted at first; the rest was permitted as it took bytes
+    resume: ResumePoint, // an image that the receiver has up to that byte
+    sent_bytes: u64,     // body bytes sent in all
+    is_head_sent: bool,  // of the first entry
+    sent_end: u64,       // bytes of the first entry that were sent
+    pause_until_us: u64, // no holder could serve: wait
+}
+
+/// An image that a receiver has in part, and the first byte that it lacks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ResumePoint {
+    pub seq: InboxSeq,
+    pub offset: u64,
+}
+
+/// Names a chunk by the offset of its first byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChunkKey {
+    pub object: ObjectId,
+    pub offset: u64,
 }
 
 /// Chunks on their way into the cache, each once for all who wait for it.
 #[derive(Debug, Default)]
 struct PendingChunks {
-    chunks: BTreeMap<(ObjectId, u64), PendingChunk>,
-    fetches: BTreeMap<RequestId, (ObjectId, u64)>, // those that other holders were asked for
+    chunks: BTreeMap<ChunkKey, PendingChunk>,
+    fetches: BTreeMap<RequestId, ChunkKey>, // those that other holders were asked for
     last_fetch: u64,
     ahead_max: usize, // no image is fetched ahead while so many are under way; a busy holder halves it
 }
@@ -122,9 +134,7 @@ impl DeliveryStage {
     }
 
     /// A receiver wants its inbox.
-    ///
-    /// `resume` names an image that it has in part, and the first byte that it lacks of it.
-    pub fn on_open(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String, credit: u64, resume: (InboxSeq, u64)) {
+    pub fn on_open(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String, credit: u64, resume: ResumePoint) {
         if self.sessions.contains_key(&conn) {
             return cx.disconnect(conn, Refusal::BadRequest, "a connection opens one inbox");
         }
@@ -271,7 +281,9 @@ impl DeliveryStage {
                 }
             }
         }
-        relays.into_iter().for_each(|conn| self.push(cx, holder, conn));
+        for conn in relays {
+            self.push(cx, holder, conn);
+        }
     }
 
     /// A receiver wants to know how far its inbox goes.
@@ -308,13 +320,7 @@ impl DeliveryStage {
     }
 
     /// A chunk for receivers was read here.
-    pub fn on_read(
-        &mut self,
-        cx: &mut Context<'_>,
-        holder: &mut HolderStage,
-        chunk: (ObjectId, u64),
-        body: Option<Body>,
-    ) {
+    pub fn on_read(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, chunk: ChunkKey, body: Option<Body>) {
         match body {
             Some(body) => self.on_bytes(cx, holder, chunk, body),
             None => self.fetch(cx, chunk),
@@ -326,7 +332,9 @@ impl DeliveryStage {
         &mut self,
         cx: &mut Context<'_>,
         holder: &mut HolderStage,
-        (conn, quota_owner, request): (ConnId, QuotaOwner, RequestId),
+        conn: ConnId,
+        quota_owner: QuotaOwner,
+        request: RequestId,
         PeekedChunk { offset, entry, placed, next }: PeekedChunk,
     ) -> bool {
         let cached = holder.chunks.cached(object_of(&entry), offset);
@@ -365,7 +373,7 @@ impl DeliveryStage {
     /// Another holder sent a chunk.
     pub fn on_fetched(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, request: RequestId, body: Body) {
         match self.pending.fetches.remove(&request) {
-            Some(chunk) if u64::from(body.length) == chunk_length(chunk.0.fingerprint.length, chunk.1) => {
+            Some(chunk) if u64::from(body.length) == chunk_length(chunk.object.fingerprint.length, chunk.offset) => {
                 self.on_bytes(cx, holder, chunk, body);
             }
             Some(chunk) => {
@@ -411,7 +419,7 @@ impl DeliveryStage {
     /// Notes what receivers wait for. Called every `REPORT_INTERVAL`.
     pub fn check_stalls(&mut self, cx: &Context<'_>) {
         self.stalls.begin_check();
-        for ((object, _), pending) in &self.pending.chunks {
+        for (ChunkKey { object, .. }, pending) in &self.pending.chunks {
             pending.watch_for_stall(cx, object.image, &mut self.stalls);
         }
         // Without a leader there are no sessions.
@@ -435,13 +443,8 @@ impl DeliveryStage {
     }
 
     /// Another home asks for a chunk of an image held here.
-    pub fn on_fetch(
-        &mut self,
-        cx: &mut Context<'_>,
-        holder: &mut HolderStage,
-        (to, request): (CoreAddress, RequestId),
-        (object, offset): (ObjectId, u64),
-    ) {
+    pub fn on_fetch(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, fetch: FetchRequest) {
+        let FetchRequest { from: to, request, object, offset } = fetch;
         let image = object.image;
         match holder.slot(object, offset) {
             Some(slot)
@@ -452,7 +455,7 @@ impl DeliveryStage {
                 cx.send_body(Lane::Fetch, to, message, body);
             }
             Some(slot) if holder.chunks.fetches() < FETCHES_MAX => {
-                holder.chunks.read(cx, slot, ReadPurpose::Fetch { to, request, object, offset });
+                holder.chunks.read(cx, slot, ReadPurpose::Fetch(fetch));
             }
             Some(_) => cx.send(to, PeerMessage::FetchFailed { request, image, refusal: Refusal::Busy }),
             None => {
@@ -463,13 +466,8 @@ impl DeliveryStage {
     }
 
     /// A chunk for another home was read here.
-    pub fn on_fetch_read(
-        &mut self,
-        cx: &mut Context<'_>,
-        (to, request): (CoreAddress, RequestId),
-        (image, offset): (ImageId, u64),
-        read: Result<Body, Refusal>,
-    ) {
+    pub fn on_fetch_read(&mut self, cx: &mut Context<'_>, fetch: FetchRequest, read: Result<Body, Refusal>) {
+        let FetchRequest { from: to, request, object: ObjectId { image, .. }, offset } = fetch;
         let body = match read {
             Ok(body) => body,
             Err(refusal) => {
@@ -508,12 +506,15 @@ impl DeliveryStage {
         cx: &mut Context<'_>,
         holder: &mut HolderStage,
         index: LogIndex,
-        holders: Option<&[Holds]>,
+        holders: Option<&[Holder]>,
     ) {
         let Some(holders) = holders else {
             let waits = |session: &ReceiverSession| session.entries.front().is_some_and(|entry| entry.owner == index);
             let waiting = self.sessions.iter().filter(|(_, session)| waits(session));
-            return waiting.for_each(|(&conn, _)| force_reopen(cx, conn));
+            for (&conn, _) in waiting {
+                force_reopen(cx, conn);
+            }
+            return;
         };
         let mut changed = Vec::new();
         for (&conn, session) in &mut self.sessions {
@@ -539,7 +540,8 @@ impl DeliveryStage {
         {
             return;
         }
-        (self.is_ack_pending, self.next_ack_us) = (true, cx.now.mono.as_micros() + proto::time::micros(ACK_INTERVAL));
+        self.is_ack_pending = true;
+        self.next_ack_us = cx.now.mono.as_micros() + proto::time::micros(ACK_INTERVAL);
         let upto: Vec<(InboxId, InboxSeq)> =
             self.acks.iter().take(ACKS_MAX).map(|(&inbox, &seq)| (inbox, seq)).collect();
         self.acks.retain(|inbox, _| upto.last().is_some_and(|(last, _)| inbox > last));
@@ -565,13 +567,15 @@ impl DeliveryStage {
                 session.next_entry();
                 continue;
             }
-            let (seq, image, length) = (entry.seq, entry.image, entry.fingerprint.length);
+            let seq = entry.seq;
+            let image = entry.image;
+            let length = entry.fingerprint.length;
             let object = object_of(entry);
             let is_damaged = entry.holders.is_empty();
             if !session.is_head_sent || is_damaged {
                 session.is_head_sent = true;
-                if session.resume.0 == seq && session.resume.1 < length {
-                    session.sent_end = session.resume.1;
+                if session.resume.seq == seq && session.resume.offset < length {
+                    session.sent_end = session.resume.offset;
                 }
                 let head = ImageHead {
                     inbox,
@@ -622,7 +626,7 @@ impl DeliveryStage {
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(entry) = session.entries.front() else { return };
         let object = object_of(entry);
-        let is_requested = self.pending.chunks.contains_key(&(object, session.sent_end));
+        let is_requested = self.pending.chunks.contains_key(&ChunkKey { object, offset: session.sent_end });
         for ahead in 0..READ_AHEAD_CHUNKS as u64 {
             let offset = session.sent_end + ahead * CHUNK_BYTES_MAX as u64;
             let part = chunk_length(object.fingerprint.length, offset);
@@ -652,26 +656,30 @@ impl DeliveryStage {
     }
 
     /// A chunk arrived: it goes to all receivers that wait for it.
-    fn on_bytes(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, chunk: (ObjectId, u64), body: Body) {
+    fn on_bytes(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, chunk: ChunkKey, body: Body) {
         let Some(pending) = self.pending.chunks.remove(&chunk) else {
             return cx.discard_body(DiscardReason::Outdated, body);
         };
-        self.stalls.clear(&DeliveryWait::Bytes(chunk.0.image));
-        pending.peeks.into_iter().for_each(|peek| send_peek(cx, peek, body));
-        holder.chunks.add_to_cache(cx, chunk.0, chunk.1, body);
-        pending.conns.into_iter().for_each(|conn| self.push(cx, holder, conn));
+        self.stalls.clear(&DeliveryWait::Bytes(chunk.object.image));
+        for peek in pending.peeks {
+            send_peek(cx, peek, body);
+        }
+        holder.chunks.add_to_cache(cx, chunk.object, chunk.offset, body);
+        for conn in pending.conns {
+            self.push(cx, holder, conn);
+        }
     }
 
     /// Asks the next holder for a chunk that this core does not have.
-    fn fetch(&mut self, cx: &mut Context<'_>, chunk: (ObjectId, u64)) {
+    fn fetch(&mut self, cx: &mut Context<'_>, chunk: ChunkKey) {
         self.pending.fetch(cx, chunk);
         self.fail_exhausted(cx);
     }
 
     /// No holder could send these chunks now. The receivers wait a while, and core 0 says who has the bytes then.
     fn fail_exhausted(&mut self, cx: &mut Context<'_>) {
-        let has_failed = |_: &(ObjectId, u64), pending: &mut PendingChunk| pending.tried > pending.holders.len();
-        for ((object, _), pending) in self.pending.chunks.extract_if(.., has_failed).collect::<Vec<_>>() {
+        let has_failed = |_: &ChunkKey, pending: &mut PendingChunk| pending.tried > pending.holders.len();
+        for (ChunkKey { object, .. }, pending) in self.pending.chunks.extract_if(.., has_failed).collect::<Vec<_>>() {
             pending.watch_for_stall(cx, object.image, &mut self.stalls);
             for PendingPeek { conn, request, .. } in pending.peeks {
                 cx.fail(
@@ -735,7 +743,7 @@ fn force_reopen(cx: &mut Context<'_>, conn: ConnId) {
 
 /// The other holders of an image that are up, in the order in which this core asks them: those of its own node first,
 /// and slow or unreached nodes last. Among the rest, each node begins with another one.
-fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<CoreAddress> {
+fn other_holders(cx: &Context<'_>, holders: &[Holder]) -> Vec<CoreAddress> {
     let is_up = |address: &CoreAddress| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
     let mut others: Vec<CoreAddress> = others.filter(is_up).collect();
@@ -781,11 +789,12 @@ impl PendingChunks {
         offset: u64,
     ) -> &mut PendingChunk {
         let object = object_of(entry);
-        let chunk = (object, offset);
+        let chunk = ChunkKey { object, offset };
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
-            let (index, requested_us) = (entry.owner, cx.now.mono.as_micros());
+            let index = entry.owner;
+            let requested_us = cx.now.mono.as_micros();
             PendingChunk {
                 conns: Vec::new(),
                 peeks: Vec::new(),
@@ -806,7 +815,7 @@ impl PendingChunks {
     }
 
     /// Asks the next holder. One more try than there are holders means that all were asked.
-    fn fetch(&mut self, cx: &mut Context<'_>, chunk: (ObjectId, u64)) {
+    fn fetch(&mut self, cx: &mut Context<'_>, chunk: ChunkKey) {
         let Some(known) = self.chunks.get_mut(&chunk) else { return };
         known.tried += 1;
         let Some(&address) = known.holders.get(known.tried - 1) else { return };
@@ -814,7 +823,7 @@ impl PendingChunks {
         self.last_fetch += 1;
         let request = RequestId(self.last_fetch);
         self.fetches.insert(request, chunk);
-        let (ObjectId { image, fingerprint }, offset) = chunk;
+        let ChunkKey { object: ObjectId { image, fingerprint }, offset } = chunk;
         cx.send(address, PeerMessage::Fetch { request, image, fingerprint, offset });
     }
 
@@ -837,7 +846,10 @@ impl PendingChunks {
         if peeks().filter(|peek| peek.quota_owner == quota_owner).count() >= PEEKS_PER_CLIENT_MAX {
             return Some("too many reads of one client wait for their bytes; try again");
         }
-        (peeks().count() >= PEEKS_MAX).then_some("too many images are being looked at; try again")
+        if peeks().count() >= PEEKS_MAX {
+            return Some("too many images are being looked at; try again");
+        }
+        None
     }
 }
 
@@ -854,10 +866,12 @@ impl ReceiverSession {
 
     /// The images after the first one that may be sent at once, as long as they fit into `bytes_max` bytes of memory together with it.
     fn following(&self, bytes_max: u64, permitted: u64) -> impl Iterator<Item = &InboxEntry> {
-        let (mut bytes, mut memory) = (self.sent_bytes, 0);
+        let mut bytes = self.sent_bytes;
+        let mut memory = 0;
         let fits = move |entry: &&InboxEntry| {
             let length = entry.fingerprint.length;
-            (bytes, memory) = (bytes + length, memory + length + BLOCK_BYTES as u64);
+            bytes += length;
+            memory = memory + length + BLOCK_BYTES as u64;
             bytes <= permitted && memory <= bytes_max && self.is_in_window(entry)
         };
         self.entries.iter().take_while(fits).skip(1)

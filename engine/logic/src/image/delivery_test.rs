@@ -156,7 +156,9 @@ fn home() -> Home {
 
 /// A receiver gets 20 images of ten bytes, of which the third is stored elsewhere. Checks the blocks that are read at once.
 fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
-    let (entries, mut table, mut claims) = ((1..=20).map(entry).collect::<Vec<_>>(), vec![0; TABLE_BYTES], Vec::new());
+    let entries = (1..=20).map(entry).collect::<Vec<_>>();
+    let mut table = vec![0; TABLE_BYTES];
+    let mut claims = Vec::new();
     for &InboxEntry { seq, image, fingerprint, index, .. } in entries.iter().filter(|entry| entry.seq.0 != 3) {
         let extent = Extent { file: FileId(1), block: seq.0 as u32, blocks: 1 };
         let object = proto::ids::ObjectId { image, fingerprint };
@@ -188,7 +190,9 @@ fn busy_holder_is_asked_again_soon_and_for_less() {
     let mut home = home();
     home.note(CoreNote::InboxEntries { conn: CONN, entries: (1..=100).map(entry).collect() });
     assert_eq!(home.asked().len(), FETCHES_AHEAD_MAX);
-    home.asked().into_iter().for_each(|(_, request)| home.refuse_fetch(request, Refusal::Busy));
+    for (_, request) in home.asked() {
+        home.refuse_fetch(request, Refusal::Busy);
+    }
     home.step(Input::Tick);
     assert_eq!(home.fetches(), [(1, 0)]);
 }
@@ -259,7 +263,8 @@ fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
 
 #[test]
 fn how_far_an_inbox_goes_core_0_says() {
-    let (mut home, request) = (home(), RequestId(1));
+    let mut home = home();
+    let request = RequestId(1);
     home.client(ClientRequest::InboxEnd { request });
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxEndQuery { request: RequestId(1), .. })));
     let message = ClientReply::InboxEnd { request, last: InboxSeq(7) };
@@ -334,7 +339,8 @@ fn image_that_was_acknowledged_and_freed_before_its_bytes_were_sent_does_not_hol
     let request = fetch.expect("the bytes are elsewhere");
     home.client(ClientRequest::Ack { inbox: InboxId(1), upto: InboxSeq(1) });
     let message = PeerMessage::FetchFailed { request, image: entry(1).image, refusal: Refusal::NotHeld };
-    let (incarnation, connection) = (Incarnation(1), 0);
+    let incarnation = Incarnation(1);
+    let connection = 0;
     home.step(Input::Peer { from: OTHER, incarnation, connection, message, body: None });
     home.step(Input::Tick);
     assert!(home.says(|reply| matches!(reply, ClientReply::Head(head) if head.seq == InboxSeq(2))));
@@ -401,7 +407,8 @@ fn begin(home: &mut Home, sequence: u64) -> (ImageId, Fingerprint) {
 fn image_goes_to_another_core_of_a_node_with_space_and_later_ones_follow() {
     let mut home = connected();
     let refuse = |home: &mut Home, (image, fingerprint), core, other| {
-        let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
+        let refusal = Refusal::NoSpace;
+        let text = "full".to_owned();
         let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: Some(CoreId(other)) };
         let from = CoreAddress { node: NodeId(1), core: CoreId(core) };
         home.step(Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: None });
@@ -449,7 +456,8 @@ fn image_without_space_is_withdrawn_once() {
     let from = CoreAddress { node: NodeId(1), core: CoreId(1) };
     let mut withdrawn = 0;
     for _ in 0..3 {
-        let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
+        let refusal = Refusal::NoSpace;
+        let text = "full".to_owned();
         let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: None };
         home.step(Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: None });
         let asks = |effect: &&Effect| {
@@ -476,7 +484,8 @@ fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
     }
     let leaving = Member { cores: 2, weight: 0, ..Member::new(NodeId(1)) };
     home.note(view(vec![leaving, Member::new(NodeId(2))]));
-    let (mut sent, mut steps) = (0, 1);
+    let mut sent = 0;
+    let mut steps = 1;
     loop {
         let is_sent = |effect: &&Effect| {
             matches!(effect, Effect::ClientSend { message: ClientReply::HomeInfo(guide), .. }
@@ -550,9 +559,11 @@ fn chunk_after_the_one_that_is_looked_at_is_read_ahead() {
 
 #[test]
 fn one_client_that_peeks_at_images_leaves_capacity_for_others() {
-    let (mut home, other) = (connected(), ConnId(2));
+    let mut home = connected();
+    let other = ConnId(2);
     home.step(Input::ClientOpened { conn: other, hello: hello(), caller: Caller::Anyone });
-    let (mut admitted, mut fetched) = (0, 0);
+    let mut admitted = 0;
+    let mut fetched = 0;
     for seq in 1..=100 {
         home.peek(CONN, PeekedChunk { next: Some(entry(1000 + seq)), ..piece(seq) });
         admitted += usize::from(!home.is_busy());

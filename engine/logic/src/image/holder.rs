@@ -63,7 +63,7 @@ use self::packed::PackedObjects;
 pub(crate) use self::repair::is_repair_request;
 use self::repair_queue::Repairs;
 use self::sample::DriveSample;
-use self::scrub::ChunkScrubber;
+use self::scrub::{ChunkScrubber, StoredBytes};
 use self::sibling_cores::SiblingCores;
 use self::spares::Spares;
 use self::startup_cleanup::StartupCleanup;
@@ -77,6 +77,17 @@ use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER, UNCLAIMED_MAX, UNDECID
 use crate::io::mutant::Mutant;
 use crate::io::requests::LeaderCallPurpose;
 use crate::io::start::ShardConfig;
+
+/// The fields of `PeerMessage::Store`: a chunk that an ingest wants stored here.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreRequest {
+    pub object: ObjectId,
+    pub offset: u64,
+    /// The image has a receiver in another cluster.
+    pub is_outbound: bool,
+    /// The ingest reports the copy to the leader, so the holder reports to the ingest.
+    pub is_batched: bool,
+}
 
 /// The objects on one core's disk.
 pub(crate) struct HolderStage {
@@ -139,7 +150,7 @@ impl HolderStage {
             spares: Spares::default(),
             corrupt_at_start: Vec::new(),
             sample: DriveSample::default(),
-            scrub: ChunkScrubber::new((config.scrub_pass_us, config.scrub_stretches), config.cores, now),
+            scrub: ChunkScrubber::new(config.scrub_pass_us, config.scrub_stretches, config.cores, now),
         }
     }
 
@@ -157,16 +168,8 @@ impl HolderStage {
     }
 
     /// An ingest sends a chunk.
-    ///
-    /// `is_outbound` and `is_batched` are those of `PeerMessage::Store`.
-    pub fn on_store(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: CoreAddress,
-        (object, is_outbound, is_batched): (ObjectId, bool, bool),
-        offset: u64,
-        body: Body,
-    ) {
+    pub fn on_store(&mut self, cx: &mut Context<'_>, from: CoreAddress, request: StoreRequest, body: Body) {
+        let StoreRequest { object, offset, is_outbound, is_batched } = request;
         let number = (offset / CHUNK_BYTES_MAX as u64) as u32;
         if u64::from(body.length) != chunk_length(object.fingerprint.length, offset) {
             return cx.discard_body(DiscardReason::Malformed, body);
@@ -174,10 +177,12 @@ impl HolderStage {
         self.unpack(object.image, cx.now);
         if let Err((refusal, text)) = self.begin(cx, object, is_outbound) {
             cx.release(body.buf);
-            return self.refuse(cx, from, object, (refusal, text), is_outbound);
+            return self.refuse(cx, from, object, refusal, text, is_outbound);
         }
         let known = self.objects.get_mut(&object).expect("begun above");
-        (known.touched_us, known.ingest, known.is_batched) = (cx.now.mono.as_micros(), Some(from), is_batched);
+        known.touched_us = cx.now.mono.as_micros();
+        known.ingest = Some(from);
+        known.is_batched = is_batched;
         if known.chunks.len() > 1 {
             known.first_ingest.get_or_insert(from.node);
         }
@@ -202,7 +207,9 @@ impl HolderStage {
     pub fn on_store_query(&mut self, cx: &mut Context<'_>, from: CoreAddress, object: ObjectId) {
         self.unpack(object.image, cx.now);
         if let Some(known) = self.objects.get_mut(&object) {
-            (known.touched_us, known.ingest, known.is_queried) = (cx.now.mono.as_micros(), Some(from), true);
+            known.touched_us = cx.now.mono.as_micros();
+            known.ingest = Some(from);
+            known.is_queried = true;
             self.verify(cx, object);
             if self.objects.get(&object).is_some_and(StoredObject::is_verifying) {
                 return; // Answered when that is known.
@@ -235,7 +242,9 @@ impl HolderStage {
             self.scrub.turn(cx, &mut self.chunks, |slot| is_claimed(&self.objects, &self.packed, slot));
         }
         if Mutant::ConfirmBeforeSync.is_planted() {
-            self.chunks.in_flight().into_iter().for_each(|(id, slot)| self.confirm(cx, id, slot));
+            for (id, slot) in self.chunks.in_flight() {
+                self.confirm(cx, id, slot);
+            }
         }
     }
 
@@ -271,7 +280,7 @@ impl HolderStage {
                     object.image, sum.checksum, object.fingerprint.checksum
                 );
                 if let Some(ingest) = known.ingest {
-                    self.refuse(cx, ingest, object, (Refusal::DifferentBytes, text), false);
+                    self.refuse(cx, ingest, object, Refusal::DifferentBytes, text, false);
                 }
                 return self.drop_object(cx, object);
             }
@@ -301,7 +310,8 @@ impl HolderStage {
     }
 
     fn report_to_ingest(&self, cx: &mut Context<'_>, object: ObjectId) {
-        let (ObjectId { image, fingerprint }, known) = (object, &self.objects[&object]);
+        let ObjectId { image, fingerprint } = object;
+        let known = &self.objects[&object];
         // What a record names is whole, or becomes so.
         let is_claimed = known.claim != LogIndex(0);
         let length = fingerprint.length;
@@ -318,13 +328,16 @@ impl HolderStage {
         if !self.objects[&object].is_whole || leader == NodeId(0) {
             return;
         }
-        let (ObjectId { image, fingerprint }, incarnation) = (object, cx.view.incarnation);
+        let ObjectId { image, fingerprint } = object;
+        let incarnation = cx.view.incarnation;
         cx.send(CoreAddress { node: leader, core: CoreId(0) }, PeerMessage::Stored { image, fingerprint, incarnation });
     }
 
     /// Another leader is known: it does not know what is whole.
     pub fn on_leader_change(&mut self, cx: &mut Context<'_>) {
-        self.undecided.iter().for_each(|object| self.report_to_leader(cx, *object));
+        for object in &self.undecided {
+            self.report_to_leader(cx, *object);
+        }
     }
 
     /// A record names this core as holder of these bytes.
@@ -347,7 +360,9 @@ impl HolderStage {
             return self.repairs.set_priority(object, priority); // A walk repeats it.
         }
         self.to_pack.push(object);
-        (known.claim, known.is_whole, known.is_new_copy) = (index, false, is_new_copy);
+        known.claim = index;
+        known.is_whole = false;
+        known.is_new_copy = is_new_copy;
         // A new copy may count already, by a record that is not applied yet. So what was found of it is kept, and read again.
         for chunk in known.chunks.iter_mut().filter(|_| !is_new_copy && !was_corrupt) {
             if let StoredChunk::Unverified(slot) | StoredChunk::Verifying(slot) = *chunk {
@@ -390,7 +405,9 @@ impl HolderStage {
         let slots: Vec<Slot> =
             claimed.flat_map(|(_, known)| known.chunks.iter().filter_map(StoredChunk::slot)).collect();
         self.on_freed(cx, image, index);
-        slots.iter().for_each(|slot| self.chunks.drives.mark_erased(slot.extent));
+        for slot in &slots {
+            self.chunks.drives.mark_erased(slot.extent);
+        }
     }
 
     /// Something was erased, at the latest by this record.
@@ -499,8 +516,11 @@ impl HolderStage {
             self.chunks.drives.on_tick(cx.view.enabled >= Version::BASE);
         }
         if self.claims_complete {
-            let bytes =
-                [self.image_bytes, self.image_bytes + self.siblings.image_bytes, self.chunks.drives.fullest_bytes()];
+            let bytes = StoredBytes {
+                core: self.image_bytes,
+                node: self.image_bytes + self.siblings.image_bytes,
+                fullest_drive: self.chunks.drives.fullest_bytes(),
+            };
             self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
         }
         let is_sorted_out = self.is_settled() && self.sweep.is_none() && !self.chunks.drives.is_loading();
@@ -661,13 +681,15 @@ impl HolderStage {
         cx: &mut Context<'_>,
         to: CoreAddress,
         object: ObjectId,
-        (refusal, text): (Refusal, String),
+        refusal: Refusal,
+        text: String,
         is_outbound: bool,
     ) {
         let ObjectId { image, fingerprint } = object;
-        let (refusal, text) = match refusal == Refusal::NoSpace && !self.is_settled() {
-            true => (Refusal::NotReady, "the node does not know its free space yet; try again".to_owned()),
-            false => (refusal, text),
+        let (refusal, text) = if refusal == Refusal::NoSpace && !self.is_settled() {
+            (Refusal::NotReady, "the node does not know its free space yet; try again".to_owned())
+        } else {
+            (refusal, text)
         };
         let may_go_elsewhere = refusal == Refusal::NoSpace && !(is_outbound && self.is_half_full());
         let bytes = blocks_of_image(fingerprint.length) * BLOCK_BYTES as u64;
@@ -731,9 +753,10 @@ impl HolderStage {
             if self.undecided.contains(&object) {
                 let text = format!("no space: node {} has no room for another chunk file", cx.me.node);
                 let may_defragment = self.chunks.drives.may_defragment();
-                let refusal = if may_defragment { defragmenting_refusal(cx.me.node) } else { (Refusal::NoSpace, text) };
+                let (refusal, text) =
+                    if may_defragment { defragmenting_refusal(cx.me.node) } else { (Refusal::NoSpace, text) };
                 if let Some(ingest) = self.objects[&object].ingest {
-                    self.refuse(cx, ingest, object, refusal, false);
+                    self.refuse(cx, ingest, object, refusal, text, false);
                 }
                 if !self.may_be_claimed(object) {
                     self.drop_object(cx, object);

@@ -73,7 +73,8 @@ impl IngestStage {
     pub fn on_begin(
         &mut self,
         cx: &mut Context<'_>,
-        (conn, quota_owner): (ConnId, QuotaOwner),
+        conn: ConnId,
+        quota_owner: QuotaOwner,
         begin: Begin,
         denied: Option<(Refusal, String)>,
         quotas: &mut Quotas,
@@ -106,9 +107,10 @@ impl IngestStage {
         let is_over = self.uploads.len() >= UPLOADS_PER_CLIENT_MAX
             && self.uploads.values().filter(|upload| upload.quota_owner == quota_owner).count()
                 >= UPLOADS_PER_CLIENT_MAX;
-        let busy = match is_over {
-            true => Some(format!("more than {UPLOADS_PER_CLIENT_MAX} uploads from one client; wait for some")),
-            false => quotas.begin(quota_owner, cx.now.mono.as_micros()),
+        let busy = if is_over {
+            Some(format!("more than {UPLOADS_PER_CLIENT_MAX} uploads from one client; wait for some"))
+        } else {
+            quotas.begin(quota_owner, cx.now.mono.as_micros())
         };
         if let Some(text) = busy {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
@@ -159,7 +161,9 @@ impl IngestStage {
         {
             cx.lanes.on_advanced(holder.address, upload.started_us);
         }
-        objects.iter().for_each(|object| self.batcher.on_complete(holder, *object, cx.view.copies));
+        for object in objects {
+            self.batcher.on_complete(holder, *object, cx.view.copies);
+        }
     }
 
     /// Another leader is known.
@@ -195,7 +199,8 @@ impl IngestStage {
         cx: &mut Context<'_>,
         from: CoreAddress,
         object: ObjectId,
-        (refusal, text): (Refusal, String),
+        refusal: Refusal,
+        text: String,
         other_core: Option<CoreId>,
     ) {
         let Some(upload) = find(&mut self.uploads, object) else { return cx.discard(DiscardReason::Outdated) };
@@ -248,7 +253,9 @@ impl IngestStage {
     /// Bytes that each client has under way.
     pub fn bytes_in_flight(&self) -> BTreeMap<QuotaOwner, u64> {
         let mut bytes = BTreeMap::new();
-        self.uploads.values().for_each(|upload| *bytes.entry(upload.quota_owner).or_default() += upload.bytes());
+        for upload in self.uploads.values() {
+            *bytes.entry(upload.quota_owner).or_default() += upload.bytes();
+        }
         bytes
     }
 
@@ -306,7 +313,9 @@ impl IngestStage {
 
     /// A node cannot be reached: other nodes take its copies at once.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        self.uploads.values_mut().for_each(|upload| _ = upload.on_node_unavailable(cx, node));
+        for upload in self.uploads.values_mut() {
+            upload.on_node_unavailable(cx, node);
+        }
     }
 
     /// The nodes that owe an answer about an upload.
@@ -326,7 +335,9 @@ impl IngestStage {
             cx.view.ring.member(cx.me.node).map_or(1, data_cores),
             sent.flat_map(|upload| upload.late_holders(&self.batcher).map(|node| (node, upload.sender_turn_us))),
         );
-        self.uploads.values_mut().for_each(|upload| upload.add_replicas(cx));
+        for upload in self.uploads.values_mut() {
+            upload.add_replicas(cx);
+        }
         self.replace_holders(cx);
         self.retransmits.on_tick(cx, &mut self.uploads, idle_us);
         for upload in self.uploads.values_mut() {
@@ -375,13 +386,17 @@ impl IngestStage {
         let mut left = BTreeSet::new();
         for node in down {
             for upload in self.uploads.values_mut() {
-                left.extend(upload.on_node_unavailable(cx, node).then_some(node));
+                if upload.on_node_unavailable(cx, node) {
+                    left.insert(node);
+                }
             }
         }
         let silent = BTreeSet::from_iter(self.uploads.values().flat_map(|upload| upload.unresponsive_holders(cx)));
         for node in silent {
             cx.lanes.suspect(node, Suspicion::Unresponsive, cx.now);
-            self.uploads.values_mut().for_each(|upload| upload.on_node_unresponsive(cx, node));
+            for upload in self.uploads.values_mut() {
+                upload.on_node_unresponsive(cx, node);
+            }
             left.insert(node);
         }
         // What waits for such a node keeps the credit that the client needs to send it again.
@@ -437,19 +452,19 @@ fn validate(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
         );
         return Some((Refusal::ImageTooLarge, text));
     }
-    (!view.has_leader).then(|| (Refusal::NoLeader, NO_LEADER_TEXT.to_owned()))
+    if !view.has_leader {
+        return Some((Refusal::NoLeader, NO_LEADER_TEXT.to_owned()));
+    }
+    None
 }
 
 fn is_same_image(one: &Begin, other: &Begin) -> bool {
-    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input, one.reuses_input, one.output)
-        == (
-            other.image,
-            other.fingerprint,
-            &other.description,
-            &other.receivers,
-            other.origin,
-            &other.input,
-            other.reuses_input,
-            other.output,
-        )
+    one.image == other.image
+        && one.fingerprint == other.fingerprint
+        && one.description == other.description
+        && one.receivers == other.receivers
+        && one.origin == other.origin
+        && one.input == other.input
+        && one.reuses_input == other.reuses_input
+        && one.output == other.output
 }

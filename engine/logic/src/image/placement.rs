@@ -64,7 +64,8 @@ impl HolderSelector<'_, '_> {
     /// Further holders, until there are `copies`: the homes of the receivers first, then the next nodes on the ring
     /// after the first home. They are in different zones if possible.
     pub fn select(mut self, copies: usize) -> Vec<CoreAddress> {
-        let (cx, ring) = (self.cx, &self.cx.view.ring);
+        let cx = self.cx;
+        let ring = &self.cx.view.ring;
         let mut found = Vec::new();
         for receiver in self.placement.receivers(self.begin) {
             if self.nodes.len() >= copies {
@@ -94,8 +95,11 @@ impl HolderSelector<'_, '_> {
         let member = view.ring.member(first_ingest).filter(|_| !self.nodes.contains(&first_ingest))?;
         let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != empty));
         let is_for_pool = self.placement.receivers(self.begin).iter().any(|name| view.pools.contains(name.as_str()));
-        (is_for_pool && self.suits_first_copy(member) && view.ring.is_in_other_zone(member, &others))
-            .then(|| self.core_on(member))
+        if is_for_pool && self.suits_first_copy(member) && view.ring.is_in_other_zone(member, &others) {
+            Some(self.core_on(member))
+        } else {
+            None
+        }
     }
 
     /// Another node that has room and can be reached.
@@ -135,9 +139,10 @@ impl HolderSelector<'_, '_> {
 
     /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes.
     fn ring_key<'r>(&self, receiver: &'r str) -> Cow<'r, str> {
-        match self.placement.is_spread || self.cx.view.pools.contains(receiver) {
-            true => self.begin.image.to_string().into(),
-            false => links::inbox_for(receiver, &self.begin.sender),
+        if self.placement.is_spread || self.cx.view.pools.contains(receiver) {
+            self.begin.image.to_string().into()
+        } else {
+            links::inbox_for(receiver, &self.begin.sender)
         }
     }
 

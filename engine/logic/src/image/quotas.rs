@@ -98,11 +98,11 @@ impl Quotas {
             (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, QuotaOwner::Conn(_)) => None,
             (RequestKind::Local | RequestKind::Query(_), _) => {
                 let is_allowed = self.quota(quota_owner).queries.take(now_us, QUERIES_PER_SECOND);
-                (!is_allowed).then(|| refused("questions", QUERIES_PER_SECOND))
+                if is_allowed { None } else { Some(refused("questions", QUERIES_PER_SECOND)) }
             }
             (RequestKind::Leader, QuotaOwner::Key(_)) => {
                 let is_allowed = self.quota(quota_owner).records.take(now_us, RECORDS_PER_SECOND);
-                (!is_allowed).then(|| refused("changes", RECORDS_PER_SECOND))
+                if is_allowed { None } else { Some(refused("changes", RECORDS_PER_SECOND)) }
             }
         }
     }
@@ -121,7 +121,11 @@ impl Quotas {
         }
         // As if it were refused: that is known only later.
         let is_allowed = quota.refusals.take(now_us, REFUSALS_PER_SECOND);
-        (!is_allowed).then(|| format!("more than {REFUSALS_PER_SECOND} refusals a second for one client; try again"))
+        if is_allowed {
+            None
+        } else {
+            Some(format!("more than {REFUSALS_PER_SECOND} refusals a second for one client; try again"))
+        }
     }
 
     /// An image was announced again, or in vain. Returns whether the client should rest.
@@ -171,7 +175,9 @@ impl Quotas {
     pub fn on_accepted(&mut self, quota_owner: QuotaOwner, bytes: u64) {
         if let Some(quota) = self.by_owner.get_mut(&quota_owner) {
             quota.abandoned = quota.abandoned.saturating_sub(bytes);
-            (0..SESSIONS_PER_IMAGE).for_each(|_| quota.records.refund(RECORDS_PER_SECOND));
+            for _ in 0..SESSIONS_PER_IMAGE {
+                quota.records.refund(RECORDS_PER_SECOND);
+            }
         }
     }
 
@@ -194,8 +200,9 @@ mod tests {
 
     #[test]
     fn one_client_cannot_ask_without_end_and_others_do_not_notice() {
-        let (mut quotas, busy, other) =
-            (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])), QuotaOwner::Key(KeyId([2; 32])));
+        let mut quotas = Quotas::default();
+        let busy = QuotaOwner::Key(KeyId([1; 32]));
+        let other = QuotaOwner::Key(KeyId([2; 32]));
         let allowed = |quotas: &mut Quotas, quota_owner, now_us, request: &ClientRequest| {
             (0..100_000).filter(|_| quotas.take(quota_owner, now_us, request.class().kind).is_none()).count() as u64
         };
@@ -211,7 +218,8 @@ mod tests {
 
     #[test]
     fn who_leaves_images_unfinished_must_finish_some_or_wait() {
-        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
+        let mut quotas = Quotas::default();
+        let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
         quotas.on_tick(0, 50_000, &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
         let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, 0).is_some();
         assert!(!is_full(&mut quotas));
@@ -227,7 +235,8 @@ mod tests {
 
     #[test]
     fn who_sends_only_what_is_refused_must_wait() {
-        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
+        let mut quotas = Quotas::default();
+        let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
         let most = 2 * REFUSALS_PER_SECOND;
         for _ in 0..3 * most {
             assert_eq!(quotas.begin(quota_owner, 0), None, "accepted images do not count");

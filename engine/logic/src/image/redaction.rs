@@ -17,8 +17,11 @@ pub(super) fn redacted(grant: Option<&Grant>, text: String) -> String {
 /// A sender may learn that an inbox is full, but not its limits and counts.
 fn without_limits(grant: &Grant, text: &str) -> Option<String> {
     let (name, rest) = quoted_name(text.strip_prefix("too much waits for ")?)?;
-    (rest.starts_with(" (") && !grant.may_read(name))
-        .then(|| format!("too much waits for {name:?}: it must receive some"))
+    if rest.starts_with(" (") && !grant.may_read(name) {
+        Some(format!("too much waits for {name:?}: it must receive some"))
+    } else {
+        None
+    }
 }
 
 /// A sender may learn that no rule of a route matches, but not which one nearly does.
@@ -26,14 +29,14 @@ fn without_rule(grant: &Grant, text: &str) -> Option<String> {
     let (head, rest) = text.split_once(", though rule ")?;
     let (route, _) = quoted_name(head.split_once("no rule of ")?.1)?;
     let (_, remedy) = rest.split_once(';')?;
-    (!grant.may_read(route)).then(|| format!("{head};{remedy}"))
+    if grant.may_read(route) { None } else { Some(format!("{head};{remedy}")) }
 }
 
 /// A receiver may learn that a route sends to it, but not the name of one that its key may neither read nor send to.
 fn without_route(grant: &Grant, text: &str) -> Option<String> {
     let (head, rest) = text.split_once("the route ")?;
     let (route, tail) = quoted_name(rest)?;
-    (!grant.may_read(route) && !grant.may_send_to(route)).then(|| format!("{head}a route{tail}"))
+    if !grant.may_read(route) && !grant.may_send_to(route) { Some(format!("{head}a route{tail}")) } else { None }
 }
 
 /// The name in quotes with which a text begins, and what follows it.

@@ -72,7 +72,9 @@ mod tests {
         assert_eq!(refusals.recent(300_000_000), [(Refusal::NoSpace, 2), (Refusal::NotPermitted, 1)]);
         assert_eq!(refusals.recent(310_000_000), [(Refusal::NotPermitted, 1)]);
         assert!(refusals.recent(370_000_000).is_empty());
-        (400..4000).for_each(|second| refusals.add(second * 1_000_000, Refusal::Busy, 1));
+        for second in 400..4000 {
+            refusals.add(second * 1_000_000, Refusal::Busy, 1);
+        }
         assert!(refusals.buckets.len() < 40, "also if nobody asks");
     }
 }

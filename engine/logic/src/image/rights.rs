@@ -51,7 +51,11 @@ pub(crate) fn check_right(grant: &Grant, right: Right<'_>) -> Option<String> {
     match right {
         Right::Any | Right::Redeem => None,
         Right::SendAs(sender) => {
-            (!grant.may_send_as(sender)).then(|| format!("the key {name:?} may not send as {sender:?}"))
+            if grant.may_send_as(sender) {
+                None
+            } else {
+                Some(format!("the key {name:?} may not send as {sender:?}"))
+            }
         }
         Right::Send(begin) => check_image(grant, begin),
         Right::SendTo(names) => names.iter().find(|name| !grant.may_send_to(name)).map(may_not_send_to),
@@ -73,7 +77,11 @@ pub(crate) fn check_right(grant: &Grant, right: Right<'_>) -> Option<String> {
         }
         Right::LookUp(wanted) if grant.may_send_to(wanted) => None, // See `visible_status`.
         Right::LookUp(wanted) | Right::Read(wanted) => {
-            (!grant.may_read(wanted)).then(|| unreadable_text(grant, wanted))
+            if grant.may_read(wanted) {
+                None
+            } else {
+                Some(unreadable_text(grant, wanted))
+            }
         }
         Right::Receive(wanted) | Right::Manage(wanted) if grant.may_receive(wanted) => None,
         Right::Receive(wanted) | Right::Manage(wanted) => check_right(grant, Right::Read(wanted)).or_else(|| {
@@ -85,9 +93,15 @@ pub(crate) fn check_right(grant: &Grant, right: Right<'_>) -> Option<String> {
         Right::Undo { pool, reviewer } => {
             check_right(grant, Right::Receive(pool)).or_else(|| check_right(grant, Right::SendAs(reviewer)))
         }
-        Right::Audit => (!grant.may_audit()).then(|| {
-            format!("only administrators and keys with --audit may read the trail, and the key {name:?} is neither")
-        }),
+        Right::Audit => {
+            if grant.may_audit() {
+                None
+            } else {
+                Some(format!(
+                    "only administrators and keys with --audit may read the trail, and the key {name:?} is neither"
+                ))
+            }
+        }
         Right::Administer => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
     }
 }
@@ -99,7 +113,13 @@ fn check_image(grant: &Grant, begin: &Begin) -> Option<String> {
         None => Right::SendTo(&begin.receivers),
     };
     check_right(grant, right).or_else(|| match begin.origin {
-        Some(_) => (!grant.is_for_link()).then(|| format!("the key {:?} may not send for a cluster", grant.name)),
+        Some(_) => {
+            if grant.is_for_link() {
+                None
+            } else {
+                Some(format!("the key {:?} may not send for a cluster", grant.name))
+            }
+        }
         None => check_right(grant, Right::SendAs(&begin.sender)),
     })
 }

@@ -15,7 +15,9 @@ fn names(patterns: &[&str]) -> Vec<String> {
 }
 
 fn grant(send_as: &[&str], send_to: &[&str], receive: &[&str]) -> Grant {
-    let (send_as, send_to, receive) = (names(send_as), names(send_to), names(receive));
+    let send_as = names(send_as);
+    let send_to = names(send_to);
+    let receive = names(receive);
     Grant { name: "x".into(), send_as, send_to, receive, ..Grant::default() }
 }
 
@@ -141,7 +143,10 @@ fn changes_of_the_cluster_are_only_for_administrators() {
 
 #[test]
 fn who_is_not_admitted_is_told_why() {
-    let (known, ended, gone, lost) = (KeyId([1; 32]), KeyId([2; 32]), KeyId([3; 32]), KeyId([4; 32]));
+    let known = KeyId([1; 32]);
+    let ended = KeyId([2; 32]);
+    let gone = KeyId([3; 32]);
+    let lost = KeyId([4; 32]);
     let some = |key| Grant { key, ..grant(&["*"], &["*"], &["*"]) };
     let all = [some(known), Grant { until_ms: 1000, ..some(ended) }, Grant { key: gone, ..Grant::default() }];
     let grants: BTreeMap<KeyId, Arc<Grant>> = all.into_iter().map(|grant| (grant.key, Arc::new(grant))).collect();

@@ -59,7 +59,8 @@ impl UnknownKeys {
         if self.waiting.is_empty() || now_us < self.next_query_us {
             return None;
         }
-        (self.round, self.next_query_us) = (self.round + 1, now_us + proto::time::micros(UNKNOWN_KEY_QUERY_INTERVAL));
+        self.round += 1;
+        self.next_query_us = now_us + proto::time::micros(UNKNOWN_KEY_QUERY_INTERVAL);
         Some(self.round)
     }
 

@@ -69,9 +69,9 @@ impl LagMeter {
 
     /// The lag since the last call. Writes that are under way count with their age.
     pub fn take(&mut self, now: Now) -> CoreLag {
-        self.writing
-            .values()
-            .for_each(|write| self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us));
+        for write in self.writing.values() {
+            self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us);
+        }
         let written_bytes = std::mem::take(&mut self.written_bytes);
         CoreLag { ticks_us: self.ticks.take_us(), writes_us: self.writes.take_us(), written_bytes }
     }
@@ -116,7 +116,9 @@ mod tests {
 
     fn of_ticks(times_ms: &[u64]) -> u64 {
         let mut lag = LagMeter::default();
-        times_ms.iter().for_each(|ms| lag.on_input(&Input::Tick, at(*ms)));
+        for ms in times_ms {
+            lag.on_input(&Input::Tick, at(*ms));
+        }
         lag.take(at(times_ms[times_ms.len() - 1])).ticks_us
     }
 
@@ -124,7 +126,9 @@ mod tests {
     fn of_writes(bytes: u64, ends_ms: impl Iterator<Item = u64> + Clone) -> u64 {
         let mut lag = LagMeter::default();
         let writes = (0..).map(Ticket).zip(ends_ms);
-        writes.clone().for_each(|(ticket, _)| lag.begin(ticket, bytes, at(0)));
+        for (ticket, _) in writes.clone() {
+            lag.begin(ticket, bytes, at(0));
+        }
         for (ticket, ms) in writes.filter(|(_, ms)| *ms <= 500) {
             lag.on_input(&Input::ChunkWritten { ticket }, at(ms));
         }

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn only_a_stored_image_or_time_clears_a_silent_holder() {
-        let (node, now) = (NodeId(2), Now::default());
+        let node = NodeId(2);
+        let now = Now::default();
         let mut lanes = Lanes::default();
         lanes.suspect(node, Suspicion::Unavailable, now);
         lanes.on_message(node);

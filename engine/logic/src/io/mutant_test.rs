@@ -109,7 +109,9 @@ fn admit(state: &State, proposer: &mut Proposer, out: &mut Vec<Effect>, intent: 
 /// The leader's answers when a sender wants bytes with checksum 1 accepted and these nodes have bytes with these
 /// checksums, and how many records it proposes.
 fn answers(stored: &[(u64, u64)]) -> (Vec<LeaderReply>, usize) {
-    let (state, mut admission, mut out) = (founded(), Proposer::default(), Vec::new());
+    let state = founded();
+    let mut admission = Proposer::default();
+    let mut out = Vec::new();
     admit(&state, &mut admission, &mut out, intent(1));
     for &(node, checksum) in stored {
         let fingerprint = Fingerprint { checksum, ..intent(1).fingerprint };
@@ -216,7 +218,9 @@ fn leader_takes_too_few_or_different_copies_or_answers_too_early() {
 #[test]
 fn image_is_accepted_in_the_session_of_somebody_else() {
     let is_refused = || {
-        let (state, mut admission, mut out) = (founded(), Proposer::default(), Vec::new());
+        let state = founded();
+        let mut admission = Proposer::default();
+        let mut out = Vec::new();
         admit(&state, &mut admission, &mut out, intent(2));
         !out.is_empty()
     };
@@ -227,7 +231,8 @@ fn image_is_accepted_in_the_session_of_somebody_else() {
 #[test]
 fn lost_proposal_is_answered_by_what_took_its_place() {
     for (mutant, expected) in [(Mutant::None, false), (Mutant::AnswerByIndex, true)] {
-        let (mut admission, mut out) = (Proposer::default(), Vec::new());
+        let mut admission = Proposer::default();
+        let mut out = Vec::new();
         admission.propose(Some((CoreAddress::default(), RequestId(1))), ready(1, &[InboxId(2)]));
         admission.turn(&mut out, (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(5))));
         let applied = ApplyOutcome::Registered(InboxId(5));

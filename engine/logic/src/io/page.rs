@@ -58,7 +58,9 @@ impl<const N: usize> PackedPage<N> {
         }
         let mut page = PackedPage::zeroed(bases, widths, rows.len());
         page.stamp = stamp;
-        rows.iter().enumerate().for_each(|(at, row)| page.write(at, row));
+        for (at, row) in rows.iter().enumerate() {
+            page.write(at, row);
+        }
         page
     }
 
@@ -143,7 +145,8 @@ impl<const N: usize> PackedPage<N> {
             self.drop_head();
             self.bytes.reserve_exact(self.stride + SPARE_BYTES.max(self.bytes.len() / 8));
         }
-        let (start, length) = (self.start(at), self.bytes.len());
+        let start = self.start(at);
+        let length = self.bytes.len();
         self.bytes.resize(length + self.stride, 0);
         self.bytes.copy_within(start..length - PADDING, start + self.stride);
         self.rows += 1;

@@ -145,7 +145,8 @@ impl LeaderRequests {
 
     /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
     pub fn defer(&mut self, now: Now, purpose: LeaderCallPurpose, body: LeaderRequest) -> RequestId {
-        let (request, opened_us) = (self.next_id(), now.mono.as_micros());
+        let request = self.next_id();
+        let opened_us = now.mono.as_micros();
         self.open.insert(
             request,
             Box::new(LeaderCall { purpose, body, author: None, opened_us, sent_us: opened_us, is_sent: false }),
@@ -180,7 +181,8 @@ impl LeaderRequests {
     /// The intent of an open request. It counts as sent.
     pub fn for_batch(&mut self, now: Now, request: RequestId) -> Option<&Intent> {
         let open = self.open.get_mut(&request)?;
-        (open.sent_us, open.is_sent) = (now.mono.as_micros(), true);
+        open.sent_us = now.mono.as_micros();
+        open.is_sent = true;
         if let LeaderRequest::Intent(intent) = &open.body { Some(intent) } else { None }
     }
 
@@ -273,7 +275,9 @@ mod tests {
 
     #[test]
     fn a_lost_request_is_repeated_until_it_is_answered() {
-        let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
+        let mut requests = LeaderRequests::default();
+        let mut out = Vec::new();
+        let me = CoreAddress::default();
         requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
         assert_eq!(out.len(), 1);
         assert!(
@@ -289,8 +293,9 @@ mod tests {
 
     #[test]
     fn an_answer_to_a_request_from_before_the_restart_is_ignored() {
-        let (mut before, mut after, me) =
-            (LeaderRequests::new(7 << 40), LeaderRequests::new(9 << 40), CoreAddress::default());
+        let mut before = LeaderRequests::new(7 << 40);
+        let mut after = LeaderRequests::new(9 << 40);
+        let me = CoreAddress::default();
         for requests in [&mut before, &mut after] {
             requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut Vec::new());
         }
@@ -300,7 +305,9 @@ mod tests {
 
     #[test]
     fn a_clients_request_ends_at_its_deadline() {
-        let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
+        let mut requests = LeaderRequests::default();
+        let mut out = Vec::new();
+        let me = CoreAddress::default();
         let purpose = LeaderCallPurpose::Client { conn: ConnId(4), request: RequestId(9) };
         requests.submit(me, at(0), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
         assert_eq!(

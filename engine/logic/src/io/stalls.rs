@@ -80,7 +80,9 @@ mod tests {
         let mut stalls = StallDetector::default();
         for progress in looks {
             stalls.begin_check();
-            progress.into_iter().for_each(|progress| stalls.observe((), progress));
+            if let Some(progress) = progress {
+                stalls.observe((), progress);
+            }
         }
         stalls
     }

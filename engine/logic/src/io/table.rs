@@ -71,9 +71,10 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
                 Ok(at) | Err(at) => page.rows(at..page.len()).find(|row| stops_at(row, row)),
             }
         };
-        let row = match is_backwards {
-            true => self.pages.range(..=from).rev().find_map(in_page),
-            false => self.pages.range(self.fence_of(from).unwrap_or(from)..).find_map(in_page),
+        let row = if is_backwards {
+            self.pages.range(..=from).rev().find_map(in_page)
+        } else {
+            self.pages.range(self.fence_of(from).unwrap_or(from)..).find_map(in_page)
         };
         row.as_ref().map(key_of)
     }
@@ -159,7 +160,9 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
     pub fn push_page(&mut self, bytes: &[u8]) -> Option<(u64, Vec<[u64; N]>)> {
         let mut page = PackedPage::decode(bytes)?;
         let rows = page.unpack();
-        rows.iter().for_each(|row| page.update_maxima(row));
+        for row in &rows {
+            page.update_maxima(row);
+        }
         let last = self.pages.last_key_value().map(|(_, last)| last.row::<K>(last.len() - 1));
         if !last.into_iter().chain(rows.iter().map(key_of)).is_sorted_by(|one, next| one < next) {
             return None;
@@ -286,8 +289,12 @@ mod tests {
     #[test]
     fn scattered_survivors_share_pages() {
         let mut table = PackedTable::<1, 1>::default();
-        (0..50_000).for_each(|key| _ = table.insert([key]));
-        (0..50_000).filter(|key| key % 50 != 0).for_each(|key| _ = table.remove([key]));
+        for key in 0..50_000 {
+            table.insert([key]);
+        }
+        for key in (0..50_000).filter(|key| key % 50 != 0) {
+            table.remove([key]);
+        }
         assert!(table.pages.len() <= 4, "{}", table.pages.len());
     }
 

@@ -87,7 +87,9 @@ impl View {
         let is_hidden = |has_leader: &&mut NodeContact| {
             self.has_leader && has_leader.up && self.unreachable.contains(&has_leader.node)
         };
-        guide.contacts.iter_mut().filter(is_hidden).for_each(|has_leader| has_leader.address.clear());
+        for has_leader in guide.contacts.iter_mut().filter(is_hidden) {
+            has_leader.address.clear();
+        }
         guide
     }
 

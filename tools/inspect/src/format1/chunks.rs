@@ -74,10 +74,12 @@ impl OldImageBytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         while !buffer.is_empty() {
-            let ((path, start), within) = (&self.chunks[(offset / CHUNK_BYTES) as usize], offset % CHUNK_BYTES);
+            let (path, start) = &self.chunks[(offset / CHUNK_BYTES) as usize];
+            let within = offset % CHUNK_BYTES;
             let (part, rest) = buffer.split_at_mut(buffer.len().min((CHUNK_BYTES - within) as usize));
             File::open(path)?.read_exact_at(part, start + within)?;
-            (offset, buffer) = (offset + part.len() as u64, rest);
+            offset += part.len() as u64;
+            buffer = rest;
         }
         Ok(())
     }
@@ -125,7 +127,9 @@ impl OldChunks {
         if copies.len() as u64 != image.length.div_ceil(CHUNK_BYTES) {
             return Ok(None);
         }
-        copies.values_mut().for_each(|copies| copies.sort_by_key(|chunk| chunk.birth));
+        for copies in copies.values_mut() {
+            copies.sort_by_key(|chunk| chunk.birth);
+        }
         let stores: BTreeSet<usize> = chunks.iter().map(|chunk| self.files[chunk.file].store).collect();
         for (store, is_last) in stores.into_iter().flat_map(|store| [(store, true), (store, false)]) {
             let pick = |copies: &Vec<OldChunk>| {
@@ -147,7 +151,8 @@ impl OldChunks {
         picked: &[OldChunk],
         copies: &BTreeMap<u64, Vec<OldChunk>>,
     ) -> Result<Option<OldImageBytes>, Error> {
-        let (mut chunks, mut buffer) = (Vec::new(), Vec::new());
+        let mut chunks = Vec::new();
+        let mut buffer = Vec::new();
         'chunks: for wanted in picked {
             buffer.resize(wanted.length as usize, 0);
             for copy in copies[&wanted.number].iter().filter(|copy| copy.crc64 == wanted.crc64) {
@@ -171,7 +176,8 @@ impl OldChunks {
         if let Some(headers) = &*headers {
             return Ok(headers.clone());
         }
-        let (mut found, mut header) = (ChunkIndex::new(), [0; CHUNK_HEADER_BYTES]);
+        let mut found = ChunkIndex::new();
+        let mut header = [0; CHUNK_HEADER_BYTES];
         for (file, OldChunkFile { path, .. }) in self.files.iter().enumerate() {
             let Some(opened) = directory::open(path)? else { continue };
             for block in 0..FILE_BLOCKS {
@@ -197,7 +203,8 @@ fn parse_slot(slot: &[u8], file: usize, block: usize) -> Option<((u64, u64), Old
     if !slot.starts_with(b"SLT1") || u32_at(slot, 4)? != crc32fast::hash(&slot[8..]) {
         return None;
     }
-    let (number, length) = (u32_at(slot, 24)?.into(), u32_at(slot, 28)?);
+    let number = u32_at(slot, 24)?.into();
+    let length = u32_at(slot, 28)?;
     Some((
         pair(&slot[8..])?,
         OldChunk { number, length, crc64: u64_at(slot, 48)?, birth: u64_at(slot, 56)?, file, block },
@@ -208,6 +215,7 @@ fn parse_header(header: &[u8], file: usize, block: usize) -> Option<((u64, u64),
     if !is_whole(header, b"HELIOCH1") {
         return None;
     }
-    let (number, length) = (u64_at(header, 24)? / CHUNK_BYTES, u32_at(header, 32)?);
+    let number = u64_at(header, 24)? / CHUNK_BYTES;
+    let length = u32_at(header, 32)?;
     Some((pair(&header[8..])?, OldChunk { number, length, crc64: u64_at(header, 40)?, birth: 0, file, block }))
 }

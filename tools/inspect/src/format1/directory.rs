@@ -97,7 +97,8 @@ impl OldDirectory {
 
 /// Cluster and nonce, and the rest of a member's identity.
 fn parse_identity(bytes: &[u8], is_repairing_log: bool) -> Option<((u128, u128), OldMember)> {
-    let (members, voters) = (usize::from(u16_at(bytes, 64)?), usize::from(u16_at(bytes, 66)?));
+    let members = usize::from(u16_at(bytes, 64)?);
+    let voters = usize::from(u16_at(bytes, 66)?);
     let voters = (0..voters).map(|voter| u64_at(bytes, 68 + 26 * members + 8 * voter)).collect::<Option<_>>()?;
     let member = OldMember { node: u64_at(bytes, 16)?, incarnation: u32_at(bytes, 44)?, voters, is_repairing_log };
     Some(((u128_at(bytes, 48)?, u128_at(bytes, 24)?), member))

@@ -134,7 +134,8 @@ impl OldLogs {
 
     fn merged_upto(&self, last: EntryId, committed: u64) -> MergedEntries<'_> {
         let mut payloads = BTreeMap::new();
-        let (mut after, mut term_before) = (last, None);
+        let mut after = last;
+        let mut term_before = None;
         for (&index, terms) in self.entries.range(..=last.index).rev() {
             let found = match term_before.filter(|_| index + 1 == after.index) {
                 Some(term) => terms.get_key_value(&term),
@@ -142,7 +143,8 @@ impl OldLogs {
                 None => terms.get_key_value(&after.term).or_else(|| terms.iter().find(|(_, known)| known.is_committed)),
             };
             let Some((&term, known)) = found else { continue };
-            (after, term_before) = (EntryId { term, index }, known.term_before);
+            after = EntryId { term, index };
+            term_before = known.term_before;
             payloads.extend(known.payload.as_deref().map(|payload| (index, payload)));
         }
         let count = last.index.max(committed) - self.base.index - payloads.len() as u64;
@@ -226,7 +228,8 @@ impl<'a> OldSegment<'a> {
         // Every entry repeats the signature, so a damaged header loses nothing.
         let at = if sector(bytes, b"HELIOSEG").is_some() { 24 } else { SECTOR_BYTES + 8 };
         let signature = u64_at(bytes, at).filter(|signature| *signature != 0)?.to_le_bytes();
-        let (cluster, nonce) = (directory.cluster.to_le_bytes(), directory.nonce.to_le_bytes());
+        let cluster = directory.cluster.to_le_bytes();
+        let nonce = directory.nonce.to_le_bytes();
         let seed = crc32fast::hash(&[&cluster[..], &nonce, &number.to_le_bytes(), &signature].concat());
         Some(OldSegment { number, signature, seed, bytes })
     }
@@ -266,7 +269,8 @@ mod tests {
     fn check(texts: &[&str], expected: &str) {
         let mut logs = OldLogs::after(EntryId::default());
         for text in texts {
-            let (mut scan, mut round) = (OldLogScan::default(), 0);
+            let mut scan = OldLogScan::default();
+            let mut round = 0;
             for word in text.split(' ') {
                 round += u64::from(!word.contains('+'));
                 let numbers = word.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
@@ -275,7 +279,8 @@ mod tests {
                     continue;
                 };
                 let bytes = [term as u8];
-                let (id, payload) = (EntryId { term, index }, (!word.contains('!')).then_some(&bytes[..]));
+                let id = EntryId { term, index };
+                let payload = (!word.contains('!')).then_some(&bytes[..]);
                 let begins_round = !word.contains('+');
                 logs.take(
                     &mut scan,

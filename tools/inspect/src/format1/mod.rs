@@ -103,7 +103,8 @@ fn minority(
 ) -> Option<OldClusterGap> {
     let members = || directories.iter().zip(endings).filter_map(|(dir, end)| Some((dir, dir.member.as_ref()?, *end)));
     let voters = members().next().map(|(_, member, _)| member.voters.clone()).unwrap_or_default();
-    let (mut found, mut whole) = (BTreeSet::new(), BTreeSet::new());
+    let mut found = BTreeSet::new();
+    let mut whole = BTreeSet::new();
     for (directory, member, ending) in members() {
         let path = directory.path.display();
         if member.incarnation < state.incarnation_of(member.node) {
@@ -112,7 +113,9 @@ fn minority(
             warnings.push(format!("{path}: its log has lost its last entries"));
         } else if voters.contains(&member.node) {
             found.insert(member.node);
-            whole.extend((ending == LogEnding::Whole).then_some(member.node));
+            if ending == LogEnding::Whole {
+                whole.insert(member.node);
+            }
         }
     }
     let needed = voters.len() / 2 + 1;

@@ -47,7 +47,9 @@ fn parse(cluster: u128, mut read: impl FnMut(u64, usize) -> Option<Vec<u8>>) -> 
     let header = sector(&header, b"HELIOSNP").filter(|header| u128_at(header, 32) == Some(cluster))?;
     let last = EntryId { index: u64_at(header, 16)?, term: u64_at(header, 24)? };
     let seed = u32_at(header, SECTOR_BYTES - 4)?;
-    let (mut state, mut offset, mut number) = (OldState::from_index(last.index), SECTOR_BYTES as u64, 0);
+    let mut state = OldState::from_index(last.index);
+    let mut offset = SECTOR_BYTES as u64;
+    let mut number = 0;
     loop {
         let length = Some(u32_at(&read(offset, 8)?, 4)? as usize).filter(|length| *length <= PAYLOAD_BYTES_MAX)?;
         let piece = read(offset, PIECE_HEADER_BYTES + length)?;

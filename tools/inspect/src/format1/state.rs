@@ -112,13 +112,14 @@ impl OldState {
     pub fn add_piece(&mut self, bytes: &[u8]) -> Option<()> {
         let piece = FlatTable::root(bytes)?;
         if let Some(head) = piece.table(0) {
-            (self.image_bytes_max, self.time_ms) = (Some(head.u64(2)?), head.u64(3)?);
+            self.image_bytes_max = Some(head.u64(2)?);
+            self.time_ms = head.u64(3)?;
             for member in head.table(4)?.tables(1)? {
                 self.incarnations.insert(member.u64(0)?, member.u32(1)?);
             }
         }
         for inbox in piece.tables(1)? {
-            self.register(inbox.u64(0)?, inbox.text(1)?, (inbox.u64(2)?, inbox.u64(3)?));
+            self.register(inbox.u64(0)?, inbox.text(1)?, inbox.u64(2)?, inbox.u64(3)?);
         }
         for session in piece.tables(2)? {
             self.open_session(session.u64(0)?, session.text(1)?, session.u64(2)?, session.u64(3)?);
@@ -150,7 +151,7 @@ impl OldState {
         let body = record.table(2)?;
         match record.inline(1)?.first()? {
             1 => self.image_bytes_max = self.image_bytes_max.or(body.u64(3)),
-            2 => self.register(index, body.text(0)?, (0, 0)),
+            2 => self.register(index, body.text(0)?, 0, 0),
             3 => self.open_session(index, body.text(0)?, 1, self.time_ms),
             4 => self.make_ready(index, body)?,
             // After a gap, places may have shifted, and an acknowledgement would remove the wrong images.
@@ -188,7 +189,7 @@ impl OldState {
         self.queues.into_iter().map(inbox).collect()
     }
 
-    fn register(&mut self, id: u64, name: &str, (acked, acked_record): (u64, u64)) {
+    fn register(&mut self, id: u64, name: &str, acked: u64, acked_record: u64) {
         if !self.names.contains_key(name) {
             self.names.insert(name.to_owned(), id);
             self.queues.insert(id, OldQueue { name: name.to_owned(), acked, acked_record, records: VecDeque::new() });
@@ -201,7 +202,9 @@ impl OldState {
 
     /// A record that was refused, or that repeats another, changes nothing.
     fn make_ready(&mut self, index: u64, body: FlatTable<'_>) -> Option<()> {
-        let (id @ (session_id, sequence), fingerprint, low_water) = (body.pair(3)?, body.pair(4)?, body.u64(5)?);
+        let id @ (session_id, sequence) = body.pair(3)?;
+        let fingerprint = body.pair(4)?;
+        let low_water = body.u64(5)?;
         let mut receivers = body.numbers(1)?;
         if self.has_gap {
             self.make_up(session_id, &receivers);
@@ -225,7 +228,8 @@ impl OldState {
         if receivers.is_empty() {
             return Some(());
         }
-        (session.used_ms, session.low_water) = (self.time_ms, low_water);
+        session.used_ms = self.time_ms;
+        session.low_water = low_water;
         session.images = session.images.split_off(&low_water);
         let known = session.images.entry(sequence).or_insert(OldSessionImage { fingerprint, ready: Vec::new() });
         known.ready.extend(receivers.iter().map(|inbox| (*inbox, index)));
@@ -240,7 +244,7 @@ impl OldState {
         }
         for &inbox in receivers {
             if !self.queues.contains_key(&inbox) {
-                self.register(inbox, &format!("unknown-{inbox}"), (0, 0));
+                self.register(inbox, &format!("unknown-{inbox}"), 0, 0);
             }
         }
     }
@@ -260,7 +264,10 @@ impl OldState {
                 left += 1;
             }
         }
-        self.undelivered.insert(record, OldUndelivered { image, receivers, holders, left }).is_none().then_some(())
+        match self.undelivered.insert(record, OldUndelivered { image, receivers, holders, left }) {
+            Some(_duplicate) => None,
+            None => Some(()),
+        }
     }
 
     fn acknowledge(&mut self, upto: &[(u64, u64)]) -> Option<()> {

@@ -97,7 +97,8 @@ impl LiveSegment {
 
     /// Whether the segment still has this entry as it was shown.
     pub fn holds(&mut self, shown: &ShownEntry) -> io::Result<bool> {
-        let (start, end) = (shown.offset as usize, shown.next as usize);
+        let start = shown.offset as usize;
+        let end = shown.next as usize;
         self.tail.read(start, end - start)?;
         let reader = self.reader();
         Ok(reader.entry(shown.offset).is_ok_and(|found| self.identify(&found) == *shown))

@@ -17,7 +17,7 @@ use proto::record::Record;
 /// The record of an entry: none if it has none, an error if this program cannot decode it.
 pub fn record_of(found: &DecodedEntry<'_>) -> Option<Result<Record, String>> {
     let is_record = found.header.kind == EntryKind::Record && !found.payload.is_empty();
-    is_record.then(|| decode_record(found.payload).map_err(|error| error.to_string()))
+    if is_record { Some(decode_record(found.payload).map_err(|error| error.to_string())) } else { None }
 }
 
 /// The id that a forward gets if it counts.

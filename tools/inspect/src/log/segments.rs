@@ -50,7 +50,9 @@ impl LogFolder {
         fs::read_dir(&folder).map_err(|error| unreadable(&folder, &error))?;
         let mut log = LogFolder::from_folder(&folder);
         if log.segments.is_empty() {
-            log.faults.iter().for_each(FileFault::warn);
+            for fault in &log.faults {
+                fault.warn();
+            }
             return Err(no_segment(path));
         }
         log.error = log.error.or(error);
@@ -78,7 +80,9 @@ impl LogFolder {
         let age = fs::metadata(&ring_path).ok().and_then(|found| found.modified().ok()?.elapsed().ok());
         let is_busy = log.is_live && age.is_none_or(|age| age < QUIET);
         let files = only.map_or_else(|| log.list(), |file| vec![file.to_owned()]);
-        files.iter().for_each(|file| log.open(file));
+        for file in &files {
+            log.open(file);
+        }
         log.segments.sort_by_key(|segment| segment.header.segment);
 
         let rounds_of = |store| Rounds::new(ring.as_deref().unwrap_or_default(), store);
@@ -88,7 +92,9 @@ impl LogFolder {
         let newest = records.filter(|record| !record.is_void()).max_by_key(|record| record.round);
         let written = newest.map(|record| if is_busy { record.start } else { record.end });
         if log.is_live {
-            log.segments.iter_mut().for_each(|segment| segment.writing_from = written);
+            for segment in &mut log.segments {
+                segment.writing_from = written;
+            }
         }
         let last_needed = log.check_segments(written);
         let last = log.segments.last().map(|segment| segment.header.segment);

@@ -127,7 +127,9 @@ impl SalvagedChunks {
         };
         let mut outcome = files::fill(&file, TABLE_OFFSET, buffer);
         let table = entries_in(buffer).filter_map(|(bytes, block)| decode(bytes, block));
-        table.for_each(|slot| self.add(&path, &slot));
+        for slot in table {
+            self.add(&path, &slot);
+        }
         let piece = &mut buffer[..PIECE_BYTES];
         let mut extent_end = 0;
         for first in (0..FILE_BLOCKS).step_by(PIECE_BYTES / BLOCK_BYTES) {
@@ -216,7 +218,7 @@ fn combine(choices: &[Vec<SalvagedChunk>], image: Fingerprint) -> Option<Vec<Sal
             checksum = crc64_combine(checksum, chunk.crc64, chunk_length(chunk.number, image.length) as u64);
             picked.push(chunk);
         }
-        (checksum == image.checksum).then(|| picked.into_iter().cloned().collect())
+        if checksum == image.checksum { Some(picked.into_iter().cloned().collect()) } else { None }
     })
 }
 

@@ -51,14 +51,17 @@ pub fn open_all(paths: &[PathBuf], in_use: InUsePolicy) -> Result<Vec<SalvageDir
     let mut drives = Vec::new();
     for owner in &all {
         for drive in owner.view.iter().flat_map(DataDirView::drive_paths) {
-            match owner.has_drive(&drive).then(|| SalvageDirectory::open(&drive, in_use)) {
-                Some(Ok(directory)) => drives.push(directory),
-                Some(Err(failure)) => warn!("warning: a drive of {} is left out: {failure}", owner.path.display()),
-                None => warn!(
+            if !owner.has_drive(&drive) {
+                warn!(
                     "warning: {} had a drive at {}: name it, too, unless you have",
                     owner.path.display(),
                     drive.display()
-                ),
+                );
+                continue;
+            }
+            match SalvageDirectory::open(&drive, in_use) {
+                Ok(directory) => drives.push(directory),
+                Err(failure) => warn!("warning: a drive of {} is left out: {failure}", owner.path.display()),
             }
         }
     }

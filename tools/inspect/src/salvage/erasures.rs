@@ -33,7 +33,9 @@ pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog, held: impl Iterator
         let counts = |index: &u64| *index > image.index && (*index > catalog.exact_upto || status.place.is_none());
         if let Some(index) = everywhere.get(&image.original) {
             recorded.insert(image.original);
-            catalog.erased.extend(counts(index).then(|| image.bytes()));
+            if counts(index) {
+                catalog.erased.insert(image.bytes());
+            }
         }
         // Its input may have lost its record, and no chunk tells of bytes that are overwritten.
         if image.lacks_owner

@@ -104,7 +104,9 @@ impl Estimate<'_> {
             RecordBody::Ready(ready) => {
                 let image = catalog.image_of(index, record, ready);
                 catalog.add(&image, DeliveryState::Doubtful);
-                self.open.range_mut(InboxCopyKey::range_of(image.object)).for_each(|(_, open)| open.is_rerouted = true);
+                for (_, open) in self.open.range_mut(InboxCopyKey::range_of(image.object)) {
+                    open.is_rerouted = true;
+                }
                 for &inbox in &ready.receivers {
                     self.count(inbox).last += 1;
                     let place = self.count(inbox).last;
@@ -121,7 +123,9 @@ impl Estimate<'_> {
             }
             RecordBody::Forward(forward) => {
                 self.forwards += 1;
-                forward.receivers.iter().for_each(|name| *self.forwards_to.entry(name.clone()).or_default() += 1);
+                for name in &forward.receivers {
+                    *self.forwards_to.entry(name.clone()).or_default() += 1;
+                }
             }
             RecordBody::ChangeHistory(change)
                 if matches!(change.body, HistoryAction::DeleteWaiting { .. }) || !change.erased().is_empty() =>

@@ -301,5 +301,9 @@ fn gap(
     let voters = || longest.ring.members().iter().filter(|member| member.voter);
     let found = voters().filter(is_here).count();
     let all = voters().count();
-    (found * 2 <= all).then(|| format!("the logs of only {found} of {all} voters are here with an intact end"))
+    if found * 2 <= all {
+        Some(format!("the logs of only {found} of {all} voters are here with an intact end"))
+    } else {
+        None
+    }
 }

@@ -57,7 +57,9 @@ impl SalvagedLog {
                 restore_header(&mut bytes, SegmentId(part.number), directory, &rounds);
             }
             if let Ok(reader) = SegmentReader::new(&bytes) {
-                reader.resync(0).for_each(|found| log.add(reader.header().segment, &found));
+                for found in reader.resync(0) {
+                    log.add(reader.header().segment, &found);
+                }
                 if reader.header().segment == log.next.segment {
                     let after = reader.entry(log.next.offset);
                     ends_in_damage =

@@ -28,7 +28,9 @@ pub fn replay(
         return replay(base, later, log, objects);
     }
     note_waiting(&mut catalog, &mut state);
-    later.pieces.iter().for_each(|piece| catalog.learn_piece(piece));
+    for piece in &later.pieces {
+        catalog.learn_piece(piece);
+    }
     estimate::run(&mut catalog, &state, log);
     rows::add(&mut catalog, later);
     for (index, record) in log.loose.iter().filter_map(|(index, entry)| Some((*index, entry.record()?))) {
@@ -43,8 +45,12 @@ pub fn replay(
 
 /// Notes every accepted image as finished. Returns false if a record must be of another history.
 fn apply_exactly(catalog: &mut SalvageCatalog, state: &mut State, log: &SalvagedLog) -> bool {
-    pieces_of(state).for_each(|piece| catalog.learn_piece(&piece));
-    state.stored_images().for_each(|row| note_row(catalog, state, &row));
+    for piece in pieces_of(state) {
+        catalog.learn_piece(&piece);
+    }
+    for row in state.stored_images() {
+        note_row(catalog, state, &row);
+    }
     for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
         let next = state.applied().0 + 1;
         match entry.record() {
@@ -77,7 +83,9 @@ fn apply_exactly(catalog: &mut SalvageCatalog, state: &mut State, log: &Salvaged
                 };
                 let rows =
                     changed.iter().flat_map(|&at| state.stored_image(at).into_iter().chain(state.stored_forwards(at)));
-                rows.for_each(|row| note_row(catalog, state, &row));
+                for row in rows {
+                    note_row(catalog, state, &row);
+                }
                 // That settles its ignored records, too, whose receivers an outdated route may have chosen.
                 if counts
                     && let RecordBody::Refused { image, fingerprint, .. }
@@ -122,7 +130,9 @@ fn note_waiting(catalog: &mut SalvageCatalog, state: &mut State) {
             status.state = DeliveryState::Finished;
         }
     }
-    pieces_of(state).for_each(|piece| catalog.learn_piece(&piece));
+    for piece in pieces_of(state) {
+        catalog.learn_piece(&piece);
+    }
     catalog.unregistered.extend(catalog.receivers.keys().filter(|inbox| state.inboxes().last_of(**inbox).is_none()));
     for row in state.stored_images() {
         let image = catalog.learn_row(&row);

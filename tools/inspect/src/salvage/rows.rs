@@ -11,7 +11,9 @@ pub fn add(catalog: &mut SalvageCatalog, later: &SnapshotFragments) {
     // Snapshots without pages have neither forwards nor history.
     for item in later.pieces.iter().flat_map(|piece| &piece.undelivered) {
         let image = Arc::new(RecordedImage::from_item(item));
-        catalog.damaged.extend(item.holders.is_empty().then_some(image.object));
+        if item.holders.is_empty() {
+            catalog.damaged.insert(image.object);
+        }
         catalog.add(&image, DeliveryState::Doubtful);
     }
     for row in &later.rows {

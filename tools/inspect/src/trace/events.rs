@@ -327,7 +327,9 @@ impl ImageTrace {
         if is_finished || !waiting.is_empty() || decided.is_some() {
             self.emit(&at, EventKind::Snapshot { waiting, decided, is_finished });
         }
-        rows.iter().for_each(|row| self.emit_row(&at, row));
+        for row in &rows {
+            self.emit_row(&at, row);
+        }
         self.emit_retention(&at);
     }
 
@@ -410,7 +412,9 @@ impl ImageTrace {
         if self.sender.is_none() {
             self.sender = self.names.sender_name(ready.image.session).map(str::to_owned);
         }
-        ready.routed.iter().for_each(|routed| self.emit_routes(at, routed));
+        if let Some(routed) = &ready.routed {
+            self.emit_routes(at, routed);
+        }
         let row = self.row_at(at);
         let holders = ready.holders.clone();
         self.open.push(OpenRecord {
@@ -427,7 +431,9 @@ impl ImageTrace {
             ..OpenRecord::default()
         });
         self.emit(at, EventKind::Ready { receivers, holders });
-        row.iter().for_each(|row| self.emit_row(at, row));
+        if let Some(row) = &row {
+            self.emit_row(at, row);
+        }
     }
 
     fn on_lost(&mut self, at: &LogLocation, lost: &HolderCopies, outcome: Option<ApplyOutcome>) {
@@ -442,7 +448,9 @@ impl ImageTrace {
                 events.push(EventKind::Lost { ready: open.index, holder: lost.holder, left: open.holders.clone() });
             }
         }
-        events.into_iter().for_each(|kind| self.emit(at, kind));
+        for kind in events {
+            self.emit(at, kind);
+        }
     }
 
     fn on_copied(&mut self, at: &LogLocation, copied: &HolderCopies, outcome: Option<ApplyOutcome>) {
@@ -455,7 +463,9 @@ impl ImageTrace {
             }
             events.push(EventKind::Copied { ready: open.index, holder: copied.holder, holders: open.holders.clone() });
         }
-        events.into_iter().for_each(|kind| self.emit(at, kind));
+        for kind in events {
+            self.emit(at, kind);
+        }
     }
 
     fn on_acked(&mut self, at: &LogLocation, upto: &[(InboxId, InboxSeq)], is_dropped: bool) {
@@ -466,9 +476,10 @@ impl ImageTrace {
                 match open.waiting[place].seq {
                     Some(seq) if upto >= seq => {
                         let receiver = open.waiting.remove(place);
-                        events.push(match is_dropped {
-                            true => EventKind::Dropped { receiver, upto },
-                            false => EventKind::Acked { receiver, upto },
+                        events.push(if is_dropped {
+                            EventKind::Dropped { receiver, upto }
+                        } else {
+                            EventKind::Acked { receiver, upto }
                         });
                     }
                     Some(_) => {}
@@ -480,6 +491,8 @@ impl ImageTrace {
                 }
             }
         }
-        events.into_iter().for_each(|kind| self.emit(at, kind));
+        for kind in events {
+            self.emit(at, kind);
+        }
     }
 }

@@ -40,10 +40,7 @@ pub fn merge<'a>(logs: &'a [MergeInput<'a>]) -> impl Iterator<Item = MergedEntry
         let mut merged =
             MergedEntry { index, term, is_committed: committed.is_some(), has: Vec::new(), differs: Vec::new() };
         for (log, other) in here() {
-            match other == term {
-                true => merged.has.push((log, at[log])),
-                false => merged.differs.push(log),
-            }
+            if other == term { merged.has.push((log, at[log])) } else { merged.differs.push(log) }
         }
         for (log, _) in here() {
             at[log] += 1;
@@ -73,10 +70,8 @@ impl IndexRanges {
     /// "4, 7 to 9, and 3 more".
     pub fn text(&self) -> String {
         const SHOWN_MAX: usize = 6;
-        let range = |&(first, last): &(u64, u64)| match first == last {
-            true => first.to_string(),
-            false => format!("{first} to {last}"),
-        };
+        let range =
+            |&(first, last): &(u64, u64)| if first == last { first.to_string() } else { format!("{first} to {last}") };
         let mut parts: Vec<String> = self.0.iter().take(SHOWN_MAX).map(range).collect();
         if self.0.len() > SHOWN_MAX {
             parts.push(format!("and {} more ranges", self.0.len() - SHOWN_MAX));
@@ -128,7 +123,9 @@ mod tests {
             ranges.push(index);
         }
         assert_eq!(ranges.text(), "1 to 3, 7, 9 to 10");
-        (0..20).for_each(|n| ranges.push(20 + 2 * n));
+        for n in 0..20 {
+            ranges.push(20 + 2 * n);
+        }
         assert!(ranges.text().ends_with("and 17 more ranges"), "{}", ranges.text());
     }
 }

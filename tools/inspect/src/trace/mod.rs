@@ -86,7 +86,8 @@ fn check_cluster(sources: &[TraceSource]) -> Result<(), Error> {
 
 fn examine(mut trace: ImageTrace, mut sources: Vec<TraceSource>) -> TraceReport {
     let mut lacks = vec![IndexRanges::default(); sources.len()];
-    let (mut differs, mut denies) = (lacks.clone(), lacks.clone());
+    let mut differs = lacks.clone();
+    let mut denies = lacks.clone();
     let mut indexes: Option<(u64, u64)> = None;
     let mut snapshots = SnapshotQueue::new(&sources);
     let logs = logs(&sources);
@@ -108,12 +109,16 @@ fn examine(mut trace: ImageTrace, mut sources: Vec<TraceSource>) -> TraceReport 
         nodes.dedup();
         let &(log, place) = entry.has.first().expect("somebody has it");
         let record = sources[log].record(&sources[log].entries[place]);
-        let (index, term, is_committed) = (entry.index, entry.term, entry.is_committed);
+        let index = entry.index;
+        let term = entry.term;
+        let is_committed = entry.is_committed;
         trace.on_entry(LogLocation { index, term, is_committed, time_ms: 0, nodes }, record.as_ref());
     }
     snapshots.apply_below(u64::MAX, &sources, &mut trace);
     drop(logs);
-    snapshots.faults.into_iter().for_each(|(at, fault)| _ = sources[at].faults.insert(fault));
+    for (at, fault) in snapshots.faults {
+        sources[at].faults.insert(fault);
+    }
     let directories = sources
         .into_iter()
         .zip(lacks)

@@ -90,8 +90,12 @@ impl GroupReport {
         let mut unusable = drives::unusable_files(view);
         // A new node has neither.
         if self.segments.iter().any(|segment| segment.entries > 0) || !self.snapshots.is_empty() {
-            unusable.extend((!has_identity).then(|| view.identity_path()));
-            unusable.extend((!has_vote).then(|| view.vote_path()));
+            if !has_identity {
+                unusable.push(view.identity_path());
+            }
+            if !has_vote {
+                unusable.push(view.vote_path());
+            }
         }
         self.faults.extend(unusable.into_iter().map(|path| FileFault::new(path, "is missing, unreadable or damaged")));
         // A start makes a missing lock, but must open one that is there.

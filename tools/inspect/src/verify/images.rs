@@ -77,7 +77,11 @@ impl<'a> CoreCheck<'a> {
     pub fn read(&mut self, path: &Path, slots: &[Slot]) -> u64 {
         let file = File::open(path).ok();
         // The disk is to be checked, and a store is far larger than the page cache.
-        let uncache = || file.iter().for_each(|file| _ = fadvise(file, 0, None, Advice::DontNeed));
+        let uncache = || {
+            if let Some(file) = &file {
+                _ = fadvise(file, 0, None, Advice::DontNeed);
+            }
+        };
         uncache();
         let mut buffer = vec![0; CHUNK_BYTES_MAX];
         let mut read_bytes = 0;
@@ -111,7 +115,7 @@ impl<'a> CoreCheck<'a> {
     pub fn faults(&self) -> impl Iterator<Item = FileFault> {
         self.damaged.iter().filter_map(|(path, places)| {
             let count = places.iter().filter(|place| self.found[**place] == ChunkChecksum::None).count();
-            (count > 0).then(|| FileFault::new(path, format!("damaged or unreadable chunks: {count}")))
+            if count > 0 { Some(FileFault::new(path, format!("damaged or unreadable chunks: {count}"))) } else { None }
         })
     }
 

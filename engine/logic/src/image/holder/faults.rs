@@ -91,7 +91,9 @@ impl HolderStage {
                 }
             }
         }
-        affected.into_iter().for_each(|object| self.store_again(cx, object));
+        for object in affected {
+            self.store_again(cx, object);
+        }
         self.sweep = Some(ImageId::default());
         tickets
     }
@@ -100,7 +102,7 @@ impl HolderStage {
         if self.undecided.contains(&object) {
             if let Some(ingest) = self.objects[&object].ingest {
                 let text = format!("a drive of node {} has failed; try again", cx.me.node);
-                self.refuse(cx, ingest, object, (Refusal::Busy, text), false);
+                self.refuse(cx, ingest, object, Refusal::Busy, text, false);
             }
         } else if !Mutant::StayOnFailedDrive.is_planted() {
             self.repairs.enqueue(object, cx.now.mono.as_micros());
@@ -142,12 +144,10 @@ impl HolderStage {
         let mut corrupt: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();
         corrupt.extend(images.next().map(|first| first..=images.next_back().unwrap_or(first)));
         let overwritten_upto = self.erase_schedule.overwritten_upto;
-        self.claims_complete.then(|| Bookmark {
-            images: self.scrub.progress(),
-            corrupt,
-            overwritten_upto,
-            ..Bookmark::default()
-        })
+        if !self.claims_complete {
+            return None;
+        }
+        Some(Bookmark { images: self.scrub.progress(), corrupt, overwritten_upto, ..Bookmark::default() })
     }
 
     /// Continues where an earlier process ended.

@@ -83,14 +83,19 @@ impl HolderStage {
     pub fn on_move_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, ChunkReadError>) {
         if let Some(at) = self.moves.verifying.iter().position(|checked| *checked == slot) {
             self.moves.verifying.swap_remove(at);
-            return read.into_iter().for_each(|body| cx.release(body.buf));
+            if let Ok(body) = read {
+                cx.release(body.buf);
+            }
+            return;
         }
         let id = ChunkId::from_slot(&slot);
         match read {
             Ok(body) if self.moves.contains(id) && self.chunks.can_write() => self.chunks.write(id, body),
             read => {
                 self.moves.take(id);
-                read.into_iter().for_each(|body| cx.release(body.buf));
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
             }
         }
     }
@@ -109,11 +114,7 @@ impl HolderStage {
             StoredChunk::Durable(copy);
         self.chunks.free(original.extent);
         self.chunks.uncache(cx, id.object);
-        self.repairs.throttle.on_done(
-            cx.now.mono.as_micros(),
-            (None, id.length()),
-            cx.now.mono.as_micros() - started_us,
-        );
+        self.repairs.throttle.on_done(cx.now.mono.as_micros(), None, id.length(), cx.now.mono.as_micros() - started_us);
     }
 
     fn is_movable(&self, slot: &Slot) -> bool {

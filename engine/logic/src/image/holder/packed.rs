@@ -98,12 +98,12 @@ impl PackedObjects {
     }
 
     /// The chunks from this one on.
-    pub fn iter_from(&self, (image, chunk): (ImageId, u32)) -> impl Iterator<Item = ChunkRow> {
+    pub fn iter_from(&self, image: ImageId, chunk: u32) -> impl Iterator<Item = ChunkRow> {
         self.rows.from([image.session.0, image.sequence.0, chunk.into(), 0, 0]).map(decode)
     }
 
     pub fn rows_of(&self, image: ImageId) -> impl Iterator<Item = ChunkRow> {
-        self.iter_from((image, 0)).take_while(move |row| row.image == image)
+        self.iter_from(image, 0).take_while(move |row| row.image == image)
     }
 
     pub fn take(&mut self, image: ImageId) -> Vec<ChunkRow> {
@@ -201,7 +201,9 @@ impl HolderStage {
             return false;
         }
         if slots.iter().map(ChunkId::from_slot).eq(ids) && !claim.is_new_copy && !self.was_corrupt(claim.image) {
-            slots.iter().for_each(|slot| self.packed.insert(slot, claim.index));
+            for slot in &slots {
+                self.packed.insert(slot, claim.index);
+            }
             return true;
         }
         let is_deferred = slots.is_empty() && self.repairs.is_backlogged();
@@ -213,10 +215,12 @@ impl HolderStage {
 
     pub(super) fn packed_chunk(&self, id: ChunkId) -> Option<StoredChunk> {
         let key = (id.object.image, id.number);
-        self.packed.iter_from(key).take_while(|row| (row.image, row.chunk) == key).find_map(|row| {
-            let slot = Some(row.slot(&self.chunks.drives)).filter(|slot| slot.object == id.object)?;
-            Some(if row.claim == LogIndex(0) { StoredChunk::Unverified(slot) } else { StoredChunk::Durable(slot) })
-        })
+        self.packed.iter_from(id.object.image, id.number).take_while(|row| (row.image, row.chunk) == key).find_map(
+            |row| {
+                let slot = Some(row.slot(&self.chunks.drives)).filter(|slot| slot.object == id.object)?;
+                Some(if row.claim == LogIndex(0) { StoredChunk::Unverified(slot) } else { StoredChunk::Durable(slot) })
+            },
+        )
     }
 
     /// Afterwards, and until the turn ends, `objects` has all that is known of the image.
@@ -226,7 +230,9 @@ impl HolderStage {
         rows.sort_unstable_by_key(|(claim, slot)| Reverse((*claim, slot.birth)));
         for (claim, slot) in rows {
             let known = self.objects.entry(slot.object).or_insert_with(|| {
-                self.undecided.extend((claim == LogIndex(0)).then_some(slot.object));
+                if claim == LogIndex(0) {
+                    self.undecided.insert(slot.object);
+                }
                 self.to_pack.push(slot.object);
                 StoredObject { claim, ..StoredObject::new(slot.object, now.mono.as_micros()) }
             });
@@ -252,11 +258,9 @@ impl HolderStage {
             };
             let Some(known) = self.objects.get(&object).filter(is_settled) else { continue };
             if !self.spares.contains(object) && !self.repairs.is_pending(object) {
-                known
-                    .chunks
-                    .iter()
-                    .filter_map(StoredChunk::slot)
-                    .for_each(|slot| self.packed.insert(&slot, known.claim));
+                for slot in known.chunks.iter().filter_map(StoredChunk::slot) {
+                    self.packed.insert(&slot, known.claim);
+                }
                 self.objects.remove(&object);
             }
         }
@@ -277,7 +281,7 @@ impl HolderStage {
         let Some(from) = self.sweep.take_if(|_| has_capacity) else { return };
         self.startup_cleanup.prolong(cx.now.mono.as_micros());
         let mut images = Vec::new();
-        for (scanned, row) in self.packed.iter_from((from, 0)).enumerate() {
+        for (scanned, row) in self.packed.iter_from(from, 0).enumerate() {
             if row.image > from && (scanned >= SWEEP_ROWS_MAX || images.len() >= images_max) {
                 self.sweep = Some(row.image);
                 break;
@@ -286,7 +290,9 @@ impl HolderStage {
                 images.push(row.image);
             }
         }
-        images.iter().for_each(|&image| self.unpack(image, cx.now));
+        for &image in &images {
+            self.unpack(image, cx.now);
+        }
         if !images.is_empty() {
             cx.notify(CoreId(0), CoreNote::Unclaimed { images });
         }

@@ -11,7 +11,7 @@
 use proto::cluster_change::LeaveMode;
 use proto::copies::MISSING_PAGE;
 use proto::discards::DiscardReason;
-use proto::ids::{CoreAddress, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
+use proto::ids::{CoreAddress, CoreId, Holder, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, LOST_RECORDS_MAX};
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::HolderCopies;
@@ -135,7 +135,10 @@ impl HolderStage {
         let object = slot.object;
         let Some(repair) = self.repairs.active.get_mut(&object).filter(|repair| repair.is_reading && repair.id == id)
         else {
-            return read.into_iter().for_each(|body| cx.release(body.buf));
+            if let Ok(body) = read {
+                cx.release(body.buf);
+            }
+            return;
         };
         repair.is_reading = false;
         repair.since_us = cx.now.mono.as_micros();
@@ -152,7 +155,7 @@ impl HolderStage {
     }
 
     /// Core 0 knows who has the bytes of a record; nobody if none of its receivers waits any more.
-    pub fn on_holders(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex, holders: &[Named]) {
+    pub fn on_holders(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex, holders: &[Holder]) {
         let object = self.objects_of(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
         let Some(object) = object else { return };
         let Some(repair) =
@@ -161,7 +164,7 @@ impl HolderStage {
             return;
         };
         // A node that was given up never answers, and the image would wait for it for ever.
-        let is_given_up = |holder: &&Named| {
+        let is_given_up = |holder: &&Holder| {
             let member = cx.view.ring.member(holder.address.node);
             member.is_some_and(|member| member.leaving == LeaveMode::Anyway && !member.up)
         };
@@ -227,7 +230,7 @@ impl HolderStage {
     }
 
     /// A holder sent a chunk.
-    pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, (request, offset): (RequestId, u64), body: Body) {
+    pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, request: RequestId, offset: u64, body: Body) {
         let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.active.get_mut(&object));
         let Some(repair) = repair else { return cx.discard_body(DiscardReason::Outdated, body) };
         repair.since_us = cx.now.mono.as_micros();
@@ -314,7 +317,7 @@ impl HolderStage {
         }
         let records =
             self.repairs.copied.iter().take(LOST_RECORDS_MAX).map(|object| self.objects[object].claim).collect();
-        let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
+        let holder = Holder { address: cx.me, incarnation: cx.view.incarnation };
         let copied = LeaderRequest::Copied(HolderCopies { holder, records }, self.claims_upto);
         self.repairs.copied_request =
             Some(cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::Copied, copied, cx.out));
@@ -341,7 +344,9 @@ impl HolderStage {
             self.repairs.copied.retain(|object| {
                 let known = objects.get_mut(object).expect("it leaves both at once");
                 known.is_new_copy = !records.contains(&known.claim);
-                self.to_pack.extend((!known.is_new_copy).then_some(*object));
+                if !known.is_new_copy {
+                    self.to_pack.push(*object);
+                }
                 known.is_new_copy
             });
         }
@@ -354,10 +359,10 @@ impl HolderStage {
         let lost: Vec<ObjectId> = self.repairs.lost.iter().take(LOST_RECORDS_MAX).copied().collect();
         let records = lost.iter().map(|object| self.objects[object].claim).collect();
         // Asked again later: another holder may have come back.
-        lost.iter().for_each(|object| {
+        for object in &lost {
             self.repairs.lost.remove(object);
-        });
-        let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
+        }
+        let holder = Holder { address: cx.me, incarnation: cx.view.incarnation };
         self.repairs.is_loss_report_pending = true;
         cx.requests.submit(
             cx.me,

@@ -121,7 +121,9 @@ mod tests {
             add(&mut agenda, number, copies, is_received);
         }
         assert_eq!(order(&mut agenda, 0), [4, 3, 2, 1]);
-        (5..7).for_each(|number| add(&mut agenda, number, 3, true));
+        for number in 5..7 {
+            add(&mut agenda, number, 3, true);
+        }
         assert_eq!(order(&mut agenda, proto::time::micros(FETCH_RETRY)), [1, 5, 2, 6, 3, 4]);
     }
 }

@@ -100,7 +100,7 @@ impl Repairs {
             self.by_request.retain(|_, other| *other != object);
             let source = repair.holders.as_ref().and_then(|holders| Some(holders.get(repair.tried)?.node));
             self.done_bytes += repair.bytes;
-            self.throttle.on_done(now_us, (source, repair.bytes), now_us - repair.started_us);
+            self.throttle.on_done(now_us, source, repair.bytes, now_us - repair.started_us);
             self.continuing.insert(object);
             self.stranded.remove(&object);
         }

@@ -3,7 +3,7 @@
 //! It stays a holder and keeps its bytes until the new copy is whole, since they may be readable again when the other copies are not.
 
 use proto::history::{HistoryAction, HistoryChange};
-use proto::ids::{Holder as Named, ObjectId};
+use proto::ids::{Holder, ObjectId};
 use proto::limits::LOST_RECORDS_MAX;
 use proto::peer::LeaderRequest;
 use proto::record::HolderCopies;
@@ -42,7 +42,7 @@ impl HolderStage {
 
     /// Nothing waits for the answer: each further attempt at a repair asks again.
     pub(super) fn request_replacements(&mut self, cx: &mut Context<'_>) {
-        let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
+        let holder = Holder { address: cx.me, incarnation: cx.view.incarnation };
         let objects = std::mem::take(&mut self.repairs.to_replace);
         let records: Vec<_> = objects.iter().map(|object| self.objects[object].claim).collect();
         for records in records.chunks(LOST_RECORDS_MAX) {

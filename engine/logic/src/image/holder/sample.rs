@@ -18,7 +18,9 @@ impl DriveSample {
         let count = (SAMPLE_READS / usize::from(cores)).clamp(1, PROBE_READS);
         let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.drives.sample(count) };
         *self = DriveSample { reads: slots.len(), has_read: slots.is_empty() };
-        slots.into_iter().for_each(|slot| chunks.read(cx, slot, ReadPurpose::Sample));
+        for slot in slots {
+            chunks.read(cx, slot, ReadPurpose::Sample);
+        }
     }
 
     pub fn on_read(&mut self, is_good: bool) {

@@ -55,8 +55,18 @@ struct RateSample {
     done: u64,
 }
 
+/// The image bytes from which a pass takes its rate.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoredBytes {
+    pub core: u64,
+    /// Of all cores together.
+    pub node: u64,
+    /// This core's part of its fullest drive.
+    pub fullest_drive: u64,
+}
+
 impl ChunkScrubber {
-    pub fn new((pass_us, stretches): (u64, bool), cores: u16, now: Now) -> ChunkScrubber {
+    pub fn new(pass_us: u64, stretches: bool, cores: u16, now: Now) -> ChunkScrubber {
         let rate_min = RATE_MIN / u64::from(cores);
         ChunkScrubber {
             pass_us,
@@ -105,14 +115,13 @@ impl ChunkScrubber {
         (self.is_disturbed || self.was_held_up) && self.late_us > 0
     }
 
-    /// Begins a pass when it is due, and adapts its rate to what is stored. `node_bytes` are those of all cores, and
-    /// `drive_bytes` those of this one on its fullest drive.
-    pub(super) fn on_tick(&mut self, now: Now, objects: usize, [image_bytes, node_bytes, drive_bytes]: [u64; 3]) {
+    /// Begins a pass when it is due, and adapts its rate to what is stored.
+    pub(super) fn on_tick(&mut self, now: Now, objects: usize, bytes: StoredBytes) {
         let (least_us, most_us) = self.periods_us;
-        let needed_us = scale(scale(node_bytes, drive_bytes, image_bytes), 1_000_000, DRIVE_RATE);
+        let needed_us = scale(scale(bytes.node, bytes.fullest_drive, bytes.core), 1_000_000, DRIVE_RATE);
         // A pass keeps its time when images go.
         self.pass_us = needed_us.clamp(if self.pass.is_some() { self.pass_us } else { least_us }, most_us);
-        self.plan(now, image_bytes + objects as u64 * OBJECT_COST);
+        self.plan(now, bytes.core + objects as u64 * OBJECT_COST);
     }
 
     /// Reads the chunks that are due, as far as they are claimed.
@@ -178,7 +187,8 @@ impl ChunkScrubber {
 
     /// Tells the operator when passes become late, and when they are in time again.
     fn report_lateness(&mut self, takes_us: u64) {
-        let (was_late, is_late) = (self.late_us > 0, takes_us > self.pass_us);
+        let was_late = self.late_us > 0;
+        let is_late = takes_us > self.pass_us;
         self.late_us = if is_late { takes_us } else { 0 };
         let scrub_seconds = self.pass_us / 1_000_000;
         if is_late && !was_late {
@@ -231,7 +241,7 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
         assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
         let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
@@ -241,9 +251,13 @@ mod tests {
     fn default_period_leaves_a_large_drive_most_of_its_time() {
         // One of 16 cores, on a node with four equal drives. Returns days, and MB a second on each drive.
         let plan = |terabytes: u64| {
-            let mut scrub = ChunkScrubber::new((DAY_US, true), 16, Now::default());
+            let mut scrub = ChunkScrubber::new(DAY_US, true, 16, Now::default());
             let drive = terabytes * TEN_TB / 10;
-            scrub.on_tick(Now::default().after(DAY_US), 0, [drive / 4, 4 * drive, drive / 16]);
+            scrub.on_tick(
+                Now::default().after(DAY_US),
+                0,
+                StoredBytes { core: drive / 4, node: 4 * drive, fullest_drive: drive / 16 },
+            );
             (scrub.pass_us / DAY_US, scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
         };
         assert_eq!([1, 16, 100].map(plan), [(1, 14), (9, 25), (30, 48)]);
@@ -251,7 +265,7 @@ mod tests {
 
     #[test]
     fn doubt_outlasts_a_pass_that_was_held_up_but_not_the_next_one() {
-        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
         minute(&mut scrub, DAY_US, 100);
         scrub.on_pause();
         scrub.end(4 * DAY_US);
@@ -263,13 +277,15 @@ mod tests {
 
     #[test]
     fn slow_disk_is_reported_unless_it_is_brief_and_so_is_its_recovery() {
-        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
         for number in 0..15 {
             assert_eq!(scrub.late_seconds(), 0);
             minute(&mut scrub, DAY_US + number * 60_000_000, 2);
         }
         assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
-        (15..30).for_each(|number| _ = minute(&mut scrub, DAY_US + number * 60_000_000, 100));
+        for number in 15..30 {
+            minute(&mut scrub, DAY_US + number * 60_000_000, 100);
+        }
         assert_eq!(scrub.late_seconds(), 0);
         scrub.end(2 * DAY_US + 1_000_000);
         assert_eq!(scrub.late_seconds(), 86_401);

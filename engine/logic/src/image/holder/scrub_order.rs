@@ -55,7 +55,9 @@ impl DriveScans {
             |slot: &Slot| (slot.birth < births_end || Mutant::ScrubChasesSenders.is_planted()) && is_claimed(slot);
         let mut slots = Vec::new();
         if has_time {
-            scans.iter_mut().for_each(|scan| scan.repeat_refused(drives, &mut slots));
+            for scan in scans.iter_mut() {
+                scan.repeat_refused(drives, &mut slots);
+            }
         }
         for (scan, (_, bytes)) in scans.iter_mut().zip(drives.stored()).filter(|(scan, _)| !scan.is_done) {
             if has_time && scan.burst_bytes == 0 {

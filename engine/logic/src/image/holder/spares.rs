@@ -63,6 +63,8 @@ impl Spares {
     }
 
     pub fn free_all(&mut self, chunks: &mut ChunkStore, object: ObjectId) {
-        self.slots.remove(&object).into_iter().flatten().for_each(|slot| chunks.free(slot.extent));
+        for slot in self.slots.remove(&object).into_iter().flatten() {
+            chunks.free(slot.extent);
+        }
     }
 }

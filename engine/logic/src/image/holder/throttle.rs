@@ -55,9 +55,10 @@ impl RepairThrottle {
         let moving = in_flight.filter(|(_, last_activity_us)| now_us < last_activity_us + SILENT_US);
         let weight: u64 = moving.map(|(bytes, _)| bytes.max(WEIGHT_MIN)).sum();
         let is_behind = self.pace.bytes_per_second_min > 0 && now_us >= self.min_rate_due_us;
-        let has_capacity = match self.pace.is_idle || is_behind {
-            true => weight < IDLE_WEIGHT,
-            false => weight < self.window() && now_us >= self.paused_until_us,
+        let has_capacity = if self.pace.is_idle || is_behind {
+            weight < IDLE_WEIGHT
+        } else {
+            weight < self.window() && now_us >= self.paused_until_us
         };
         has_capacity && now_us >= self.cap_until_us
     }
@@ -77,7 +78,7 @@ impl RepairThrottle {
 
     /// A chunk from another node, or from this one, is durable `elapsed_us` after it was asked for. Rests never make
     /// copying slower than `COPY_BYTES_PER_SECOND`.
-    pub fn on_done(&mut self, now_us: u64, (source, bytes): (Option<NodeId>, u64), elapsed_us: u64) {
+    pub fn on_done(&mut self, now_us: u64, source: Option<NodeId>, bytes: u64, elapsed_us: u64) {
         if self.pace.is_idle {
             return;
         }
@@ -134,11 +135,13 @@ mod tests {
     fn fetch(pace: RepairPace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
         let mut throttle = RepairThrottle { pace, ..RepairThrottle::new(cap, 1) };
         let mut in_flight: Vec<(u64, u64)> = Vec::new();
-        let (mut free_us, mut fetched, mut wait_us) = (0, 0, 0);
+        let mut free_us = 0;
+        let mut fetched = 0;
+        let mut wait_us = 0;
         for now_us in (0..20_000_000).step_by(500) {
             let counts = u64::from(now_us >= 10_000_000);
             for (started_us, _) in in_flight.extract_if(.., |(_, done_us)| now_us >= *done_us) {
-                throttle.on_done(now_us, (None, MIB), now_us - started_us);
+                throttle.on_done(now_us, None, MIB, now_us - started_us);
                 fetched += counts;
             }
             while throttle.allows(now_us, in_flight.iter().map(|_| (MIB, now_us))) {
@@ -179,7 +182,7 @@ mod tests {
     #[test]
     fn end_of_a_rest_is_noticed_once_and_a_silent_node_stops_nothing() {
         let mut throttle = RepairThrottle { paused_until_us: 1_000_000, ..RepairThrottle::default() };
-        throttle.on_done(1_002_000, (None, MIB), 2_000);
+        throttle.on_done(1_002_000, None, MIB, 2_000);
         assert_eq!([1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_resumed(now_us)), [false, true, false]);
         assert!(RepairThrottle::default().allows(SILENT_US, [(MIB, 0)].into_iter()));
     }

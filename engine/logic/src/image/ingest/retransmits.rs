@@ -78,8 +78,12 @@ impl Retransmits {
             self.next_us = cx.now.mono.as_micros() + proto::time::micros(RETRANSMIT_SPACING);
         }
         due.sort_unstable();
-        due.into_iter().take(allowed).for_each(|(_, position)| uploads[position].retransmit(cx));
-        uploads.into_iter().for_each(|upload| upload.keep_sender_alive(cx));
+        for (_, position) in due.into_iter().take(allowed) {
+            uploads[position].retransmit(cx);
+        }
+        for upload in uploads {
+            upload.keep_sender_alive(cx);
+        }
     }
 }
 

@@ -145,7 +145,9 @@ impl IngestUpload {
             self.send_intent(cx);
         }
         self.add_replicas(cx);
-        self.replicas.iter_mut().for_each(|replica| replica.address = redirects.resolve(replica.planned));
+        for replica in &mut self.replicas {
+            replica.address = redirects.resolve(replica.planned);
+        }
         if self.begin.resumes {
             self.resume(cx);
         }
@@ -213,7 +215,8 @@ impl IngestUpload {
         if !is_reply || stored_end > replica.stored_end || is_whole && replica.completed_us.is_none() {
             cx.lanes.on_advanced(from, self.started_us);
         }
-        replica.completed_us = is_whole.then(|| replica.completed_us.unwrap_or(cx.now.mono.as_micros()));
+        replica.completed_us =
+            if is_whole { Some(replica.completed_us.unwrap_or(cx.now.mono.as_micros())) } else { None };
         replica.last_activity_us = cx.now.mono.as_micros();
         if stored_end > replica.stored_end {
             replica.unconfirmed_since_us = cx.now.mono.as_micros();
@@ -293,7 +296,9 @@ impl IngestUpload {
 
     /// Tells the outcome. Otherwise a displaced connection would wait for seconds before it asks again.
     pub fn finish(self, cx: &mut Context<'_>, outcome: ClientReply) {
-        self.displaced.into_iter().for_each(|conn| cx.reply(conn, outcome.clone()));
+        for conn in self.displaced {
+            cx.reply(conn, outcome.clone());
+        }
         cx.reply(self.conn, outcome);
     }
 
@@ -401,7 +406,10 @@ impl IngestUpload {
                 hedging.counted_from_us(cx, node, self.sender_turn_us.max(replica.unconfirmed_since_us)),
             );
             if HEDGE_FACTOR * waited_us >= timeout_us && !was_queried {
-                return (0..self.replicas.len()).for_each(|position| self.query(cx, position));
+                for position in 0..self.replicas.len() {
+                    self.query(cx, position);
+                }
+                return;
             }
             let is_far_ahead = |other: &Replica| {
                 other.completed_us.is_some_and(|completed_us| {
@@ -579,7 +587,9 @@ impl IngestUpload {
         if !self.is_resuming() {
             self.enter(UploadPhase::Resuming { first_ingest: None });
         }
-        (0..self.replicas.len()).for_each(|position| self.query(cx, position));
+        for position in 0..self.replicas.len() {
+            self.query(cx, position);
+        }
     }
 
     fn query(&mut self, cx: &mut Context<'_>, position: usize) {
@@ -595,7 +605,9 @@ impl IngestUpload {
     /// Tells the client from where to send.
     fn rewind(&mut self, cx: &mut Context<'_>) {
         self.enter(UploadPhase::Receiving);
-        self.replicas.iter_mut().for_each(|replica| replica.unconfirmed_since_us = cx.now.mono.as_micros());
+        for replica in &mut self.replicas {
+            replica.unconfirmed_since_us = cx.now.mono.as_micros();
+        }
         self.received_end = self.stored_end();
         self.sender_turn_us = cx.now.mono.as_micros();
         cx.reply(self.conn, ClientReply::BeginReply { image: self.begin.image, resume_from: self.received_end });
@@ -621,7 +633,8 @@ impl IngestUpload {
 /// Opens the request for an image.
 fn open_intent(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
     let Begin { image, low_water, fingerprint, .. } = *begin;
-    let (description, receivers) = (begin.description.clone(), begin.receivers.clone());
+    let description = begin.description.clone();
+    let receivers = begin.receivers.clone();
     let origin = begin.origin.map(|image| Origin { sender: begin.sender.clone(), image });
     let intent = LeaderRequest::Intent(Intent {
         key: begin.key,

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn each_hold_comes_back_once_and_the_bound_is_kept() {
-        let (mut cache, mut released) = (ChunkCache::new(3 * 4096), Vec::new());
+        let mut cache = ChunkCache::new(3 * 4096);
+        let mut released = Vec::new();
         for n in 1..=4 {
             cache.insert(0, object(n), 0, body(n), &mut released);
         }
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn old_chunks_leave_a_cache_that_is_not_full() {
-        let (mut cache, mut released) = (ChunkCache::new(1 << 20), Vec::new());
+        let mut cache = ChunkCache::new(1 << 20);
+        let mut released = Vec::new();
         cache.insert(10, object(1), 0, body(1), &mut released);
         cache.insert(20, object(2), 0, body(2), &mut released);
         cache.expire(9 + proto::time::micros(CACHE_TTL), &mut released);
@@ -129,7 +131,8 @@ mod tests {
 
     #[test]
     fn newest_chunk_stays_however_small_the_cache_is() {
-        let (mut cache, mut released) = (ChunkCache::new(0), Vec::new());
+        let mut cache = ChunkCache::new(0);
+        let mut released = Vec::new();
         cache.insert(0, object(1), 0, body(7), &mut released);
         assert!(released.is_empty() && cache.get(object(1), 0).is_some());
         cache.insert(0, object(2), 0, body(8), &mut released);

@@ -46,13 +46,22 @@ impl ChunkId {
     }
 }
 
-/// Who asked for a chunk.
+/// Another core's request for a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FetchRequest {
+    pub from: CoreAddress,
+    pub request: RequestId,
+    pub object: ObjectId,
+    pub offset: u64,
+}
+
+/// Why a chunk is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
     /// Receivers that are connected here.
     Deliver { object: ObjectId, offset: u64 },
     /// Another core that lacks the bytes.
-    Fetch { to: CoreAddress, request: RequestId, object: ObjectId, offset: u64 },
+    Fetch(FetchRequest),
     /// To check that it is still what was written.
     Scrub,
     /// To check whether the bytes of a slot that was found at start reached the disk.
@@ -147,7 +156,9 @@ impl ChunkStore {
     pub fn on_written(&mut self, ticket: Ticket) -> Vec<(ChunkId, Slot)> {
         let Some(written) = self.writing.remove(&ticket) else { return Vec::new() };
         self.small_writes -= usize::from(is_small(&written[0].1));
-        written.iter().for_each(|(_, slot)| self.drives.on_written(*slot));
+        for (_, slot) in &written {
+            self.drives.on_written(*slot);
+        }
         written
     }
 
@@ -314,7 +325,7 @@ impl ChunkStore {
 
     /// Reads under way for other homes.
     pub fn fetches(&self) -> usize {
-        self.reads.values().filter(|(_, purpose)| matches!(purpose, ReadPurpose::Fetch { .. })).count()
+        self.reads.values().filter(|(_, purpose)| matches!(purpose, ReadPurpose::Fetch(_))).count()
     }
 
     /// Gives an extent back, after the reads of it that are under way.
@@ -347,7 +358,8 @@ impl ChunkStore {
 
     fn start_waiting(&mut self, cx: &mut Context<'_>) {
         let mut waiting = std::mem::take(&mut self.waiting);
-        let (mut small, mut blocks) = (Vec::new(), 0);
+        let mut small = Vec::new();
+        let mut blocks = 0;
         waiting.retain(|&(id, body)| {
             let needed = blocks_for(body.length);
             if needed > SMALL_CHUNK_BLOCKS {
@@ -363,7 +375,9 @@ impl ChunkStore {
         });
         // If there is no room for all of them in a row, there may be some for fewer.
         while !small.is_empty() && !self.start(cx, &small) {
-            small.split_off(small.len() / 2).into_iter().rev().for_each(|chunk| waiting.push_front(chunk));
+            for chunk in small.split_off(small.len() / 2).into_iter().rev() {
+                waiting.push_front(chunk);
+            }
         }
         self.waiting = waiting;
     }

@@ -100,7 +100,9 @@ mod tests {
         let mut demand = RecentDemand::default();
         let mut wanted_after = |bytes| {
             demand.record(bytes);
-            (0..RECENT_TICKS).for_each(|_| demand.on_tick());
+            for _ in 0..RECENT_TICKS {
+                demand.on_tick();
+            }
             demand.wanted_chunks()
         };
         assert_eq!([400_000, 25 << 20, 3 << 20, 0].map(&mut wanted_after), [4, 50, 6, 4]);

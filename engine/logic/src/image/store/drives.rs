@@ -202,7 +202,9 @@ impl Drives {
 
     /// Whether another core could use a file. If a drive has room for none, this core then gives up those that it can spare.
     pub fn share_files(&mut self, is_sharing: bool) {
-        self.drives.iter_mut().for_each(|drive| drive.space.maintenance.is_sharing = is_sharing);
+        for drive in &mut self.drives {
+            drive.space.maintenance.is_sharing = is_sharing;
+        }
     }
 
     /// Sets blocks aside for an upload that begins.
@@ -242,12 +244,16 @@ impl Drives {
 
     /// Whether free blocks may have erased bytes.
     pub fn set_erase_pending(&mut self, is_owed: bool) {
-        self.drives.iter_mut().for_each(|drive| drive.space.overwriter.is_erase_pending = is_owed);
+        for drive in &mut self.drives {
+            drive.space.overwriter.is_erase_pending = is_owed;
+        }
     }
 
     /// Begins to overwrite all free blocks that may have bytes of images.
     pub fn begin_pass(&mut self) {
-        self.drives.iter_mut().for_each(|drive| drive.space.overwriter.begin_pass());
+        for drive in &mut self.drives {
+            drive.space.overwriter.begin_pass();
+        }
     }
 
     /// Whether that has ended, on the drives that take writes.
@@ -326,7 +332,9 @@ impl Drives {
 
     /// Log and snapshots may come to take so much more. Any drive may share its filesystem with them.
     pub fn on_log_growth(&mut self, bytes: u64) {
-        self.drives.iter_mut().for_each(|drive| drive.space.on_log_growth(bytes));
+        for drive in &mut self.drives {
+            drive.space.on_log_growth(bytes);
+        }
     }
 
     /// Room for new files on a drive now.
@@ -413,7 +421,9 @@ mod tests {
     /// Writes a chunk, and returns its drive.
     fn write(drives: &mut Drives) -> Option<u64> {
         let extent = drives.allocate(256, false);
-        extent.into_iter().for_each(|extent| drives.on_written(slot(extent, 1)));
+        if let Some(extent) = extent {
+            drives.on_written(slot(extent, 1));
+        }
         settle(drives);
         extent.map(|extent| drive_of(extent.file).0)
     }

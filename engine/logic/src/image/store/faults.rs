@@ -67,14 +67,16 @@ impl Drives {
     pub fn failed(&self) -> Vec<FailedDrive> {
         let describe = |StoreDrive { path, marker_id, faults, .. }: &StoreDrive| {
             let misses_files = faults.rescan.as_ref().is_some_and(|rescan| !rescan.is_loading);
-            (faults.is_retired || faults.is_given_up || faults.fails_reads() || misses_files).then(|| {
+            if faults.is_retired || faults.is_given_up || faults.fails_reads() || misses_files {
                 let mut failed = FailedDrive::default();
                 failed.path.clone_from(path);
                 failed.id.clone_from(marker_id);
                 failed.is_retired = faults.is_retired;
                 failed.is_incomplete = faults.rescan.as_ref().is_some_and(|rescan| rescan.is_incomplete);
-                failed
-            })
+                Some(failed)
+            } else {
+                None
+            }
         };
         self.drives.iter().filter_map(describe).collect()
     }
@@ -121,7 +123,9 @@ impl Drives {
 
     /// An operator gives up what cannot be read now. Each chunk and file gets one more attempt.
     pub fn give_up_unreadable(&mut self) {
-        self.unreadable.values_mut().flatten().for_each(|chunk| chunk.is_given_up = true);
+        for chunk in self.unreadable.values_mut().flatten() {
+            chunk.is_given_up = true;
+        }
         for rescan in
             self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut()).filter(|rescan| !rescan.is_loading)
         {

@@ -66,7 +66,8 @@ impl FileAllocator {
     /// The stretch with the most of those, and at most `used_max` other blocks in use. Returns their number, too.
     pub fn most_fragmented(&self, used_max: u32) -> (u32, Range<u32>) {
         let mut best = (0, 0..0);
-        let (mut free, mut fragmented) = (0, 0);
+        let mut free = 0;
+        let mut fragmented = 0;
         let mut firsts = self.free.iter().peekable();
         for (&start, &blocks) in &self.free {
             free += blocks;
@@ -145,7 +146,8 @@ impl FileAllocator {
     }
 
     pub fn release(&mut self, extent: Extent) {
-        let (mut start, mut end) = (extent.block, extent.block + extent.blocks);
+        let mut start = extent.block;
+        let mut end = extent.block + extent.blocks;
         if let Some((&before, &length)) = self.free.range(..start).next_back() {
             assert!(before + length <= start, "freed twice: {extent:?}");
             if before + length == start {

@@ -85,7 +85,8 @@ impl DriveSpace {
         let may_remove = self.maintenance.removable > 0
             && !self.maintenance.is_removing
             && self.files.len() > sized(OPEN_FILES_MAX, 1);
-        if let Some(id) = may_remove.then(|| self.empty_files().next()).flatten()
+        let empty = if may_remove { self.empty_files().next() } else { None };
+        if let Some(id) = empty
             && self.overwriter.release(id)
         {
             self.maintenance.removable -= 1;

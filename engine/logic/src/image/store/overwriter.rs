@@ -194,7 +194,9 @@ mod tests {
         let mut remains = Overwriter::default();
         remains.mark_stale(FILE);
         remains.begin_pass();
-        [extent(11, 4), extent(14, 2)].into_iter().for_each(|erased| remains.mark_erased(erased));
+        for erased in [extent(11, 4), extent(14, 2)] {
+            remains.mark_erased(erased);
+        }
         assert_eq!(remains.next_batch(&files, 0, false), [extent(11, 1), extent(13, 3)]);
         remains.on_batch_done(FILE, true, 0);
         assert_eq!(finish(&mut remains, &files), [10, 11, 13, 14, 15, 16, 17, 18, 19, FILE_BLOCKS - 1]);

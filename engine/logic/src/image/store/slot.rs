@@ -106,7 +106,7 @@ pub fn signature_at(bytes: &[u8], file: FileId, block: u32) -> Option<u64> {
     let short = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     let is_whole =
         bytes[..4] == MAGIC && short(4) == crc32(&bytes[8..]) && short(48) == block && short(60) == file.0 as u32;
-    is_whole.then(|| u64::from_le_bytes(bytes[80..88].try_into().expect("eight bytes")))
+    if is_whole { Some(u64::from_le_bytes(bytes[80..88].try_into().expect("eight bytes"))) } else { None }
 }
 
 /// The bytes of each entry of a table or list, and the block that they name.

@@ -145,12 +145,16 @@ impl DriveSpace {
     pub fn load_file(&mut self, ChunkFileIndex { file: id, signature, table }: ChunkFileIndex) -> Vec<Slot> {
         let mut file = FileAllocator::new(signature);
         let mut slots: Vec<Slot> = slots_in(&table, id, signature).collect();
-        self.maintenance.unlisted.extend((table.len() > slots.len() * SLOT_BYTES).then_some(id));
+        if table.len() > slots.len() * SLOT_BYTES {
+            self.maintenance.unlisted.insert(id);
+        }
         slots.sort_by_key(|slot| Reverse(slot.birth));
         self.next_birth = self.next_birth.max(slots.first().map_or(0, |youngest| youngest.birth + 1));
         slots.retain(|slot| file.take_exactly(slot.extent));
         slots.sort_unstable_by_key(|slot| slot.extent.block);
-        slots.iter().for_each(|slot| self.slots.insert(slot));
+        for slot in &slots {
+            self.slots.insert(slot);
+        }
         self.image_bytes += slots.iter().map(|slot| u64::from(slot.length)).sum::<u64>();
         self.is_stuck = false;
         file.live_blocks = FILE_BLOCKS - file.free_blocks;
@@ -231,7 +235,8 @@ impl DriveSpace {
             }
         }
         if self.needed_blocks == 0 || blocks < self.needed_blocks {
-            (self.needed_blocks, self.is_stuck) = (blocks, false);
+            self.needed_blocks = blocks;
+            self.is_stuck = false;
         }
         None
     }
@@ -268,7 +273,11 @@ impl DriveSpace {
     /// They are free again.
     pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now_us: u64) {
         let extents = self.overwriter.on_batch_done(id, is_done, now_us);
-        self.update_file(id, |file| extents.into_iter().for_each(|extent| file.release(extent)));
+        self.update_file(id, |file| {
+            for extent in extents {
+                file.release(extent);
+            }
+        });
         self.is_stuck = false;
     }
 
@@ -324,10 +333,13 @@ impl DriveSpace {
         if self.refused.is_none() && self.new_files() > 0 {
             return Some(FileAction::Create(FileId(self.next_file)));
         }
-        if let Some(id) = (self.needed_blocks > 0).then(|| self.closed_with(1)).flatten() {
+        if self.needed_blocks > 0
+            && let Some(id) = self.closed_with(1)
+        {
             return Some(self.open(id));
         }
-        (self.is_preparing, self.is_stuck) = (false, true);
+        self.is_preparing = false;
+        self.is_stuck = true;
         None
     }
 
@@ -354,7 +366,8 @@ impl DriveSpace {
             return self.update_file(file, |file| file.state = ChunkFileState::Retiring);
         }
         assert!(self.is_preparing, "a file that nobody asked for");
-        (self.is_preparing, self.spare_blocks) = (false, SPARE_BLOCKS);
+        self.is_preparing = false;
+        self.spare_blocks = SPARE_BLOCKS;
         self.on_open(file);
     }
 
@@ -421,7 +434,7 @@ impl DriveSpace {
 
     /// Gives up on what is lacking if there is no hope for it now. Returns how many blocks in a row there are nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
-        self.is_exhausted().then(|| std::mem::take(&mut self.needed_blocks))
+        if self.is_exhausted() { Some(std::mem::take(&mut self.needed_blocks)) } else { None }
     }
 
     /// Whether a chunk found no room, and no file can give it any now.
@@ -484,7 +497,8 @@ impl DriveSpace {
     fn on_open(&mut self, id: FileId) {
         self.update_file(id, |file| file.state = ChunkFileState::Open);
         self.active.push(id);
-        (self.needed_blocks, self.is_stuck) = (0, false);
+        self.needed_blocks = 0;
+        self.is_stuck = false;
         let open: Vec<FileId> =
             self.active.iter().copied().filter(|id| self.files[id].state == ChunkFileState::Open).collect();
         if open.len() > OPEN_FILES_MAX {

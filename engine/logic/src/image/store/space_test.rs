@@ -57,7 +57,8 @@ fn blocks_given_back_join_again() {
 #[test]
 fn small_chunks_do_not_fragment_the_space_of_large_ones() {
     let mut space = one_file(0);
-    let (small, large) = (space.allocate(1, true).expect("room"), space.allocate(257, false).expect("room"));
+    let small = space.allocate(1, true).expect("room");
+    let large = space.allocate(257, false).expect("room");
     assert_eq!((small.block, large.block), (FILE_BLOCKS - 1, 0));
     space.free(large);
     assert!(space.allocate(FILE_BLOCKS - 1, false).is_some());
@@ -67,7 +68,9 @@ fn small_chunks_do_not_fragment_the_space_of_large_ones() {
 fn fragmented_space_does_not_keep_a_large_chunk_waiting() {
     let mut space = one_file(FILE_BYTES);
     let extents: Vec<Extent> = (0..FILE_BLOCKS / 64).map(|_| space.allocate(64, false).expect("room")).collect();
-    extents.iter().step_by(2).for_each(|&extent| space.free(extent));
+    for &extent in extents.iter().step_by(2) {
+        space.free(extent);
+    }
     assert_eq!(space.take_action(), None, "half of the file is free");
     assert_eq!(space.allocate(65, false), None, "in pieces of 64 blocks");
     assert_eq!(space.take_action(), Some(FileAction::Create(FileId(2))));
@@ -125,7 +128,9 @@ fn full_file_is_closed_when_its_writes_are_done_and_its_table_names_what_is_ther
     let first = fill(&mut space, 1);
     fill(&mut space, 2);
     assert_eq!(space.take_action(), None, "its chunks are being written");
-    first.iter().enumerate().for_each(|(n, extent)| space.on_written(slot(*extent, 1, n as u64 + 1)));
+    for (n, extent) in first.iter().enumerate() {
+        space.on_written(slot(*extent, 1, n as u64 + 1));
+    }
     space.free(first[5]);
     let Some(FileAction::Close(closed, table)) = space.take_action() else { panic!("it is closed now") };
     assert_eq!((closed, space.take_action()), (FileId(1), None));
@@ -140,7 +145,9 @@ fn closed_file_is_opened_again_when_enough_of_it_is_free() {
     let (mut space, used) = full_file();
     assert_eq!((used.len(), space.take_action()), (64, None), "it is full");
     assert_eq!((space.allocate(1, true), space.take_action(), space.give_up()), (None, None, Some(1)));
-    used[..8].iter().for_each(|slot| space.free(slot.extent));
+    for slot in &used[..8] {
+        space.free(slot.extent);
+    }
     assert_eq!(space.take_action(), Some(FileAction::Open(FileId(1))));
 }
 
@@ -237,13 +244,19 @@ fn core_gives_up_a_half_empty_file_only_for_another_core() {
     let (mut space, _) = DriveSpace::recover((1..=4).map(|number| file(number, table(number))), filesystem(0), 0);
     assert_eq!(space.take_action(), Some(FileAction::Open(FileId(1))));
     space.on_file_opened(FileId(1));
-    let look = |space: &mut DriveSpace| (0..20).for_each(|_| space.on_tick(true));
+    let look = |space: &mut DriveSpace| {
+        for _ in 0..20 {
+            space.on_tick(true);
+        }
+    };
     look(&mut space);
     assert_eq!(space.draining(), None, "this core can use all its room");
     space.maintenance.is_sharing = true;
     look(&mut space);
     assert_eq!(space.draining().map(|it| (it.file, it.takes_chunks)), Some((FileId(2), false)));
-    chunks(2).for_each(|slot| space.free(slot.extent));
+    for slot in chunks(2) {
+        space.free(slot.extent);
+    }
     space.end_draining();
     look(&mut space);
     assert_eq!(space.take_action(), Some(FileAction::Remove(FileId(2))));

@@ -111,7 +111,9 @@ impl ImageTrace {
             }
             is_kept
         });
-        events.into_iter().for_each(|kind| self.emit(at, kind));
+        for kind in events {
+            self.emit(at, kind);
+        }
     }
 
     /// Tells what a row of the image says beside its places.
@@ -127,7 +129,9 @@ impl ImageTrace {
         }
         let forwards = self.state.iter().flat_map(|state| state.stored_forwards(row.item.index));
         let events: Vec<EventKind> = forwards.map(|forward| self.forwarded(&forward)).collect();
-        events.into_iter().for_each(|kind| self.emit(at, kind));
+        for kind in events {
+            self.emit(at, kind);
+        }
     }
 
     pub(super) fn open_of(&self, row: &StoredImage) -> OpenRecord {

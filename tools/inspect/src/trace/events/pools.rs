@@ -32,12 +32,19 @@ impl ImageTrace {
 
     /// `None` if the image is gone, or that is not known.
     fn work_state(&self, receiver: &TracedReceiver) -> Option<Option<WorkStatus>> {
-        let (state, place) = (self.state.as_ref()?, receiver.seq?);
-        state.inboxes().is_waiting(receiver.inbox, place).then(|| state.leases().work_at((receiver.inbox, place)))
+        let state = self.state.as_ref()?;
+        let place = receiver.seq?;
+        if state.inboxes().is_waiting(receiver.inbox, place) {
+            Some(state.leases().work_at((receiver.inbox, place)))
+        } else {
+            None
+        }
     }
 
     fn on_gone(&mut self, at: &LogLocation, record: &RecordBody, receiver: TracedReceiver) {
-        self.open.iter_mut().for_each(|open| open.waiting.retain(|waiting| *waiting != receiver));
+        for open in &mut self.open {
+            open.waiting.retain(|waiting| *waiting != receiver);
+        }
         let kind = match record {
             RecordBody::Ready(ready) => EventKind::Done { receiver, result: Some(ready.image) },
             RecordBody::ChangeInbox(
