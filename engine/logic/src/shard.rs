@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counters::NodeCounters;
@@ -11,6 +12,7 @@ use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
 use proto::request_class::RequestKind;
 use proto::ring::Member;
+use proto::time::{Timestamp, micros};
 
 use crate::group::Group;
 use crate::group::consensus::{RaftManager, RaftStatus};
@@ -133,7 +135,7 @@ impl Shard {
             group,
             lag: LagMeter::default(),
             traffic: CoreTraffic::default(),
-            next_report_us: 0,
+            next_report_at: Timestamp::ZERO,
             cores: config.cores,
             bookmark: Bookmark::default(),
             shell_discards: Discards::default(),
@@ -252,16 +254,16 @@ impl Shard {
     }
 }
 
-/// Counts what the leader answered after `waited_us`.
-fn count_reply(counts: &mut NodeCounters, asked: &LeaderRequest, answer: &LeaderReply, waited_us: u64) {
+/// Counts what the leader answered after `waited`.
+fn count_reply(counts: &mut NodeCounters, asked: &LeaderRequest, answer: &LeaderReply, waited: Duration) {
     match (asked, answer) {
         (LeaderRequest::Intent(intent), LeaderReply::Ready { .. }) => {
             counts.accepted_images += 1;
             counts.accepted_bytes += intent.fingerprint.length;
-            counts.acceptance.add(waited_us);
+            counts.acceptance.add(micros(waited));
         }
         (LeaderRequest::Intent(_), _) | (_, LeaderReply::Refused { .. }) => {}
-        _ => counts.commit.add(waited_us),
+        _ => counts.commit.add(micros(waited)),
     }
 }
 
@@ -290,7 +292,7 @@ struct ShardStages {
     group: Option<Group>, // core 0 only
     lag: LagMeter,
     traffic: CoreTraffic,
-    next_report_us: u64, // when the next report to core 0 is due
+    next_report_at: Timestamp, // when the next report to core 0 is due
     cores: u16,
     bookmark: Bookmark, // as last written
     shell_discards: Discards,
@@ -338,7 +340,7 @@ impl ShardStages {
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
             Input::Overwritten { file, result } => {
-                self.holder.chunks.drives.on_overwritten(file, result.is_ok(), cx.now.mono.as_micros());
+                self.holder.chunks.drives.on_overwritten(file, result.is_ok(), cx.now.mono);
             }
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
             Input::FileCreated { file, result } => self.holder.chunks.drives.on_file_created(file, result),
@@ -375,7 +377,7 @@ impl ShardStages {
             }
             Input::RemoteInboxesFull { .. } => {}
             Input::Discarded(discards) => self.shell_discards = discards,
-            Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono.as_micros(), refusal, times),
+            Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono, refusal, times),
             Input::MachineFaults(faults) => self.group.as_mut().expect("only core 0 is told").faults = faults,
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_shutdown(cx),
             Input::Tick => self.on_tick(cx),
@@ -428,7 +430,7 @@ impl ShardStages {
                 }
                 self.clients.refuse(cx, conn, &message, refusal, &why);
                 let quota_owner = self.clients.quota_owner(conn);
-                if self.clients.quotas.on_refused(quota_owner, cx.now.mono.as_micros()) {
+                if self.clients.quotas.on_refused(quota_owner, cx.now.mono) {
                     cx.out.push(Effect::ThrottleClient { conn });
                 }
             }
@@ -482,7 +484,7 @@ impl ShardStages {
                 }
             }
             ClientRequest::CountRefusals { refusal, times } => {
-                self.clients.refusals.add(cx.now.mono.as_micros(), refusal, times.into())
+                self.clients.refusals.add(cx.now.mono, refusal, times.into())
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Locate { name } => self.clients.on_find(cx, conn, name),
@@ -646,12 +648,12 @@ impl ShardStages {
 
     fn on_answer(&mut self, cx: &mut Context<'_>, request: RequestId, body: LeaderReply) {
         let ShardStages { clients, ingest, holder, delivery, group, .. } = self;
-        let Some((purpose, asked, opened_us)) = cx.requests.take(request) else {
+        let Some((purpose, asked, opened_at)) = cx.requests.take(request) else {
             return cx.discard(DiscardReason::Outdated);
         };
-        count_reply(cx.counts, &asked, &body, cx.now.mono.as_micros() - opened_us);
+        count_reply(cx.counts, &asked, &body, cx.now.mono - opened_at);
         if let (LeaderRequest::OpenSession { .. }, LeaderReply::Refused { refusal, .. }) = (&asked, &body) {
-            clients.refusals.on_answer(cx.now.mono.as_micros(), *refusal);
+            clients.refusals.on_answer(cx.now.mono, *refusal);
         }
         match (purpose, RequestOutcome::new(purpose, &asked, body)) {
             (LeaderCallPurpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
@@ -867,21 +869,17 @@ impl ShardStages {
             self.clients.on_request_timeout(cx, conn, request);
         }
         self.clients.on_tick(cx);
-        self.ingest.on_tick(cx, self.holder.upload_idle_us);
+        self.ingest.on_tick(cx, self.holder.upload_idle_timeout);
         self.holder.on_tick(cx);
         self.delivery.on_tick(cx, &mut self.holder);
         if let Some(group) = &mut self.group {
             group.on_tick(cx);
         }
-        if cx.now.mono.as_micros() >= self.next_report_us {
-            self.next_report_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
+        if cx.now.mono >= self.next_report_at {
+            self.next_report_at = cx.now.mono + REPORT_INTERVAL;
             self.relays.reconcile(cx);
             self.clients.recheck_grants(cx);
-            self.clients.quotas.on_tick(
-                cx.now.mono.as_micros(),
-                proto::time::micros(REPORT_INTERVAL),
-                &self.ingest.bytes_in_flight(),
-            );
+            self.clients.quotas.on_tick(cx.now.mono, REPORT_INTERVAL, &self.ingest.bytes_in_flight());
             cx.notify(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
             cx.notify(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
             self.ingest.check_stalls(cx);
@@ -942,8 +940,8 @@ impl ShardStages {
         let idle = relays.iter().filter(|relay| relay.text.is_empty() && !self.delivery.is_busy(&relay.outbox));
         let mut discards = self.shell_discards;
         discards.merge(cx.discards);
-        let mut recent_refusals = self.clients.refusals.recent(cx.now.mono.as_micros());
-        recent_refusals.extend(self.ingest.refusals.recent(cx.now.mono.as_micros()));
+        let mut recent_refusals = self.clients.refusals.recent(cx.now.mono);
+        recent_refusals.extend(self.ingest.refusals.recent(cx.now.mono));
         let report = CoreReport {
             status,
             store: self.holder.store_status(),

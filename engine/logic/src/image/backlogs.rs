@@ -1,13 +1,16 @@
 //! Which nodes do not keep up with one ingest. While a home is among them, its images are placed by their ids, on all
 //! nodes. Only a holder that is late counts: on a full network, spreading would put more bytes on it.
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
+use proto::time::Timestamp;
 
 use crate::io::events::Now;
 use crate::io::small_map::SmallMap;
 
 /// An image is queued when it has waited for this long after its last chunk was sent.
-pub(super) const QUEUED_US: u64 = 200_000;
+pub(super) const QUEUED_AFTER: Duration = Duration::from_millis(200);
 /// A node is behind when so many are queued for it at all data cores of this node together,
 const QUEUED_MIN: usize = 16;
 /// and so many at this one,
@@ -15,20 +18,20 @@ const QUEUED_HERE_MIN: usize = 2;
 /// at so many ticks in a row.
 const TICKS_MIN: u32 = 10;
 /// Then it is relieved for this long.
-const SPREAD_US: u64 = 10_000_000;
+const SPREAD_TIME: Duration = Duration::from_secs(10);
 
 /// Tracks the nodes that fall behind one ingest, so that its images spread over all nodes.
 #[derive(Debug, Default)]
 pub(super) struct HolderBacklogs {
     ticks: SmallMap<NodeId, u32>,
-    until_us: SmallMap<NodeId, u64>,
+    until: SmallMap<NodeId, Timestamp>,
 }
 
 impl HolderBacklogs {
     /// `waits`: each holder that has not yet stored an image that was sent whole, and since when.
-    pub fn on_tick(&mut self, now: Now, data_cores: u16, waits: impl Iterator<Item = (NodeId, u64)>) {
+    pub fn on_tick(&mut self, now: Now, data_cores: u16, waits: impl Iterator<Item = (NodeId, Timestamp)>) {
         let mut queued: SmallMap<NodeId, usize> = SmallMap::new();
-        for (holder, _) in waits.filter(|(_, since_us)| now.mono.as_micros() >= since_us + QUEUED_US) {
+        for (holder, _) in waits.filter(|(_, since)| now.mono >= *since + QUEUED_AFTER) {
             *queued.entry(holder).or_default() += 1;
         }
         let count_min = QUEUED_MIN.div_ceil(data_cores.into()).max(QUEUED_HERE_MIN);
@@ -36,49 +39,47 @@ impl HolderBacklogs {
         self.ticks =
             queued.into_keys().map(|holder| (holder, self.ticks.get(&holder).map_or(1, |ticks| ticks + 1))).collect();
         let behind = self.ticks.iter().filter(|(_, ticks)| **ticks >= TICKS_MIN);
-        self.until_us.extend(behind.map(|(holder, _)| (*holder, now.mono.as_micros() + SPREAD_US)));
-        self.until_us.retain(|_, until_us| now.mono.as_micros() < *until_us);
+        self.until.extend(behind.map(|(holder, _)| (*holder, now.mono + SPREAD_TIME)));
+        self.until.retain(|_, until| now.mono < *until);
     }
 
     pub fn is_behind(&self, holder: NodeId) -> bool {
-        self.until_us.contains_key(&holder)
+        self.until.contains_key(&holder)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::time::WallTime;
+
     use super::*;
 
     #[test]
     fn queue_that_is_spread_over_the_cores_counts_as_one() {
         for (data_cores, images, expected) in [(7, 3, true), (7, 2, false), (1, 3, false), (31, 1, false)] {
-            let mut crowding = HolderBacklogs::default();
-            let now = Now {
-                mono: proto::time::Timestamp::from_micros(1_000_000),
-                wall: proto::time::WallTime::from_millis(0),
-            };
+            let mut backlogs = HolderBacklogs::default();
+            let now = Now { mono: Timestamp::from_micros(1_000_000), wall: WallTime::from_millis(0) };
             for _ in 0..TICKS_MIN {
-                crowding.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), 0), images));
+                backlogs.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), Timestamp::ZERO), images));
             }
-            assert_eq!(crowding.is_behind(NodeId(1)), expected, "{images} at each of {data_cores}");
+            assert_eq!(backlogs.is_behind(NodeId(1)), expected, "{images} at each of {data_cores}");
         }
     }
 
     #[test]
     fn only_a_long_queue_that_lasts_counts_and_not_for_ever() {
-        let mut crowding = HolderBacklogs::default();
-        let mut now =
-            Now { mono: proto::time::Timestamp::from_micros(1_000_000), wall: proto::time::WallTime::from_millis(0) };
+        let mut backlogs = HolderBacklogs::default();
+        let mut now = Now { mono: Timestamp::from_micros(1_000_000), wall: WallTime::from_millis(0) };
         let mut is_behind_after = |ticks, images, waited_ms: u64| {
             for _ in 0..ticks {
-                now = now.after(50_000);
-                crowding.on_tick(
+                now = now + Duration::from_millis(50);
+                backlogs.on_tick(
                     now,
                     1,
-                    std::iter::repeat_n((NodeId(1), now.mono.as_micros() - waited_ms * 1000), images),
+                    std::iter::repeat_n((NodeId(1), now.mono - Duration::from_millis(waited_ms)), images),
                 );
             }
-            crowding.is_behind(NodeId(1))
+            backlogs.is_behind(NodeId(1))
         };
         assert!(!is_behind_after(9, 64, 900), "a hiccup");
         assert!(!is_behind_after(99, 4, 900), "a long line");

@@ -11,6 +11,7 @@ use proto::ids::{
 use proto::intent_batches::IntentRun;
 use proto::limits::{LABELS_MAX, NAME_BYTES_MAX, RECEIVERS_MAX};
 use proto::peer::{Intent, LeaderRequest, PeerMessage};
+use proto::time::Timestamp;
 
 use super::IntentBatcher;
 use crate::io::context::Context;
@@ -120,7 +121,7 @@ fn images_leave_in_the_order_of_their_session_and_again_for_a_new_leader() {
 fn image_that_has_asked_alone_holds_up_no_batch() {
     with_ingest(|batching, cx| {
         begin(batching, cx, intent(1));
-        cx.now.mono = proto::time::Timestamp::from_micros(proto::time::micros(REQUEST_RETRY));
+        cx.now.mono = Timestamp::ZERO + REQUEST_RETRY;
         begin(batching, cx, intent(2));
         for node in 1..=2 {
             report(batching, node, &[2]);

@@ -100,7 +100,7 @@ impl ClientStage {
                 return cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
             }
             Err(_) => {
-                self.unknown_keys.add(cx.now.mono.as_micros(), conn, hello.clone(), caller);
+                self.unknown_keys.add(cx.now.mono, conn, hello.clone(), caller);
                 return self.query_grants(cx);
             }
         };
@@ -140,7 +140,7 @@ impl ClientStage {
 
     /// Refuses a hello. It does not tell whether the client would have sent, so each one counts.
     fn reject_handshake(&mut self, cx: &mut Context<'_>, conn: ConnId, refusal: Refusal, text: &str) {
-        self.refusals.add(cx.now.mono.as_micros(), refusal, 1);
+        self.refusals.add(cx.now.mono, refusal, 1);
         cx.disconnect(conn, refusal, text);
     }
 
@@ -152,7 +152,7 @@ impl ClientStage {
     }
 
     fn query_grants(&mut self, cx: &mut Context<'_>) {
-        if let Some(round) = self.unknown_keys.next_query(cx.now.mono.as_micros()) {
+        if let Some(round) = self.unknown_keys.next_query(cx.now.mono) {
             cx.notify(CoreId(0), CoreNote::GrantsQuery { round });
         }
     }
@@ -169,7 +169,7 @@ impl ClientStage {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
-        for (conn, _) in self.unknown_keys.take(|pending| pending.is_expired(cx.now.mono.as_micros())) {
+        for (conn, _) in self.unknown_keys.take(|pending| pending.is_expired(cx.now.mono)) {
             cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
         }
         self.query_grants(cx);
@@ -211,7 +211,7 @@ impl ClientStage {
             return None;
         }
         let quota_owner = client.quota_owner(conn);
-        self.quotas.take(quota_owner, cx.now.mono.as_micros(), class.kind).map(|why| (Refusal::Busy, why))
+        self.quotas.take(quota_owner, cx.now.mono, class.kind).map(|why| (Refusal::Busy, why))
     }
 
     /// Why a client should take this request to another node; `None` if this one serves it.
@@ -262,7 +262,7 @@ impl ClientStage {
     pub fn refuse(&mut self, cx: &mut Context<'_>, conn: ConnId, message: &ClientRequest, refusal: Refusal, why: &str) {
         // A sender asks for these before its first image.
         if matches!(message, ClientRequest::OpenSession { .. } | ClientRequest::Seals { .. }) {
-            self.refusals.on_answer(cx.now.mono.as_micros(), refusal);
+            self.refusals.on_answer(cx.now.mono, refusal);
         }
         match (message, message.request()) {
             (ClientRequest::Begin(begin), _) => {

@@ -2,6 +2,7 @@
 //! sent twice.
 
 use proto::ids::{CoreAddress, CoreId};
+use proto::time::Timestamp;
 
 use crate::io::events::Now;
 use crate::io::limits::REDIRECT_TTL;
@@ -10,12 +11,12 @@ use crate::io::small_map::SmallMap;
 /// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct CoreRedirects {
-    by_planned: SmallMap<CoreAddress, (CoreId, u64)>, // and until when
+    by_planned: SmallMap<CoreAddress, (CoreId, Timestamp)>, // and until when
 }
 
 impl CoreRedirects {
     pub fn add(&mut self, planned: CoreAddress, other: CoreId, now: Now) {
-        self.by_planned.insert(planned, (other, now.mono.as_micros() + proto::time::micros(REDIRECT_TTL)));
+        self.by_planned.insert(planned, (other, now.mono + REDIRECT_TTL));
     }
 
     /// Where images for that core go now.
@@ -24,6 +25,6 @@ impl CoreRedirects {
     }
 
     pub fn on_tick(&mut self, now: Now) {
-        self.by_planned.retain(|_, (_, until_us)| now.mono.as_micros() < *until_us);
+        self.by_planned.retain(|_, (_, until)| now.mono < *until);
     }
 }

@@ -23,6 +23,7 @@ use proto::limits::{ACKS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::image::holder::HolderStage;
 use crate::image::quotas::QuotaOwner;
@@ -49,7 +50,7 @@ pub(crate) struct DeliveryStage {
     pending: PendingChunks,
     acks: BTreeMap<InboxId, InboxSeq>, // to be asked with the next request
     is_ack_pending: bool,
-    next_ack_us: u64,       // not before: the leader refused, or was asked a moment ago
+    next_ack_at: Timestamp, // not before: the leader refused, or was asked a moment ago
     homes_unchecked: usize, // receivers that may belong elsewhere since the ring changed,
     last_checked: ConnId,   // beginning after this one
     stalls: StallDetector<DeliveryWait>,
@@ -71,14 +72,14 @@ struct ReceiverSession {
     entries: VecDeque<InboxEntry>, // to be sent, in order, the first one perhaps in part
     pulled: InboxSeq,              // the last one asked of core 0 and received
     is_pulling: bool,
-    acked: InboxSeq,     // by the receiver
-    credit: u64,         // body bytes permitted in all
-    first_credit: u64,   // what was permitted at first; the rest was permitted as it took bytes
-    resume: ResumePoint, // an image that the receiver has up to that byte
-    sent_bytes: u64,     // body bytes sent in all
-    is_head_sent: bool,  // of the first entry
-    sent_end: u64,       // bytes of the first entry that were sent
-    pause_until_us: u64, // no holder could serve: wait
+    acked: InboxSeq,                 // by the receiver
+    credit: u64,                     // body bytes permitted in all
+    first_credit: u64,               // what was permitted at first; the rest was permitted as it took bytes
+    resume: ResumePoint,             // an image that the receiver has up to that byte
+    sent_bytes: u64,                 // body bytes sent in all
+    is_head_sent: bool,              // of the first entry
+    sent_end: u64,                   // bytes of the first entry that were sent
+    paused_until: Option<Timestamp>, // no holder could serve: wait
 }
 
 /// An image that a receiver has in part, and the first byte that it lacks.
@@ -112,7 +113,7 @@ struct PendingChunk {
     index: LogIndex,           // the record of its image
     holders: Vec<CoreAddress>, // the other ones, in the order in which they are asked
     tried: usize,              // of the holders
-    requested_us: u64,
+    requested_at: Timestamp,
     was_busy: bool, // a holder has it, but had too many other reads
 }
 
@@ -239,7 +240,7 @@ impl DeliveryStage {
         if !is_outbox(&session.name) {
             // A fast receiver would run out of places in its record before the next commit is due.
             if upto.0 / ACK_BATCH_IMAGES > session.acked.0 / ACK_BATCH_IMAGES {
-                self.next_ack_us = 0;
+                self.next_ack_at = Timestamp::ZERO;
             }
             session.acked = session.acked.max(upto);
         } else if Mutant::MarkAheadOfAck.is_planted() {
@@ -261,7 +262,7 @@ impl DeliveryStage {
         self.is_ack_pending = false;
         let RequestOutcome::Other(LeaderReply::Acked { upto }) = answer else {
             // Refused for now: asked again with the next ones, after a while.
-            self.next_ack_us = cx.now.mono.as_micros() + proto::time::micros(NOTICE_RETRY);
+            self.next_ack_at = cx.now.mono + NOTICE_RETRY;
             if let LeaderRequest::Ack { upto } = asked {
                 for (inbox, seq) in upto {
                     let ack = self.acks.entry(inbox).or_default();
@@ -289,7 +290,7 @@ impl DeliveryStage {
     /// A receiver wants to know how far its inbox goes.
     pub fn on_end_query(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId) {
         if self.sessions.contains_key(&conn) {
-            self.next_ack_us = 0; // It is about to end, and waits for its acknowledgements.
+            self.next_ack_at = Timestamp::ZERO; // It is about to end, and waits for its acknowledgements.
             cx.notify(CoreId(0), CoreNote::InboxEndQuery { conn, request });
         } else {
             cx.disconnect(conn, Refusal::BadRequest, "asked how far an inbox goes that is not open on this connection");
@@ -480,22 +481,20 @@ impl DeliveryStage {
 
     /// Fetches without an answer go to the next holder; receivers that had to wait are served again.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage) {
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         self.pending.ahead_max = FETCHES_AHEAD_MAX.min(self.pending.ahead_max + 1);
-        let is_late = |at, requested_us| {
-            cx.lanes.waited_us(at, Lane::Fetch, requested_us, cx.now) >= proto::time::micros(FETCH_TIMEOUT)
-        };
+        let is_late = |at, requested_at| cx.lanes.waited(at, Lane::Fetch, requested_at, cx.now) >= FETCH_TIMEOUT;
         for request in self.pending.expired_fetches(is_late) {
             self.on_fetch_failed(cx, request);
         }
         let paused: Vec<ConnId> = self
             .sessions
             .iter()
-            .filter(|(_, session)| session.pause_until_us != 0 && now_us >= session.pause_until_us)
+            .filter(|(_, session)| session.paused_until.is_some_and(|until| now >= until))
             .map(|(&conn, _)| conn)
             .collect();
         for conn in paused {
-            self.sessions.get_mut(&conn).expect("listed above").pause_until_us = 0;
+            self.sessions.get_mut(&conn).expect("listed above").paused_until = None;
             self.push(cx, holder, conn);
         }
     }
@@ -521,7 +520,7 @@ impl DeliveryStage {
             let known = session.entries.iter_mut().filter(|entry| entry.owner == index);
             for entry in known.filter(|entry| entry.holders != holders || holders.is_empty()) {
                 entry.holders = holders.to_vec();
-                session.pause_until_us = 0;
+                session.paused_until = None;
                 changed.push(conn);
             }
         }
@@ -533,15 +532,12 @@ impl DeliveryStage {
     /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a stream share
     /// a record.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        if cx.now.mono.as_micros() < self.next_ack_us
-            || self.is_ack_pending
-            || self.acks.is_empty()
-            || !cx.requests.has_capacity()
+        if cx.now.mono < self.next_ack_at || self.is_ack_pending || self.acks.is_empty() || !cx.requests.has_capacity()
         {
             return;
         }
         self.is_ack_pending = true;
-        self.next_ack_us = cx.now.mono.as_micros() + proto::time::micros(ACK_INTERVAL);
+        self.next_ack_at = cx.now.mono + ACK_INTERVAL;
         let upto: Vec<(InboxId, InboxSeq)> =
             self.acks.iter().take(ACKS_MAX).map(|(&inbox, &seq)| (inbox, seq)).collect();
         self.acks.retain(|inbox, _| upto.last().is_some_and(|(last, _)| inbox > last));
@@ -560,7 +556,7 @@ impl DeliveryStage {
             let Some(session) = self.sessions.get_mut(&conn) else { return };
             let Some(inbox) = session.inbox else { return };
             let Some(entry) = session.entries.front() else { return session.pull(cx, conn) };
-            if session.pause_until_us != 0 || !session.is_in_window(entry) {
+            if session.paused_until.is_some() || !session.is_in_window(entry) {
                 return;
             }
             if entry.seq <= session.acked && !session.is_head_sent {
@@ -697,10 +693,10 @@ impl DeliveryStage {
                     Some(seq) if seq <= session.acked => {
                         // Acknowledged meanwhile on another connection, and freed: the next tick continues after it.
                         session.next_entry();
-                        session.pause_until_us = cx.now.mono.as_micros();
+                        session.paused_until = Some(cx.now.mono);
                     }
-                    Some(_) if pending.was_busy => session.pause_until_us = cx.now.mono.as_micros(),
-                    Some(_) => session.pause_until_us = cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY),
+                    Some(_) if pending.was_busy => session.paused_until = Some(cx.now.mono),
+                    Some(_) => session.paused_until = Some(cx.now.mono + FETCH_RETRY),
                     None => {}
                 }
             }
@@ -794,14 +790,14 @@ impl PendingChunks {
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
             let index = entry.owner;
-            let requested_us = cx.now.mono.as_micros();
+            let requested_at = cx.now.mono;
             PendingChunk {
                 conns: Vec::new(),
                 peeks: Vec::new(),
                 index,
                 holders,
                 tried: 0,
-                requested_us,
+                requested_at,
                 was_busy: false,
             }
         });
@@ -819,7 +815,7 @@ impl PendingChunks {
         let Some(known) = self.chunks.get_mut(&chunk) else { return };
         known.tried += 1;
         let Some(&address) = known.holders.get(known.tried - 1) else { return };
-        known.requested_us = cx.now.mono.as_micros();
+        known.requested_at = cx.now.mono;
         self.last_fetch += 1;
         let request = RequestId(self.last_fetch);
         self.fetches.insert(request, chunk);
@@ -828,10 +824,10 @@ impl PendingChunks {
     }
 
     /// Fetches that nobody needs any more, and those that will not be answered, judged by who was asked and when.
-    fn expired_fetches(&self, has_failed: impl Fn(CoreAddress, u64) -> bool) -> Vec<RequestId> {
+    fn expired_fetches(&self, has_failed: impl Fn(CoreAddress, Timestamp) -> bool) -> Vec<RequestId> {
         let is_over = |pending: &PendingChunk| {
             let asked = pending.tried.checked_sub(1).and_then(|last| pending.holders.get(last));
-            asked.is_none_or(|&at| has_failed(at, pending.requested_us))
+            asked.is_none_or(|&at| has_failed(at, pending.requested_at))
         };
         self.fetches
             .iter()
@@ -871,7 +867,7 @@ impl ReceiverSession {
         let fits = move |entry: &&InboxEntry| {
             let length = entry.fingerprint.length;
             bytes += length;
-            memory = memory + length + BLOCK_BYTES as u64;
+            memory += length + BLOCK_BYTES as u64;
             bytes <= permitted && memory <= bytes_max && self.is_in_window(entry)
         };
         self.entries.iter().take_while(fits).skip(1)

@@ -12,6 +12,7 @@ use proto::inboxes::{PlacedImage, WaitingImage};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::refusal::Refusal;
 use proto::ring::{Member, Ring, core_of};
+use proto::time::{Timestamp, WallTime};
 
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::versions::Version;
@@ -30,7 +31,7 @@ use crate::shard::Shard;
 const CONN: ConnId = ConnId(1);
 /// Another core of the node.
 const OTHER: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
-const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
+const NOW: Now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
 
 /// The second core of the only node.
 struct Home {
@@ -210,7 +211,7 @@ fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_i
         assert_eq!(first, OTHER);
         if hangs {
             home.effects.clear();
-            home.shard.step(NOW.after(proto::time::micros(FETCH_TIMEOUT)), Input::Tick, &mut home.effects);
+            home.shard.step(NOW + FETCH_TIMEOUT, Input::Tick, &mut home.effects);
         } else {
             home.refuse_fetch(request, Refusal::Damaged);
         }

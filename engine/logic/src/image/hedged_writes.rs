@@ -4,7 +4,10 @@
 //! past, the other holders of the image, and the time that sending again would take. One that still finishes other images is
 //! only busy, and a rival would add to the load.
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
+use proto::time::{Timestamp, micros};
 
 use crate::io::context::Context;
 use crate::io::events::Now;
@@ -14,37 +17,37 @@ use crate::io::small_map::SmallMap;
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
 #[derive(Debug, Default)]
 pub(super) struct HedgePolicy {
-    usual_us: SmallMap<NodeId, u64>, // from the last chunk to acceptance; a peak that fades with each image
-    tick_us: u64,
-    awake_us: u64, // since when this core has been running without a pause
+    usual: SmallMap<NodeId, Duration>, // from the last chunk to acceptance; a peak that fades with each image
+    last_tick: Timestamp,
+    awake_since: Timestamp, // since when this core has been running without a pause
 }
 
 impl HedgePolicy {
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
-        if now.mono.as_micros() > self.tick_us + proto::time::micros(TICK) + proto::time::micros(TICK) / 2 {
-            self.awake_us = now.mono.as_micros();
+        if now.mono > self.last_tick + TICK + TICK / 2 {
+            self.awake_since = now.mono;
         }
-        self.tick_us = now.mono.as_micros();
+        self.last_tick = now.mono;
     }
 
-    /// From when a wait for a holder counts that began at `since_us`. A pause of this core says nothing about others.
-    pub fn counted_from_us(&self, cx: &Context<'_>, node: NodeId, since_us: u64) -> u64 {
-        since_us.max(self.awake_us).max(cx.lanes.finished_us(node))
+    /// From when a wait for a holder counts that began at `since`. A pause of this core says nothing about others.
+    pub fn counted_from(&self, cx: &Context<'_>, node: NodeId, since: Timestamp) -> Timestamp {
+        since.max(self.awake_since).max(cx.lanes.finished_at(node))
     }
 
     /// An image that was sent to this node was accepted so long after its last chunk.
-    pub fn on_accepted(&mut self, node: NodeId, elapsed_us: u64) {
-        let usual_us = self.usual_us.entry(node).or_default();
-        *usual_us = elapsed_us.max(*usual_us - *usual_us / 16);
+    pub fn on_accepted(&mut self, node: NodeId, elapsed: Duration) {
+        let usual = self.usual.entry(node).or_default();
+        *usual = elapsed.max(*usual - Duration::from_micros(micros(*usual) / 16));
     }
 
-    /// How long a holder may take with an image that the client sent within `upload_us`. `None` until its usual time is
+    /// How long a holder may take with an image that the client sent within `upload_time`. `None` until its usual time is
     /// known.
-    pub fn timeout_us(&self, cx: &Context<'_>, node: NodeId, upload_us: u64) -> Option<u64> {
-        let usual_us = *self.usual_us.get(&node)?;
+    pub fn timeout(&self, cx: &Context<'_>, node: NodeId, upload_time: Duration) -> Option<Duration> {
+        let usual = *self.usual.get(&node)?;
         // Images that it holds up at the same time must not excuse each other.
-        let usual_us = if cx.lanes.is_hedged(node, cx.now) { 0 } else { usual_us };
-        Some(proto::time::micros(HEDGE_AFTER).max(HEDGE_FACTOR * usual_us).max(upload_us))
+        let usual = if cx.lanes.is_hedged(node, cx.now) { Duration::ZERO } else { usual };
+        Some(HEDGE_AFTER.max(HEDGE_FACTOR * usual).max(upload_time))
     }
 }

@@ -48,12 +48,14 @@ use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use self::erase_schedule::EraseSchedule;
@@ -102,11 +104,11 @@ pub(crate) struct HolderStage {
     undecided: BTreeSet<ObjectId>, // the objects without a claim
     partial_images: usize,         // objects that set space aside
     image_bytes: u64,              // payload of all chunks
-    pub upload_idle_us: u64,
+    pub upload_idle_timeout: Duration,
     claims_complete: bool,
     pub claims_upto: LogIndex,
-    next_scan_us: u64,      // when undecided objects are looked through next
-    queried_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
+    next_scan_at: Timestamp, // when undecided objects are looked through next
+    queried_upto: ObjectId,  // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
     erase_schedule: EraseSchedule,
     startup_cleanup: StartupCleanup,
@@ -139,10 +141,10 @@ impl HolderStage {
             undecided: BTreeSet::new(),
             partial_images: 0,
             image_bytes: 0,
-            upload_idle_us: config.upload_idle_us,
+            upload_idle_timeout: Duration::from_micros(config.upload_idle_us),
             claims_complete: false,
             claims_upto: LogIndex(1),
-            next_scan_us: 0,
+            next_scan_at: Timestamp::ZERO,
             queried_upto: ObjectId::default(),
             repairs: Repairs::new(config.entropy[3], throttle),
             erase_schedule: EraseSchedule::default(),
@@ -150,7 +152,12 @@ impl HolderStage {
             spares: Spares::default(),
             corrupt_at_start: Vec::new(),
             sample: DriveSample::default(),
-            scrub: ChunkScrubber::new(config.scrub_pass_us, config.scrub_stretches, config.cores, now),
+            scrub: ChunkScrubber::new(
+                Duration::from_micros(config.scrub_pass_us),
+                config.scrub_stretches,
+                config.cores,
+                now,
+            ),
         }
     }
 
@@ -158,7 +165,7 @@ impl HolderStage {
     pub fn on_file_found(&mut self, found: ChunkFileIndex, now: Now) {
         let slots = self.chunks.drives.load_file(found);
         self.load_slots(slots, now);
-        self.erase_schedule.on_file_found(&mut self.chunks, now.mono.as_micros());
+        self.erase_schedule.on_file_found(&mut self.chunks, now.mono);
     }
 
     /// Core 0 tells what all cores store.
@@ -180,7 +187,7 @@ impl HolderStage {
             return self.refuse(cx, from, object, refusal, text, is_outbound);
         }
         let known = self.objects.get_mut(&object).expect("begun above");
-        known.touched_us = cx.now.mono.as_micros();
+        known.touched_at = cx.now.mono;
         known.ingest = Some(from);
         known.is_batched = is_batched;
         if known.chunks.len() > 1 {
@@ -207,7 +214,7 @@ impl HolderStage {
     pub fn on_store_query(&mut self, cx: &mut Context<'_>, from: CoreAddress, object: ObjectId) {
         self.unpack(object.image, cx.now);
         if let Some(known) = self.objects.get_mut(&object) {
-            known.touched_us = cx.now.mono.as_micros();
+            known.touched_at = cx.now.mono;
             known.ingest = Some(from);
             known.is_queried = true;
             self.verify(cx, object);
@@ -260,7 +267,7 @@ impl HolderStage {
         // A drive may take writes and read nothing. There a repair counts only when it was read back.
         if self.chunks.drives.fails_reads(&slot) && self.repairs.corrupt.contains(&object) {
             self.chunks.drives.mark_unreadable(&slot);
-            self.repairs.pause(object, cx.now.mono.as_micros());
+            self.repairs.pause(object, cx.now.mono);
         }
         self.spares.free(&mut self.chunks, ChunkId { object, number });
         self.on_durable(cx, object);
@@ -344,7 +351,7 @@ impl HolderStage {
     pub fn on_claim(&mut self, cx: &mut Context<'_>, claim: Claim) {
         if !self.claim_packed(claim) {
             self.unpack(claim.image, cx.now);
-            self.claim_object(claim, cx.now.mono.as_micros());
+            self.claim_object(claim, cx.now.mono);
         }
     }
 
@@ -352,10 +359,10 @@ impl HolderStage {
         self.corrupt_at_start.iter().any(|range| range.contains(&image))
     }
 
-    fn claim_object(&mut self, Claim { image, fingerprint, index, is_new_copy, priority }: Claim, now_us: u64) {
+    fn claim_object(&mut self, Claim { image, fingerprint, index, is_new_copy, priority }: Claim, now: Timestamp) {
         let object = ObjectId { image, fingerprint };
         let was_corrupt = self.was_corrupt(image);
-        let known = self.objects.entry(object).or_insert_with(|| StoredObject::new(object, now_us));
+        let known = self.objects.entry(object).or_insert_with(|| StoredObject::new(object, now));
         if (known.claim, known.is_new_copy) == (index, is_new_copy) {
             return self.repairs.set_priority(object, priority); // A walk repeats it.
         }
@@ -379,7 +386,7 @@ impl HolderStage {
         self.undecided.remove(&object);
         if !is_whole {
             // Right after a start, later records may free what is missing.
-            self.repairs.enqueue(object, if is_new_copy { now_us } else { now_us + proto::time::micros(REPAIR_AFTER) });
+            self.repairs.enqueue(object, if is_new_copy { now } else { now + REPAIR_AFTER });
             self.repairs.set_priority(object, priority);
             if is_new_copy && !was_corrupt {
                 self.repairs.new_copies.insert(object);
@@ -412,7 +419,7 @@ impl HolderStage {
 
     /// Something was erased, at the latest by this record.
     pub fn on_erasure(&mut self, index: LogIndex, now: Now) {
-        self.erase_schedule.on_erasure(&mut self.chunks, index, now.mono.as_micros());
+        self.erase_schedule.on_erasure(&mut self.chunks, index, now.mono);
     }
 
     /// All claims of the records applied at start were told.
@@ -448,7 +455,7 @@ impl HolderStage {
             let objects_of = self.objects_of(image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in objects_of.map(|(object, _)| object).collect::<Vec<_>>() {
                 if self.objects[&object].ingest.is_none() {
-                    self.startup_cleanup.prolong(cx.now.mono.as_micros());
+                    self.startup_cleanup.prolong(cx.now.mono);
                 }
                 self.drop_object(cx, object);
             }
@@ -502,11 +509,11 @@ impl HolderStage {
         self.repair(cx);
         let is_up = cx.view.has_leader && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
         if !is_up || !self.claims_complete {
-            self.startup_cleanup.prolong(cx.now.mono.as_micros());
+            self.startup_cleanup.prolong(cx.now.mono);
         }
-        self.startup_cleanup.on_tick(cx.now.mono.as_micros());
+        self.startup_cleanup.on_tick(cx.now.mono);
         let lacks_nothing = is_up && self.claims_complete && self.sweep.is_none() && self.repairs() == 0;
-        self.chunks.drives.forget_absent_files(lacks_nothing, cx.now.mono.as_micros());
+        self.chunks.drives.forget_absent_files(lacks_nothing, cx.now.mono);
         self.chunks.drives.rescan(cx);
         if !self.repairs.is_backlogged() {
             self.chunks.probe(cx);
@@ -524,20 +531,20 @@ impl HolderStage {
             self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
         }
         let is_sorted_out = self.is_settled() && self.sweep.is_none() && !self.chunks.drives.is_loading();
-        if self.erase_schedule.is_due(cx.now.mono.as_micros()) {
+        if self.erase_schedule.is_due(cx.now.mono) {
             self.verify_spares(cx);
         }
-        self.erase_schedule.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono.as_micros());
+        self.erase_schedule.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono);
         self.chunks.expire_cached(cx);
         let unplaceable = self.chunks.take_unplaceable(cx, |id| self.moves.contains(id));
         self.refuse_for_space(cx, unplaceable);
-        let now_us = cx.now.mono.as_micros();
-        if now_us < self.next_scan_us || !self.claims_complete || !cx.view.has_leader {
+        let now = cx.now.mono;
+        if now < self.next_scan_at || !self.claims_complete || !cx.view.has_leader {
             return;
         }
-        self.next_scan_us = now_us + proto::time::micros(UNDECIDED_SCAN_INTERVAL);
-        let idle_us = self.upload_idle_us;
-        let is_idle = |object: &&ObjectId| now_us >= self.objects[object].touched_us + idle_us;
+        self.next_scan_at = now + UNDECIDED_SCAN_INTERVAL;
+        let idle_timeout = self.upload_idle_timeout;
+        let is_idle = |object: &&ObjectId| now >= self.objects[object].touched_at + idle_timeout;
         let idle: Vec<ObjectId> = self.undecided.iter().filter(is_idle).copied().collect();
         for object in idle {
             let may_be_claimed = self.may_be_claimed(object);
@@ -547,7 +554,7 @@ impl HolderStage {
                 self.drop_object(cx, object);
             } else if cx.requests.has_capacity() {
                 // Asked again after as long.
-                known.touched_us = now_us;
+                known.touched_at = now;
                 let withdraw = LeaderRequest::Withdraw {
                     image: object.image,
                     low_water: Sequence(1),
@@ -662,10 +669,7 @@ impl HolderStage {
         self.chunks.drives.reserve(blocks);
         self.partial_images += 1;
         self.undecided.insert(object);
-        self.objects.insert(
-            object,
-            StoredObject { reserved_blocks: blocks, ..StoredObject::new(object, cx.now.mono.as_micros()) },
-        );
+        self.objects.insert(object, StoredObject { reserved_blocks: blocks, ..StoredObject::new(object, cx.now.mono) });
         Ok(())
     }
 
@@ -723,7 +727,7 @@ impl HolderStage {
     fn drop_object(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         self.release_reservation(object);
         if self.undecided.remove(&object) {
-            self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono.as_micros());
+            self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono);
         }
         self.spares.free_all(&mut self.chunks, object);
         self.abandon_repair(cx, object);
@@ -763,7 +767,7 @@ impl HolderStage {
                 }
             } else if !self.objects[&object].is_new_copy {
                 self.repairs.unplaced.insert(object);
-                self.repairs.pause(object, cx.now.mono.as_micros());
+                self.repairs.pause(object, cx.now.mono);
             }
         }
     }

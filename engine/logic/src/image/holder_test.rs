@@ -100,7 +100,7 @@ impl Core {
 
     fn ticks(&mut self, count: u32) {
         for _ in 0..count {
-            self.now = self.now.after(proto::time::micros(TICK));
+            self.now = self.now + TICK;
             self.step(Input::Tick);
         }
     }

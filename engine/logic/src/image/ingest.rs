@@ -21,6 +21,7 @@ mod retransmits;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
@@ -28,6 +29,7 @@ use proto::ids::{CoreAddress, CoreId, Holder, ImageId, NodeId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{Lane, LeaderReply};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use self::retransmits::Retransmits;
 use self::upload::IngestUpload;
@@ -56,8 +58,8 @@ use crate::io::view::data_cores;
 #[derive(Debug, Default)]
 pub(crate) struct IngestStage {
     uploads: BTreeMap<ImageId, Box<IngestUpload>>,
-    keepalives_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
-    leader_seen_us: u64,                  // when a leader was last heard
+    keepalives: BTreeMap<ConnId, Timestamp>, // when bytes of a slow client last arrived
+    leader_seen_at: Timestamp,               // when a leader was last heard
     batcher: IntentBatcher,
     retransmits: Retransmits,
     hedging: HedgePolicy,
@@ -82,9 +84,7 @@ impl IngestStage {
         let image = begin.image;
         let invalid = validate(cx, &begin);
         // Neither begins an upload, so the bounds on those would not slow a client that does nothing else.
-        if (invalid.is_some() || self.uploads.contains_key(&image))
-            && quotas.on_repeated(quota_owner, cx.now.mono.as_micros())
-        {
+        if (invalid.is_some() || self.uploads.contains_key(&image)) && quotas.on_repeated(quota_owner, cx.now.mono) {
             cx.out.push(Effect::ThrottleClient { conn });
         }
         if let Some((refusal, text)) = invalid {
@@ -110,7 +110,7 @@ impl IngestStage {
         let busy = if is_over {
             Some(format!("more than {UPLOADS_PER_CLIENT_MAX} uploads from one client; wait for some"))
         } else {
-            quotas.begin(quota_owner, cx.now.mono.as_micros())
+            quotas.begin(quota_owner, cx.now.mono)
         };
         if let Some(text) = busy {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
@@ -149,7 +149,7 @@ impl IngestStage {
 
     /// Bytes of a client are arriving slowly: it is not idle.
     pub fn on_keepalive(&mut self, conn: ConnId, now: Now) {
-        self.keepalives_us.insert(conn, now.mono.as_micros());
+        self.keepalives.insert(conn, now.mono);
     }
 
     /// A holder has all bytes of these.
@@ -159,7 +159,7 @@ impl IngestStage {
             && self.batcher.lacks(first.image, holder.address.node)
             && let Some(upload) = self.uploads.get(&first.image)
         {
-            cx.lanes.on_advanced(holder.address, upload.started_us);
+            cx.lanes.on_advanced(holder.address, upload.started_at);
         }
         for object in objects {
             self.batcher.on_complete(holder, *object, cx.view.copies);
@@ -238,7 +238,7 @@ impl IngestStage {
                 if refusal.is_transient() {
                     quotas.refund_refusal(quota_owner);
                 } else {
-                    quotas.charge_refusal(quota_owner, cx.now.mono.as_micros());
+                    quotas.charge_refusal(quota_owner, cx.now.mono);
                 }
                 let text = redacted(quota_owner.grant(&cx.view.grants), text);
                 self.refuse(cx, image, refusal, text);
@@ -262,10 +262,7 @@ impl IngestStage {
     /// Notes the uploads that wait for the cluster. Called every `REPORT_INTERVAL`.
     pub fn check_stalls(&mut self, cx: &Context<'_>) {
         self.stalls.begin_check();
-        let older = self
-            .uploads
-            .iter()
-            .filter(|(_, upload)| cx.now.mono.as_micros() >= upload.started_us + proto::time::micros(REPORT_INTERVAL));
+        let older = self.uploads.iter().filter(|(_, upload)| cx.now.mono >= upload.started_at + REPORT_INTERVAL);
         for (image, upload) in older {
             if upload.holders().any(|holder| cx.lanes.is_moving(holder, Lane::Store, cx.now)) {
                 self.stalls.clear(image);
@@ -300,7 +297,7 @@ impl IngestStage {
 
     /// The client is gone. What it sent stays with the holders, and it may continue anywhere.
     pub fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId, quotas: &mut Quotas) {
-        self.keepalives_us.remove(&conn);
+        self.keepalives.remove(&conn);
         self.uploads.retain(|_, upload| {
             upload.displaced.retain(|other| *other != conn);
             if upload.conn == conn {
@@ -324,8 +321,8 @@ impl IngestStage {
     }
 
     /// Ends what cannot go on here, replaces holders that are gone, and repeats what may have been lost.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, idle_us: u64) {
-        self.abort_timed_out(cx, idle_us);
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, idle_timeout: Duration) {
+        self.abort_timed_out(cx, idle_timeout);
         self.hedging.on_tick(cx.now);
         self.redirects.on_tick(cx.now);
         cx.lanes.on_tick(cx.now, self.uploads.values().flat_map(|upload| upload.queries()));
@@ -333,21 +330,18 @@ impl IngestStage {
         self.backlogs.on_tick(
             cx.now,
             cx.view.ring.member(cx.me.node).map_or(1, data_cores),
-            sent.flat_map(|upload| upload.late_holders(&self.batcher).map(|node| (node, upload.sender_turn_us))),
+            sent.flat_map(|upload| upload.late_holders(&self.batcher).map(|node| (node, upload.sender_turn_since))),
         );
         for upload in self.uploads.values_mut() {
             upload.add_replicas(cx);
         }
         self.replace_holders(cx);
-        self.retransmits.on_tick(cx, &mut self.uploads, idle_us);
+        self.retransmits.on_tick(cx, &mut self.uploads, idle_timeout);
         for upload in self.uploads.values_mut() {
             upload.hedge_if_late(cx, &self.hedging);
             upload.query_local_replica(cx);
             // A slow sender should hear of a refusal before it has sent everything.
-            if !upload.is_sent()
-                && !upload.is_quiet(cx.now)
-                && cx.now.mono.as_micros() >= upload.started_us + proto::time::micros(TICK)
-            {
+            if !upload.is_sent() && !upload.is_quiet(cx.now) && cx.now.mono >= upload.started_at + TICK {
                 upload.send_intent(cx);
             }
         }
@@ -355,18 +349,20 @@ impl IngestStage {
     }
 
     /// Ends all uploads if there is no leader, and those whose senders are silent.
-    fn abort_timed_out(&mut self, cx: &mut Context<'_>, idle_us: u64) {
-        let now_us = cx.now.mono.as_micros();
-        if cx.view.has_leader || self.leader_seen_us == 0 {
-            self.leader_seen_us = now_us;
+    fn abort_timed_out(&mut self, cx: &mut Context<'_>, idle_timeout: Duration) {
+        let now = cx.now.mono;
+        if cx.view.has_leader || self.leader_seen_at == Timestamp::ZERO {
+            self.leader_seen_at = now;
         }
-        let is_leaderless = now_us >= self.leader_seen_us + proto::time::micros(STALL_TIMEOUT);
+        let is_leaderless = now >= self.leader_seen_at + STALL_TIMEOUT;
         // A sender that is silent must not keep others from sending.
         let is_under_load = self.uploads.len() > INGEST_UPLOADS_MAX / 2;
-        let idle_us = if is_under_load { idle_us.min(proto::time::micros(IDLE_TIMEOUT_UNDER_LOAD)) } else { idle_us };
+        let idle_timeout = if is_under_load { idle_timeout.min(IDLE_TIMEOUT_UNDER_LOAD) } else { idle_timeout };
         let is_idle = |upload: &IngestUpload| {
-            let keepalive_us = || self.keepalives_us.get(&upload.conn).copied().unwrap_or(0);
-            upload.is_senders_turn() && now_us >= upload.sender_turn_us + idle_us && now_us >= keepalive_us() + idle_us
+            let keepalive_at = || self.keepalives.get(&upload.conn).copied().unwrap_or_default();
+            upload.is_senders_turn()
+                && now >= upload.sender_turn_since + idle_timeout
+                && now >= keepalive_at() + idle_timeout
         };
         let over = self.uploads.iter().filter(|(_, upload)| is_leaderless || is_idle(upload));
         for image in over.map(|(&image, _)| image).collect::<Vec<_>>() {
@@ -407,7 +403,7 @@ impl IngestStage {
     /// Results do not count: workers try what may be refused, and their inputs stay in the pool.
     fn count_refusal(&mut self, cx: &Context<'_>, begin: &Begin, refusal: Refusal) {
         if begin.input.is_none() {
-            self.refusals.on_answer(cx.now.mono.as_micros(), refusal);
+            self.refusals.on_answer(cx.now.mono, refusal);
         }
     }
 

@@ -7,9 +7,11 @@
 //! reads as fast as it takes the bytes, and still cannot ask without end for what is not there.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::grants::{Grant, KeyId};
 use proto::request_class::RequestKind;
+use proto::time::{Timestamp, micros};
 
 use crate::image::rights::key_of;
 use crate::io::events::{Caller, ConnId};
@@ -20,7 +22,7 @@ use crate::io::limits::{
 use crate::io::view::GrantMap;
 
 /// See `RateQuota`.
-const BURST_US: u64 = 2_000_000;
+const BURST: Duration = Duration::from_secs(2);
 /// So many images may begin for one that may be refused.
 const REFUSAL_WEIGHT: u64 = 10;
 /// An image with an idempotency key needs a session, and `helio send` asks in a second one whether it was sent before.
@@ -63,45 +65,50 @@ struct Quota {
     abandoned: u64,  // bytes that were on their way when a connection ended; they are forgotten in time
 }
 
-/// So many a second, and as many as in `BURST_US` at once.
+/// So many a second, and as many as in `BURST` at once.
 #[derive(Debug, Default)]
 struct RateQuota {
-    due_us: u64, // when all that was taken will have been earned
+    due_at: Timestamp, // when all that was taken will have been earned
 }
 
 impl RateQuota {
-    fn take(&mut self, now_us: u64, per_second: u64) -> bool {
-        let due_us = self.due_us.max(now_us) + 1_000_000 / per_second;
-        let is_allowed = due_us <= now_us + BURST_US;
+    fn take(&mut self, now: Timestamp, per_second: u64) -> bool {
+        let due_at = self.due_at.max(now) + interval(per_second);
+        let is_allowed = due_at <= now + BURST;
         if is_allowed {
-            self.due_us = due_us;
+            self.due_at = due_at;
         }
         is_allowed
     }
 
     /// Something cost more than was known when it was taken.
-    fn spend(&mut self, now_us: u64, us: u64) {
-        self.due_us = (self.due_us.max(now_us) + us).min(now_us + BURST_US);
+    fn spend(&mut self, now: Timestamp, cost: Duration) {
+        self.due_at = (self.due_at.max(now) + cost).min(now + BURST);
     }
 
     /// One of them did not count.
     fn refund(&mut self, per_second: u64) {
-        self.due_us = self.due_us.saturating_sub(1_000_000 / per_second);
+        self.due_at = self.due_at - interval(per_second);
     }
+}
+
+/// The time between two events at that rate.
+fn interval(per_second: u64) -> Duration {
+    Duration::from_micros(1_000_000 / per_second)
 }
 
 impl Quotas {
     /// Why a request must wait; `None` if it need not. One that is allowed is counted.
-    pub fn take(&mut self, quota_owner: QuotaOwner, now_us: u64, kind: RequestKind) -> Option<String> {
+    pub fn take(&mut self, quota_owner: QuotaOwner, now: Timestamp, kind: RequestKind) -> Option<String> {
         let refused = |what: &str, count: u64| format!("more than {count} {what} a second from one client; try again");
         match (kind, quota_owner) {
             (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, QuotaOwner::Conn(_)) => None,
             (RequestKind::Local | RequestKind::Query(_), _) => {
-                let is_allowed = self.quota(quota_owner).queries.take(now_us, QUERIES_PER_SECOND);
+                let is_allowed = self.quota(quota_owner).queries.take(now, QUERIES_PER_SECOND);
                 if is_allowed { None } else { Some(refused("questions", QUERIES_PER_SECOND)) }
             }
             (RequestKind::Leader, QuotaOwner::Key(_)) => {
-                let is_allowed = self.quota(quota_owner).records.take(now_us, RECORDS_PER_SECOND);
+                let is_allowed = self.quota(quota_owner).records.take(now, RECORDS_PER_SECOND);
                 if is_allowed { None } else { Some(refused("changes", RECORDS_PER_SECOND)) }
             }
         }
@@ -113,14 +120,14 @@ impl Quotas {
     }
 
     /// Counts a new image of a client. Why it may not begin now; `None` if it may.
-    pub fn begin(&mut self, quota_owner: QuotaOwner, now_us: u64) -> Option<String> {
+    pub fn begin(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> Option<String> {
         let quota = self.quota(quota_owner);
         if quota.unaccepted + quota.abandoned > UNACCEPTED_BYTES_MAX {
             let most = UNACCEPTED_BYTES_MAX;
             return Some(format!("more than {most} bytes of unfinished images from one client; finish some"));
         }
         // As if it were refused: that is known only later.
-        let is_allowed = quota.refusals.take(now_us, REFUSALS_PER_SECOND);
+        let is_allowed = quota.refusals.take(now, REFUSALS_PER_SECOND);
         if is_allowed {
             None
         } else {
@@ -129,8 +136,8 @@ impl Quotas {
     }
 
     /// An image was announced again, or in vain. Returns whether the client should rest.
-    pub fn on_repeated(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
-        !self.quota(quota_owner).repeated_begins.take(now_us, REPEATED_BEGINS_PER_SECOND)
+    pub fn on_repeated(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> bool {
+        !self.quota(quota_owner).repeated_begins.take(now, REPEATED_BEGINS_PER_SECOND)
     }
 
     /// An image was not refused for good after all.
@@ -139,27 +146,29 @@ impl Quotas {
     }
 
     /// An image was refused for good. It counts as several: as long as nothing is accepted, little is to be refused.
-    pub fn charge_refusal(&mut self, quota_owner: QuotaOwner, now_us: u64) {
-        self.quota(quota_owner).refusals.spend(now_us, (REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND);
+    pub fn charge_refusal(&mut self, quota_owner: QuotaOwner, now: Timestamp) {
+        self.quota(quota_owner)
+            .refusals
+            .spend(now, Duration::from_micros((REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND));
     }
 
     /// Something was refused. Returns whether the client should rest: refusing costs as much as serving.
-    pub fn on_refused(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
-        !self.quota(quota_owner).refusals.take(now_us, REFUSALS_PER_SECOND)
+    pub fn on_refused(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> bool {
+        !self.quota(quota_owner).refusals.take(now, REFUSALS_PER_SECOND)
     }
 
     /// Bytes that each client has under way now.
-    pub fn on_tick(&mut self, now_us: u64, tick_us: u64, in_flight: &BTreeMap<QuotaOwner, u64>) {
+    pub fn on_tick(&mut self, now: Timestamp, elapsed: Duration, in_flight: &BTreeMap<QuotaOwner, u64>) {
         for (quota_owner, bytes) in in_flight {
             self.quota(*quota_owner).unaccepted = *bytes;
         }
-        let decay = UNACCEPTED_BYTES_MAX * tick_us / proto::time::micros(ABANDONED_DECAY);
+        let decay = UNACCEPTED_BYTES_MAX * micros(elapsed) / micros(ABANDONED_DECAY);
         self.by_owner.retain(|quota_owner, quota| {
             quota.unaccepted = in_flight.get(quota_owner).copied().unwrap_or_default();
             quota.abandoned = quota.abandoned.saturating_sub(decay);
             let is_idle = [&quota.queries, &quota.records, &quota.refusals, &quota.repeated_begins]
                 .iter()
-                .all(|spent| spent.due_us <= now_us);
+                .all(|spent| spent.due_at <= now);
             !is_idle || quota.unaccepted + quota.abandoned > 0
         });
     }
@@ -198,21 +207,25 @@ mod tests {
         ClientRequest::Register { request: RequestId(1), name: "a".into(), seal: String::new() }
     }
 
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::ZERO + Duration::from_secs(seconds)
+    }
+
     #[test]
     fn one_client_cannot_ask_without_end_and_others_do_not_notice() {
         let mut quotas = Quotas::default();
         let busy = QuotaOwner::Key(KeyId([1; 32]));
         let other = QuotaOwner::Key(KeyId([2; 32]));
-        let allowed = |quotas: &mut Quotas, quota_owner, now_us, request: &ClientRequest| {
-            (0..100_000).filter(|_| quotas.take(quota_owner, now_us, request.class().kind).is_none()).count() as u64
+        let allowed = |quotas: &mut Quotas, quota_owner, now, request: &ClientRequest| {
+            (0..100_000).filter(|_| quotas.take(quota_owner, now, request.class().kind).is_none()).count() as u64
         };
-        assert_eq!(allowed(&mut quotas, busy, 0, &STATUS), 2 * QUERIES_PER_SECOND);
-        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &STATUS), QUERIES_PER_SECOND);
-        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &register()), 2 * RECORDS_PER_SECOND);
-        assert_eq!(quotas.take(other, 1_000_000, STATUS.class().kind), None);
+        assert_eq!(allowed(&mut quotas, busy, at(0), &STATUS), 2 * QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, at(1), &STATUS), QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, at(1), &register()), 2 * RECORDS_PER_SECOND);
+        assert_eq!(quotas.take(other, at(1), STATUS.class().kind), None);
         let keyless = QuotaOwner::Conn(ConnId(1));
-        assert_eq!(allowed(&mut quotas, keyless, 0, &register()), 100_000, "such nodes trust everybody");
-        quotas.on_tick(20_000_000, 50_000, &BTreeMap::new());
+        assert_eq!(allowed(&mut quotas, keyless, at(0), &register()), 100_000, "such nodes trust everybody");
+        quotas.on_tick(at(20), Duration::from_millis(50), &BTreeMap::new());
         assert!(quotas.by_owner.is_empty(), "nothing is kept for ever");
     }
 
@@ -220,16 +233,16 @@ mod tests {
     fn who_leaves_images_unfinished_must_finish_some_or_wait() {
         let mut quotas = Quotas::default();
         let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
-        quotas.on_tick(0, 50_000, &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
-        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, 0).is_some();
+        quotas.on_tick(at(0), Duration::from_millis(50), &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
+        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, at(0)).is_some();
         assert!(!is_full(&mut quotas));
         quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX + 9);
-        quotas.on_tick(0, 0, &BTreeMap::new());
+        quotas.on_tick(at(0), Duration::ZERO, &BTreeMap::new());
         assert!(is_full(&mut quotas));
         quotas.on_accepted(quota_owner, 10);
         assert!(!is_full(&mut quotas));
         quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX);
-        quotas.on_tick(0, proto::time::micros(ABANDONED_DECAY), &BTreeMap::new());
+        quotas.on_tick(at(0), ABANDONED_DECAY, &BTreeMap::new());
         assert!(!is_full(&mut quotas), "an hour later");
     }
 
@@ -239,18 +252,18 @@ mod tests {
         let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
         let most = 2 * REFUSALS_PER_SECOND;
         for _ in 0..3 * most {
-            assert_eq!(quotas.begin(quota_owner, 0), None, "accepted images do not count");
+            assert_eq!(quotas.begin(quota_owner, at(0)), None, "accepted images do not count");
             quotas.refund_refusal(quota_owner);
         }
-        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, 0).is_none()).count() as u64, most);
-        assert!(quotas.on_refused(quota_owner, 0));
+        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, at(0)).is_none()).count() as u64, most);
+        assert!(quotas.on_refused(quota_owner, at(0)));
         let hasty = QuotaOwner::Key(KeyId([2; 32]));
         let refused = (0..2 * most).take_while(|_| {
-            let may = quotas.begin(hasty, 0).is_none();
-            quotas.charge_refusal(hasty, 0);
+            let may = quotas.begin(hasty, at(0)).is_none();
+            quotas.charge_refusal(hasty, at(0));
             may
         });
         assert_eq!(refused.count() as u64, most / REFUSAL_WEIGHT);
-        assert_eq!(quotas.begin(quota_owner, 1_000_000), None);
+        assert_eq!(quotas.begin(quota_owner, at(1)), None);
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use proto::client::RelayStatus;
 use proto::links::{OUTBOXES, RelayTask, outbox};
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 
 use crate::io::context::Context;
 use crate::io::events::Effect;
@@ -22,14 +23,14 @@ use crate::io::mutant::Mutant;
 #[derive(Debug, Default)]
 pub(crate) struct RelayStage {
     running: Vec<RelayTask>,
-    helping_until: BTreeMap<String, u64>, // outboxes of other homes, and until when this core sends them
+    helping_until: BTreeMap<String, Timestamp>, // outboxes of other homes, and until when this core sends them
     statuses: BTreeMap<String, RelayStatus>,
 }
 
 impl RelayStage {
     /// The ring, a link, or whether a leader is heard changed; or time passed.
     pub fn reconcile(&mut self, cx: &mut Context<'_>) {
-        self.helping_until.retain(|_, until_us| cx.now.mono.as_micros() < *until_us);
+        self.helping_until.retain(|_, until| cx.now.mono < *until);
         let wanted = if cx.view.has_leader { self.wanted(cx) } else { Vec::new() };
         if wanted != self.running {
             self.statuses.retain(|outbox, _| wanted.iter().any(|relay| relay.outbox == *outbox));
@@ -40,7 +41,7 @@ impl RelayStage {
 
     /// The home of an outbox cannot reach the other cluster.
     pub fn on_help(&mut self, cx: &mut Context<'_>, outbox: String) {
-        self.helping_until.insert(outbox, cx.now.mono.as_micros() + proto::time::micros(RELAY_HELP_TIME));
+        self.helping_until.insert(outbox, cx.now.mono + RELAY_HELP_TIME);
         self.reconcile(cx);
     }
 
@@ -104,7 +105,7 @@ mod tests {
         let outbox = relay.outbox.clone();
         let mut relays = RelayStage { running: vec![relay], ..RelayStage::default() };
         assert!(relays.statuses()[0].up, "a home without images works, as far as is known");
-        relays.helping_until.insert(outbox.clone(), u64::MAX);
+        relays.helping_until.insert(outbox.clone(), Timestamp::MAX);
         assert_eq!(relays.statuses(), []);
         for (up, images, is_listed) in [(true, 0, false), (false, 0, true), (true, 1, true)] {
             let status = RelayStatus { outbox: outbox.clone(), up, images, ..RelayStatus::default() };

@@ -6,6 +6,7 @@ use proto::grants::{Grant, KeyId};
 use proto::history::ForwardRequest;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
+use proto::time::{Timestamp, WallTime};
 
 use super::{check_right, grant_of, redact_status};
 use crate::io::events::{Caller, Now};
@@ -151,16 +152,14 @@ fn who_is_not_admitted_is_told_why() {
     let all = [some(known), Grant { until_ms: 1000, ..some(ended) }, Grant { key: gone, ..Grant::default() }];
     let grants: BTreeMap<KeyId, Arc<Grant>> = all.into_iter().map(|grant| (grant.key, Arc::new(grant))).collect();
     let check = |caller, expected: &str| {
-        let found = match grant_of(
-            &grants,
-            caller,
-            Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(1000) },
-        ) {
-            Ok(None) => "everything".to_owned(),
-            Ok(Some(grant)) if grant.receive.is_empty() => "nothing".to_owned(),
-            Ok(Some(_)) => "its grant".to_owned(),
-            Err(why) => why.to_owned(),
-        };
+        let found =
+            match grant_of(&grants, caller, Now { mono: Timestamp::from_micros(0), wall: WallTime::from_millis(1000) })
+            {
+                Ok(None) => "everything".to_owned(),
+                Ok(Some(grant)) if grant.receive.is_empty() => "nothing".to_owned(),
+                Ok(Some(_)) => "its grant".to_owned(),
+                Err(why) => why.to_owned(),
+            };
         assert!(found.starts_with(expected), "{caller:?}: {found}");
     };
     check(Caller::Anyone, "everything");

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use proto::client::ClientRequest;
+use proto::time::Timestamp;
 
 use crate::io::events::{Caller, ConnId};
 use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL, UNKNOWN_KEY_TIMEOUT};
@@ -12,8 +13,8 @@ use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL, UNK
 #[derive(Debug, Default)]
 pub(super) struct UnknownKeys {
     waiting: BTreeMap<ConnId, UnknownKeyClient>,
-    round: u64,         // of the last question to core 0
-    next_query_us: u64, // no question before this time
+    round: u64,               // of the last question to core 0
+    next_query_at: Timestamp, // no question before this time
 }
 
 /// A client that waits.
@@ -22,7 +23,7 @@ pub(super) struct UnknownKeyClient {
     pub hello: ClientRequest,
     pub caller: Caller,
     round: u64, // the first question after it came
-    until_us: u64,
+    until: Timestamp,
 }
 
 impl UnknownKeyClient {
@@ -32,8 +33,8 @@ impl UnknownKeyClient {
     }
 
     /// Whether it has waited too long.
-    pub fn is_expired(&self, now_us: u64) -> bool {
-        now_us >= self.until_us
+    pub fn is_expired(&self, now: Timestamp) -> bool {
+        now >= self.until
     }
 }
 
@@ -44,23 +45,18 @@ impl UnknownKeys {
     }
 
     /// The caller must check `has_capacity`.
-    pub fn add(&mut self, now_us: u64, conn: ConnId, hello: ClientRequest, caller: Caller) {
-        let pending = UnknownKeyClient {
-            hello,
-            caller,
-            round: self.round + 1,
-            until_us: now_us + proto::time::micros(UNKNOWN_KEY_TIMEOUT),
-        };
+    pub fn add(&mut self, now: Timestamp, conn: ConnId, hello: ClientRequest, caller: Caller) {
+        let pending = UnknownKeyClient { hello, caller, round: self.round + 1, until: now + UNKNOWN_KEY_TIMEOUT };
         self.waiting.insert(conn, pending);
     }
 
     /// The round of the question that is due now, if one is.
-    pub fn next_query(&mut self, now_us: u64) -> Option<u64> {
-        if self.waiting.is_empty() || now_us < self.next_query_us {
+    pub fn next_query(&mut self, now: Timestamp) -> Option<u64> {
+        if self.waiting.is_empty() || now < self.next_query_at {
             return None;
         }
         self.round += 1;
-        self.next_query_us = now_us + proto::time::micros(UNKNOWN_KEY_QUERY_INTERVAL);
+        self.next_query_at = now + UNKNOWN_KEY_QUERY_INTERVAL;
         Some(self.round)
     }
 

@@ -17,6 +17,7 @@
 //! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the other holders,
 //! or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never keep credit.
 
+use std::ops::Add;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,14 @@ pub struct Now {
     pub mono: Timestamp,
     /// May jump.
     pub wall: WallTime,
+}
+
+impl Add<Duration> for Now {
+    type Output = Now;
+
+    fn add(self, duration: Duration) -> Now {
+        Now { mono: self.mono + duration, wall: self.wall + duration }
+    }
 }
 
 impl Now {
@@ -1024,9 +1033,9 @@ pub enum PacketTestResult {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CoreLag {
     /// By pauses.
-    pub ticks_us: u64,
+    pub ticks: Duration,
     /// By writes, beyond what its own bytes explain.
-    pub writes_us: u64,
+    pub writes: Duration,
     /// What it wrote meanwhile.
     pub written_bytes: u64,
 }

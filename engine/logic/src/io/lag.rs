@@ -5,8 +5,10 @@
 //! disks, so what the others wrote excuses a core's writes, too.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::limits::BLOCK_BYTES;
+use proto::time::{Timestamp, micros};
 
 use crate::io::events::{CoreLag, Effect, Input, Now, Ticket};
 use crate::io::limits::{DISK_BYTES_PER_SECOND_MIN, TICK};
@@ -14,7 +16,7 @@ use crate::io::limits::{DISK_BYTES_PER_SECOND_MIN, TICK};
 /// The time-weighted mean delay of this core's ticks and disk writes.
 #[derive(Debug, Default)]
 pub(crate) struct LagMeter {
-    tick_us: Option<u64>,
+    last_tick: Option<Timestamp>,
     ticks: WeightedDelay,
     writes: WeightedDelay,
     writing: BTreeMap<Ticket, PendingWrite>,
@@ -25,14 +27,14 @@ pub(crate) struct LagMeter {
 #[derive(Debug)]
 struct PendingWrite {
     bytes: u64,
-    started_us: u64,
-    allowed_us: u64, // for its bytes, and those before it in the queue
+    started_at: Timestamp,
+    allowed: Duration, // for its bytes, and those before it in the queue
 }
 
 #[derive(Debug, Default)]
 struct WeightedDelay {
     squares: u128,
-    total_us: u64,
+    total: Duration,
 }
 
 impl LagMeter {
@@ -43,11 +45,11 @@ impl LagMeter {
         {
             self.writing_bytes -= write.bytes;
             self.written_bytes += write.bytes;
-            self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us);
+            self.writes.add(now.mono - write.started_at, write.allowed);
         } else if matches!(input, Input::Tick)
-            && let Some(last_us) = self.tick_us.replace(now.mono.as_micros())
+            && let Some(last_tick) = self.last_tick.replace(now.mono)
         {
-            self.ticks.add(now.mono.as_micros() - last_us, proto::time::micros(TICK));
+            self.ticks.add(now.mono - last_tick, TICK);
         }
     }
 
@@ -70,60 +72,67 @@ impl LagMeter {
     /// The lag since the last call. Writes that are under way count with their age.
     pub fn take(&mut self, now: Now) -> CoreLag {
         for write in self.writing.values() {
-            self.writes.add(now.mono.as_micros() - write.started_us, write.allowed_us);
+            self.writes.add(now.mono - write.started_at, write.allowed);
         }
         let written_bytes = std::mem::take(&mut self.written_bytes);
-        CoreLag { ticks_us: self.ticks.take_us(), writes_us: self.writes.take_us(), written_bytes }
+        CoreLag { ticks: self.ticks.take(), writes: self.writes.take(), written_bytes }
     }
 
     fn begin(&mut self, ticket: Ticket, bytes: u64, now: Now) {
         self.writing_bytes += bytes;
-        let allowed_us = self.writing_bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
-        self.writing.insert(ticket, PendingWrite { bytes, started_us: now.mono.as_micros(), allowed_us });
+        let allowed = time_to_write(self.writing_bytes);
+        self.writing.insert(ticket, PendingWrite { bytes, started_at: now.mono, allowed });
     }
 }
 
 /// The lag of a node: that of its slowest core.
 pub(crate) fn node_lag_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
     let written_bytes: u64 = cores.clone().map(|core| core.written_bytes).sum();
-    let lag_us = |core: CoreLag| {
-        let others_us = (written_bytes - core.written_bytes) * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
-        core.ticks_us.max(core.writes_us.saturating_sub(others_us))
+    let lag = |core: CoreLag| {
+        let others = time_to_write(written_bytes - core.written_bytes);
+        core.ticks.max(core.writes.saturating_sub(others))
     };
-    cores.map(lag_us).max().unwrap_or(0)
+    micros(cores.map(lag).max().unwrap_or_default())
+}
+
+/// How long the slowest healthy disk takes for so many bytes.
+fn time_to_write(bytes: u64) -> Duration {
+    Duration::from_micros(bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN)
 }
 
 impl WeightedDelay {
-    fn add(&mut self, elapsed_us: u64, allowed_us: u64) {
-        self.squares += u128::from(elapsed_us.saturating_sub(allowed_us)).pow(2);
-        self.total_us += elapsed_us;
+    fn add(&mut self, elapsed: Duration, allowed: Duration) {
+        self.squares += elapsed.saturating_sub(allowed).as_micros().pow(2);
+        self.total += elapsed;
     }
 
-    fn take_us(&mut self) -> u64 {
-        let WeightedDelay { squares, total_us } = std::mem::take(self);
-        (squares / u128::from(total_us.max(1))) as u64
+    fn take(&mut self) -> Duration {
+        let WeightedDelay { squares, total } = std::mem::take(self);
+        Duration::from_micros((squares / total.as_micros().max(1)) as u64)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::time::WallTime;
+
     use super::*;
     use crate::io::limits::{LAG_MIN, SLOW_LAG};
 
     fn at(ms: u64) -> Now {
-        Now { mono: proto::time::Timestamp::from_micros(ms * 1000), wall: proto::time::WallTime::from_millis(0) }
+        Now { mono: Timestamp::from_micros(ms * 1000), wall: WallTime::from_millis(0) }
     }
 
-    fn of_ticks(times_ms: &[u64]) -> u64 {
+    fn of_ticks(times_ms: &[u64]) -> Duration {
         let mut lag = LagMeter::default();
         for ms in times_ms {
             lag.on_input(&Input::Tick, at(*ms));
         }
-        lag.take(at(times_ms[times_ms.len() - 1])).ticks_us
+        lag.take(at(times_ms[times_ms.len() - 1])).ticks
     }
 
     /// After writes that begin together and end at these times; those later than 500 ms are still under way.
-    fn of_writes(bytes: u64, ends_ms: impl Iterator<Item = u64> + Clone) -> u64 {
+    fn of_writes(bytes: u64, ends_ms: impl Iterator<Item = u64> + Clone) -> Duration {
         let mut lag = LagMeter::default();
         let writes = (0..).map(Ticket).zip(ends_ms);
         for (ticket, _) in writes.clone() {
@@ -132,29 +141,33 @@ mod tests {
         for (ticket, ms) in writes.filter(|(_, ms)| *ms <= 500) {
             lag.on_input(&Input::ChunkWritten { ticket }, at(ms));
         }
-        lag.take(at(500)).writes_us
+        lag.take(at(500)).writes
     }
 
     #[test]
     fn pauses_count_and_one_late_tick_does_not() {
-        assert_eq!(of_ticks(&[0, 50, 100]), 0);
-        assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < proto::time::micros(LAG_MIN));
-        assert!(of_ticks(&[0, 270, 540]) > proto::time::micros(SLOW_LAG));
+        assert_eq!(of_ticks(&[0, 50, 100]), Duration::ZERO);
+        assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < LAG_MIN);
+        assert!(of_ticks(&[0, 270, 540]) > SLOW_LAG);
     }
 
     #[test]
     fn disk_that_is_busy_with_other_cores_is_not_slow() {
-        let core = |writes_us, written_bytes| CoreLag { ticks_us: 0, writes_us, written_bytes };
+        let core = |writes_us, written_bytes| CoreLag {
+            ticks: Duration::ZERO,
+            writes: Duration::from_micros(writes_us),
+            written_bytes,
+        };
         assert_eq!(node_lag_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
-        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > proto::time::micros(SLOW_LAG), "4 MiB/s");
+        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > micros(SLOW_LAG), "4 MiB/s");
         assert_eq!(node_lag_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
     }
 
     #[test]
     fn slow_disk_counts_and_a_busy_one_does_not() {
-        assert!(of_writes(64 << 10, [100].into_iter()) > proto::time::micros(SLOW_LAG));
-        assert!(of_writes(64 << 10, [1500].into_iter()) > proto::time::micros(SLOW_LAG), "no write has ended");
-        assert!(of_writes(1 << 20, (1..=64).map(|place| place * 100)) > proto::time::micros(SLOW_LAG), "10 MiB/s");
-        assert_eq!(of_writes(1 << 20, (1..=64).map(|place| place * 10)), 0, "100 MiB/s");
+        assert!(of_writes(64 << 10, [100].into_iter()) > SLOW_LAG);
+        assert!(of_writes(64 << 10, [1500].into_iter()) > SLOW_LAG, "no write has ended");
+        assert!(of_writes(1 << 20, (1..=64).map(|place| place * 100)) > SLOW_LAG, "10 MiB/s");
+        assert_eq!(of_writes(1 << 20, (1..=64).map(|place| place * 10)), Duration::ZERO, "100 MiB/s");
     }
 }

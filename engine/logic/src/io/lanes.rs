@@ -4,8 +4,11 @@
 //! If a holder's drive is the limit, there are none. But a lane keeps its order, so it also moves while the holder
 //! stores images that are older than the query.
 
+use std::time::Duration;
+
 use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
+use proto::time::Timestamp;
 
 use crate::io::events::Now;
 use crate::io::limits::{BACKLOG_MAX, HEDGED_AVOID_TIME, LANE_MOVING_WINDOW, RETRANSMIT_TIMEOUT, SUSPECT_TTL};
@@ -25,34 +28,34 @@ pub(crate) enum Suspicion {
 /// When each connection to another core last made progress. At most three entries for each core of the cluster, and one for each node.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    moved_us: SmallMap<(CoreAddress, Lane), u64>,
-    advanced_us: SmallMap<CoreAddress, u64>, // the begin of the oldest upload that it has advanced in this tick
+    moved_at: SmallMap<(CoreAddress, Lane), Timestamp>,
+    oldest_advanced: SmallMap<CoreAddress, Timestamp>, // the begin of the oldest upload that it has advanced in this tick
     nodes: SmallMap<NodeId, NodeHealth>,
 }
 
 #[derive(Debug, Default)]
 struct NodeHealth {
-    finished_us: u64, // when it last stored an image whole
-    hedged_until_us: u64,
-    suspicion: Option<(Suspicion, u64)>, // and until when
+    finished_at: Timestamp, // when it last stored an image whole
+    hedged_until: Timestamp,
+    suspicion: Option<(Suspicion, Timestamp)>, // and until when
 }
 
 impl Lanes {
     /// Bytes queue up on a lane, and arrive.
     pub fn on_keepalive(&mut self, at: CoreAddress, lane: Lane, now: Now) {
-        self.moved_us.insert((at, lane), now.mono.as_micros());
+        self.moved_at.insert((at, lane), now.mono);
     }
 
-    /// A holder has stored bytes of an upload that began at `started_us`.
-    pub fn on_advanced(&mut self, holder: CoreAddress, started_us: u64) {
-        let oldest_us = self.advanced_us.entry(holder).or_insert(started_us);
-        *oldest_us = started_us.min(*oldest_us);
+    /// A holder has stored bytes of an upload that began at `started_at`.
+    pub fn on_advanced(&mut self, holder: CoreAddress, started_at: Timestamp) {
+        let oldest = self.oldest_advanced.entry(holder).or_insert(started_at);
+        *oldest = started_at.min(*oldest);
     }
 
     /// A node has stored an image whole.
     pub fn on_finished(&mut self, node: NodeId, now: Now) {
         let health = self.nodes.entry(node).or_default();
-        health.finished_us = now.mono.as_micros();
+        health.finished_at = now.mono;
         health.suspicion = None;
     }
 
@@ -64,60 +67,56 @@ impl Lanes {
     }
 
     /// Time passes. `queries`: each holder that owes an answer, and since when.
-    pub fn on_tick(&mut self, now: Now, queries: impl Iterator<Item = (CoreAddress, u64)>) {
-        for (holder, queried_us) in queries {
-            let is_hedged = now.mono.as_micros() >= queried_us + proto::time::micros(RETRANSMIT_TIMEOUT);
-            let is_queued = self.advanced_us.get(&holder).is_some_and(|started_us| *started_us <= queried_us);
+    pub fn on_tick(&mut self, now: Now, queries: impl Iterator<Item = (CoreAddress, Timestamp)>) {
+        for (holder, queried_at) in queries {
+            let is_hedged = now.mono >= queried_at + RETRANSMIT_TIMEOUT;
+            let is_queued = self.oldest_advanced.get(&holder).is_some_and(|started_at| *started_at <= queried_at);
             if is_hedged && is_queued && !Mutant::BusyIsSilent.is_planted() {
                 self.on_keepalive(holder, Lane::Store, now);
             }
         }
-        self.advanced_us.clear();
+        self.oldest_advanced.clear();
     }
 
     pub fn suspect(&mut self, node: NodeId, suspicion: Suspicion, now: Now) {
         let known = &mut self.nodes.entry(node).or_default().suspicion;
-        let stays_unresponsive =
-            matches!(*known, Some((Suspicion::Unresponsive, until_us)) if now.mono.as_micros() < until_us);
+        let stays_unresponsive = matches!(*known, Some((Suspicion::Unresponsive, until)) if now.mono < until);
         if suspicion == Suspicion::Unresponsive || !stays_unresponsive {
-            *known = Some((suspicion, now.mono.as_micros() + proto::time::micros(SUSPECT_TTL)));
+            *known = Some((suspicion, now.mono + SUSPECT_TTL));
         }
     }
 
     /// A holder got a rival. Others are preferred for `HEDGED_AVOID_TIME`.
     pub fn on_hedged(&mut self, node: NodeId, now: Now) {
         if !self.is_hedged(node, now) {
-            self.nodes.entry(node).or_default().hedged_until_us =
-                now.mono.as_micros() + proto::time::micros(HEDGED_AVOID_TIME);
+            self.nodes.entry(node).or_default().hedged_until = now.mono + HEDGED_AVOID_TIME;
         }
     }
 
     /// Whether bytes queue up on a lane, and arrive.
     pub fn is_moving(&self, at: CoreAddress, lane: Lane, now: Now) -> bool {
-        self.moved_us
-            .get(&(at, lane))
-            .is_some_and(|moved_us| now.mono.as_micros() < moved_us + proto::time::micros(LANE_MOVING_WINDOW))
+        self.moved_at.get(&(at, lane)).is_some_and(|moved_at| now.mono < *moved_at + LANE_MOVING_WINDOW)
     }
 
-    /// For how long something that was due on a lane at `since_us` has been waited for. Time in which bytes moved there
+    /// For how long something that was due on a lane at `since` has been waited for. Time in which bytes moved there
     /// does not count.
-    pub fn waited_us(&self, at: CoreAddress, lane: Lane, since_us: u64, now: Now) -> u64 {
-        let moved_us = self.moved_us.get(&(at, lane)).copied().unwrap_or(0);
-        now.mono.as_micros().saturating_sub(moved_us.clamp(since_us, since_us + proto::time::micros(BACKLOG_MAX)))
+    pub fn waited(&self, at: CoreAddress, lane: Lane, since: Timestamp, now: Now) -> Duration {
+        let moved_at = self.moved_at.get(&(at, lane)).copied().unwrap_or_default();
+        now.mono - moved_at.clamp(since, since + BACKLOG_MAX)
     }
 
     /// When a node last stored an image whole; 0 if it never did.
-    pub fn finished_us(&self, node: NodeId) -> u64 {
-        self.nodes.get(&node).map_or(0, |health| health.finished_us)
+    pub fn finished_at(&self, node: NodeId) -> Timestamp {
+        self.nodes.get(&node).map_or(Timestamp::ZERO, |health| health.finished_at)
     }
 
     pub fn is_suspect(&self, node: NodeId, now: Now) -> bool {
         let suspicion = self.nodes.get(&node).and_then(|health| health.suspicion);
-        suspicion.is_some_and(|(_, until_us)| now.mono.as_micros() < until_us)
+        suspicion.is_some_and(|(_, until)| now.mono < until)
     }
 
     pub fn is_hedged(&self, node: NodeId, now: Now) -> bool {
-        self.nodes.get(&node).is_some_and(|health| now.mono.as_micros() < health.hedged_until_us)
+        self.nodes.get(&node).is_some_and(|health| now.mono < health.hedged_until)
     }
 
     /// The nodes that are suspect or late.
@@ -141,7 +140,7 @@ mod tests {
         lanes.suspect(node, Suspicion::Unresponsive, now);
         lanes.suspect(node, Suspicion::Unavailable, now);
         lanes.on_message(node);
-        assert!(lanes.is_suspect(node, now) && !lanes.is_suspect(node, now.after(proto::time::micros(SUSPECT_TTL))));
+        assert!(lanes.is_suspect(node, now) && !lanes.is_suspect(node, now + SUSPECT_TTL));
         lanes.on_finished(node, now);
         assert!(!lanes.is_suspect(node, now));
     }

@@ -47,7 +47,7 @@ pub const NETWORK_LAG: Duration = Duration::from_secs(5);
 /// A holder gets a rival after this long at the earliest.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(100);
 /// It must have taken this many times as long as it usually does, and as the other holders of the image did.
-pub const HEDGE_FACTOR: u64 = 4;
+pub const HEDGE_FACTOR: u32 = 4;
 /// The ingest then prefers other holders for this long.
 pub const HEDGED_AVOID_TIME: Duration = Duration::from_secs(1);
 

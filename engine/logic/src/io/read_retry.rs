@@ -1,25 +1,27 @@
 //! When a part of the log or of a snapshot is read again after an error, and when the error counts as lasting.
 
+use std::time::Duration;
+
 use crate::io::limits::{READ_RETRIES_MAX, READ_RETRY, TICK};
 use crate::io::mutant::Mutant;
 
 /// The attempts at one part.
 #[derive(Debug, Default)]
 pub(crate) struct ReadRetry {
-    waited_us: u64,
+    waited: Duration,
     failures: u32,
 }
 
 impl ReadRetry {
     pub fn on_tick(&mut self) {
-        self.waited_us += proto::time::micros(TICK);
+        self.waited += TICK;
     }
 
     /// Whether to try now.
     pub fn take_due(&mut self) -> bool {
-        let is_due = self.waited_us >= proto::time::micros(READ_RETRY);
+        let is_due = self.waited >= READ_RETRY;
         if is_due {
-            self.waited_us = 0;
+            self.waited = Duration::ZERO;
         }
         is_due
     }

@@ -7,10 +7,12 @@
 //! refuses its own caller as busy.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::audit::Author;
 use proto::ids::{CoreAddress, CoreId, LogIndex, ObjectId, RequestId};
 use proto::peer::{Intent, Lane, LeaderReply, LeaderRequest, PeerMessage};
+use proto::time::Timestamp;
 
 use crate::io::events::{ConnId, Effect, Now};
 use crate::io::limits::{FRONT_SESSIONS, REQUEST_DEADLINE, REQUEST_HOPS, REQUEST_RETRY, REQUESTS_MAX};
@@ -78,20 +80,20 @@ struct LeaderCall {
     purpose: LeaderCallPurpose,
     body: LeaderRequest,
     author: Option<Box<Author>>,
-    opened_us: u64,
-    sent_us: u64,
+    opened_at: Timestamp,
+    sent_at: Timestamp,
     is_sent: bool,
 }
 
 impl LeaderCall {
     fn send(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         out.push(send(me, request, self.body.clone(), self.author.clone(), self.is_sent));
-        self.sent_us = now.mono.as_micros();
+        self.sent_at = now.mono;
         self.is_sent = true;
     }
 
     fn is_overdue(&self, now: Now) -> bool {
-        now.mono.as_micros() >= self.sent_us + proto::time::micros(REQUEST_RETRY)
+        now.mono >= self.sent_at + REQUEST_RETRY
     }
 }
 
@@ -146,10 +148,10 @@ impl LeaderRequests {
     /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
     pub fn defer(&mut self, now: Now, purpose: LeaderCallPurpose, body: LeaderRequest) -> RequestId {
         let request = self.next_id();
-        let opened_us = now.mono.as_micros();
+        let opened_at = now.mono;
         self.open.insert(
             request,
-            Box::new(LeaderCall { purpose, body, author: None, opened_us, sent_us: opened_us, is_sent: false }),
+            Box::new(LeaderCall { purpose, body, author: None, opened_at, sent_at: opened_at, is_sent: false }),
         );
         request
     }
@@ -174,14 +176,14 @@ impl LeaderRequests {
     }
 
     /// How long ago a request was last sent, or else opened; 0 if it is not open.
-    pub fn age_us(&self, now: Now, request: RequestId) -> u64 {
-        self.open.get(&request).map_or(0, |open| now.mono.as_micros() - open.sent_us)
+    pub fn age(&self, now: Now, request: RequestId) -> Duration {
+        self.open.get(&request).map_or(Duration::ZERO, |open| now.mono - open.sent_at)
     }
 
     /// The intent of an open request. It counts as sent.
     pub fn for_batch(&mut self, now: Now, request: RequestId) -> Option<&Intent> {
         let open = self.open.get_mut(&request)?;
-        open.sent_us = now.mono.as_micros();
+        open.sent_at = now.mono;
         open.is_sent = true;
         if let LeaderRequest::Intent(intent) = &open.body { Some(intent) } else { None }
     }
@@ -197,8 +199,8 @@ impl LeaderRequests {
     }
 
     /// What an answered request was for, what it asked, and when; `None` if it was answered before or given up.
-    pub fn take(&mut self, request: RequestId) -> Option<(LeaderCallPurpose, LeaderRequest, u64)> {
-        self.open.remove(&request).map(|open| (open.purpose, open.body, open.opened_us))
+    pub fn take(&mut self, request: RequestId) -> Option<(LeaderCallPurpose, LeaderRequest, Timestamp)> {
+        self.open.remove(&request).map(|open| (open.purpose, open.body, open.opened_at))
     }
 
     /// The answer does not matter any more.
@@ -216,9 +218,7 @@ impl LeaderRequests {
     pub fn on_tick(&mut self, me: CoreAddress, now: Now, out: &mut Vec<Effect>) -> Vec<(ConnId, RequestId)> {
         let mut timed_out = Vec::new();
         self.open.retain(|_, open| match open.purpose {
-            LeaderCallPurpose::Client { conn, request }
-                if now.mono.as_micros() >= open.opened_us + proto::time::micros(REQUEST_DEADLINE) =>
-            {
+            LeaderCallPurpose::Client { conn, request } if now.mono >= open.opened_at + REQUEST_DEADLINE => {
                 timed_out.push((conn, request));
                 false
             }
@@ -263,14 +263,18 @@ fn send(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::{LeaderCallPurpose, LeaderRequests};
     use crate::io::events::{ConnId, Now};
     use crate::io::limits::{REQUEST_DEADLINE, REQUEST_RETRY};
     use proto::ids::{CoreAddress, RequestId};
     use proto::peer::LeaderRequest;
 
-    fn at(mono_us: u64) -> Now {
-        Now { mono: proto::time::Timestamp::from_micros(mono_us), wall: proto::time::WallTime::from_millis(0) }
+    const MOMENT: Duration = Duration::from_micros(1);
+
+    fn at(elapsed: Duration) -> Now {
+        Now::default() + elapsed
     }
 
     #[test]
@@ -278,14 +282,12 @@ mod tests {
         let mut requests = LeaderRequests::default();
         let mut out = Vec::new();
         let me = CoreAddress::default();
-        requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
+        requests.submit(me, at(Duration::ZERO), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
         assert_eq!(out.len(), 1);
-        assert!(
-            requests.on_tick(me, at(proto::time::micros(REQUEST_RETRY) - 1), &mut out).is_empty() && out.len() == 1
-        );
-        requests.on_tick(me, at(proto::time::micros(REQUEST_RETRY)), &mut out);
+        assert!(requests.on_tick(me, at(REQUEST_RETRY - MOMENT), &mut out).is_empty() && out.len() == 1);
+        requests.on_tick(me, at(REQUEST_RETRY), &mut out);
         assert_eq!(out.len(), 2);
-        requests.on_leader_change(me, at(proto::time::micros(REQUEST_RETRY) + 1), &mut out);
+        requests.on_leader_change(me, at(REQUEST_RETRY + MOMENT), &mut out);
         assert_eq!(out.len(), 3);
         assert_eq!(requests.take(RequestId(1)).map(|(purpose, ..)| purpose), Some(LeaderCallPurpose::Ack));
         assert_eq!(requests.take(RequestId(1)), None, "an answer counts once");
@@ -297,7 +299,13 @@ mod tests {
         let mut after = LeaderRequests::new(9 << 40);
         let me = CoreAddress::default();
         for requests in [&mut before, &mut after] {
-            requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut Vec::new());
+            requests.submit(
+                me,
+                at(Duration::ZERO),
+                LeaderCallPurpose::Ack,
+                LeaderRequest::Ack { upto: vec![] },
+                &mut Vec::new(),
+            );
         }
         let answered = *before.open.keys().next().expect("asked above");
         assert_eq!(after.take(answered), None);
@@ -309,11 +317,8 @@ mod tests {
         let mut out = Vec::new();
         let me = CoreAddress::default();
         let purpose = LeaderCallPurpose::Client { conn: ConnId(4), request: RequestId(9) };
-        requests.submit(me, at(0), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
-        assert_eq!(
-            requests.on_tick(me, at(proto::time::micros(REQUEST_DEADLINE)), &mut out),
-            [(ConnId(4), RequestId(9))]
-        );
+        requests.submit(me, at(Duration::ZERO), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
+        assert_eq!(requests.on_tick(me, at(REQUEST_DEADLINE), &mut out), [(ConnId(4), RequestId(9))]);
         assert_eq!(requests.take(RequestId(1)), None);
     }
 }

@@ -11,6 +11,7 @@
 //! bookmark get the erasure, so a start repeats whatever a crash has cut short.
 
 use proto::ids::LogIndex;
+use proto::time::Timestamp;
 
 use crate::image::store::chunks::ChunkStore;
 use crate::io::events::Ticket;
@@ -26,11 +27,11 @@ pub(super) struct EraseSchedule {
     /// Nothing is left of the erasures up to this record, on any drive.
     pub overwritten_upto: LogIndex,
     /// A pass that begins earlier is not the last.
-    quiet_us: u64,
+    quiet_at: Timestamp,
     /// Nor is one that begins before the reads and writes up to this one have ended: they keep extents.
     awaited: Option<Ticket>,
     /// Until then, a copy that no record names may be of an erased image.
-    strays_until_us: u64,
+    strays_until: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +39,7 @@ enum PassPhase {
     #[default]
     Done,
     Waiting {
-        until_us: u64,
+        until: Timestamp,
     },
     Running {
         is_last: bool,
@@ -52,11 +53,11 @@ enum PassPhase {
 
 impl EraseSchedule {
     /// Core 0 names a record at or after the last erasure.
-    pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now_us: u64) {
+    pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now: Timestamp) {
         if index > self.last_erasure.max(self.overwritten_upto) {
             self.last_erasure = index;
-            self.strays_until_us = now_us + proto::time::micros(OVERWRITE_STRAYS_INTERVAL);
-            self.schedule_pass(chunks, now_us);
+            self.strays_until = now + OVERWRITE_STRAYS_INTERVAL;
+            self.schedule_pass(chunks, now);
             if Mutant::ErasureNotedEarly.is_planted() {
                 self.overwritten_upto = index;
             }
@@ -64,44 +65,40 @@ impl EraseSchedule {
     }
 
     /// A chunk file was read.
-    pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+    pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         if self.last_erasure > self.overwritten_upto {
-            self.strays_until_us = now_us + proto::time::micros(OVERWRITE_STRAYS_INTERVAL);
-            self.schedule_pass(chunks, now_us);
+            self.strays_until = now + OVERWRITE_STRAYS_INTERVAL;
+            self.schedule_pass(chunks, now);
         }
     }
 
     /// A copy that no record names was dropped, or a spare.
-    pub fn on_stray(&mut self, chunks: &mut ChunkStore, now_us: u64) {
-        if now_us < self.strays_until_us {
+    pub fn on_stray(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
+        if now < self.strays_until {
             self.overwritten_upto = self.overwritten_upto.min(LogIndex(self.last_erasure.0 - 1));
-            self.schedule_pass(chunks, now_us);
+            self.schedule_pass(chunks, now);
         }
     }
 
     /// Whether the next tick begins a pass.
-    pub fn is_due(&self, now_us: u64) -> bool {
-        matches!(self.phase, PassPhase::Waiting { until_us } if now_us >= until_us)
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        matches!(self.phase, PassPhase::Waiting { until } if now >= until)
     }
 
     /// Time passes. `is_reconciled`: the core has asked about all chunks that its start has found.
-    pub fn on_tick(&mut self, chunks: &mut ChunkStore, is_reconciled: bool, now_us: u64) {
+    pub fn on_tick(&mut self, chunks: &mut ChunkStore, is_reconciled: bool, now: Timestamp) {
         self.phase = match self.phase {
-            PassPhase::Waiting { until_us } if now_us >= until_us => {
+            PassPhase::Waiting { until } if now >= until => {
                 if !Mutant::OnlyErasedExtents.is_planted() {
                     chunks.drives.begin_pass();
                 }
-                PassPhase::Running {
-                    is_last: is_reconciled && now_us >= self.quiet_us && chunks.has_ended(self.awaited),
-                }
+                PassPhase::Running { is_last: is_reconciled && now >= self.quiet_at && chunks.has_ended(self.awaited) }
             }
             PassPhase::Running { is_last } if chunks.drives.is_pass_over() => PassPhase::Flushing {
                 is_last: is_last && chunks.drives.was_pass_complete(),
                 awaited: chunks.last_transfer(),
             },
-            PassPhase::Flushing { is_last: false, .. } => {
-                PassPhase::Waiting { until_us: now_us + proto::time::micros(OVERWRITE_PAUSE) }
-            }
+            PassPhase::Flushing { is_last: false, .. } => PassPhase::Waiting { until: now + OVERWRITE_PAUSE },
             PassPhase::Flushing { awaited, .. } if chunks.has_ended(awaited) => {
                 chunks.drives.set_erase_pending(false);
                 if !chunks.drives.has_retired() && !chunks.drives.may_hide_chunks() {
@@ -116,12 +113,12 @@ impl EraseSchedule {
         };
     }
 
-    fn schedule_pass(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+    fn schedule_pass(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         chunks.drives.set_erase_pending(true);
-        self.quiet_us = now_us + proto::time::micros(OVERWRITE_PAUSE);
+        self.quiet_at = now + OVERWRITE_PAUSE;
         self.awaited = chunks.last_transfer();
         match &mut self.phase {
-            PassPhase::Done => self.phase = PassPhase::Waiting { until_us: self.quiet_us },
+            PassPhase::Done => self.phase = PassPhase::Waiting { until: self.quiet_at },
             PassPhase::Waiting { .. } => {} // A stream of erasures must not put the pass off.
             PassPhase::Running { is_last } | PassPhase::Flushing { is_last, .. } => *is_last = false,
         }

@@ -49,7 +49,7 @@ impl HolderStage {
         match read {
             Ok(()) => {
                 self.spares.free(&mut self.chunks, id);
-                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono.as_micros());
+                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono);
             }
             Err(ChunkReadError::Refused) => return,
             Err(ChunkReadError::Corrupt) => {
@@ -65,7 +65,7 @@ impl HolderStage {
         if !self.undecided.contains(&object) {
             self.scrub.on_fault();
             self.repairs.corrupt.insert(object);
-            self.repairs.enqueue(object, cx.now.mono.as_micros() + proto::time::micros(REPAIR_AFTER));
+            self.repairs.enqueue(object, cx.now.mono + REPAIR_AFTER);
         }
     }
 
@@ -105,13 +105,13 @@ impl HolderStage {
                 self.refuse(cx, ingest, object, Refusal::Busy, text, false);
             }
         } else if !Mutant::StayOnFailedDrive.is_planted() {
-            self.repairs.enqueue(object, cx.now.mono.as_micros());
+            self.repairs.enqueue(object, cx.now.mono);
         }
     }
 
     /// An attempt to read the files of a drive has ended.
     pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: DriveScanResult) {
-        self.chunks.drives.on_scanned(drive, scanned, cx.now.mono.as_micros());
+        self.chunks.drives.on_scanned(drive, scanned, cx.now.mono);
         if self.owes_claims_reply {
             self.on_claims_ready_query(cx);
         }
@@ -172,7 +172,7 @@ impl HolderStage {
         known.claim = LogIndex(0);
         known.is_new_copy = false;
         known.is_whole = false;
-        known.touched_us = cx.now.mono.as_micros();
+        known.touched_at = cx.now.mono;
         for chunk in &mut known.chunks {
             *chunk = StoredChunk::Unverified(chunk.slot().expect("it has every chunk"));
         }
@@ -184,11 +184,10 @@ impl HolderStage {
             let unclaimed = self.objects_of(wanted.image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in unclaimed.map(|(object, _)| object).collect::<Vec<_>>() {
                 if object == *wanted && self.has_every_chunk(object) {
-                    self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono.as_micros();
+                    self.objects.get_mut(&object).expect("listed above").touched_at = cx.now.mono;
                     self.verify(cx, object);
                     self.report_to_leader(cx, object);
-                } else if !self.chunks.drives.may_hide_chunks()
-                    && cx.now.mono.as_micros() >= self.objects[&object].restoring_until_us
+                } else if !self.chunks.drives.may_hide_chunks() && cx.now.mono >= self.objects[&object].restoring_until
                 {
                     self.drop_object(cx, object);
                 }

@@ -6,6 +6,7 @@
 //! After a crash a start may find both. It keeps both until it has read one: see `spares`.
 
 use proto::ids::LogIndex;
+use proto::time::Timestamp;
 
 use super::HolderStage;
 use super::object::StoredChunk;
@@ -19,13 +20,13 @@ use crate::io::limits::{REPAIR_SCAN_MAX, REPAIRS_MAX};
 #[derive(Debug, Default)]
 pub(super) struct ChunkMoves {
     pub cursor: Option<((FileId, u32), u32)>, // what is drained, and the next block to look at
-    pub in_flight: Vec<(Slot, u64)>,          // the originals, and when each began
+    pub in_flight: Vec<(Slot, Timestamp)>,    // the originals, and when each began
     pub verifying: Vec<Slot>, // copies from before the start, which are being read to free their originals
 }
 
 impl ChunkMoves {
     /// The move of this chunk has ended. Returns it, if there was one.
-    pub fn take(&mut self, id: ChunkId) -> Option<(Slot, u64)> {
+    pub fn take(&mut self, id: ChunkId) -> Option<(Slot, Timestamp)> {
         let cursor = self.in_flight.iter().position(|(slot, _)| ChunkId::from_slot(slot) == id)?;
         Some(self.in_flight.swap_remove(cursor))
     }
@@ -42,7 +43,7 @@ impl HolderStage {
         let Some(((file, end), mut block)) = self.moves.cursor.or_else(next) else {
             return;
         };
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         // The write of one that was freed meanwhile may never be reported.
         let mut in_flight = std::mem::take(&mut self.moves.in_flight);
         in_flight.retain(|(slot, _)| self.is_movable(slot));
@@ -50,8 +51,8 @@ impl HolderStage {
         for _ in 0..REPAIR_SCAN_MAX {
             let slots = self.moves.in_flight.iter().map(|(slot, _)| slot).chain(&self.moves.verifying);
             let count = slots.clone().count();
-            let moving = slots.map(|slot| (u64::from(slot.length), now_us));
-            let has_time = self.chunks.drives.is_exhausted() || self.repairs.throttle.allows(now_us, moving);
+            let moving = slots.map(|slot| (u64::from(slot.length), now));
+            let has_time = self.chunks.drives.is_exhausted() || self.repairs.throttle.allows(now, moving);
             let Some(slot) = self.chunks.drives.slots_in(file, block).next().filter(|slot| slot.extent.block < end)
             else {
                 if count == 0 {
@@ -65,7 +66,7 @@ impl HolderStage {
             }
             block = slot.extent.block + 1;
             if self.is_movable(&slot) {
-                self.moves.in_flight.push((slot, now_us));
+                self.moves.in_flight.push((slot, now));
                 self.chunks.read(cx, slot, ReadPurpose::Move);
             } else if self.spares.contains(slot.object)
                 && !self.moves.contains(ChunkId::from_slot(&slot))
@@ -104,9 +105,9 @@ impl HolderStage {
     pub(super) fn on_copy(&mut self, cx: &mut Context<'_>, copy: Slot) {
         let id = ChunkId::from_slot(&copy);
         let moved = self.moves.take(id);
-        let is_unchanged = |(slot, _): &(Slot, u64)| self.is_movable(slot) && slot.crc64 == copy.crc64;
+        let is_unchanged = |(slot, _): &(Slot, Timestamp)| self.is_movable(slot) && slot.crc64 == copy.crc64;
         let moved = moved.filter(is_unchanged);
-        let Some((original, started_us)) = moved.filter(|_| !self.chunks.drives.fails_reads(&copy)) else {
+        let Some((original, started_at)) = moved.filter(|_| !self.chunks.drives.fails_reads(&copy)) else {
             return self.chunks.free(copy.extent);
         };
         self.unpack(id.object.image, cx.now);
@@ -114,7 +115,7 @@ impl HolderStage {
             StoredChunk::Durable(copy);
         self.chunks.free(original.extent);
         self.chunks.uncache(cx, id.object);
-        self.repairs.throttle.on_done(cx.now.mono.as_micros(), None, id.length(), cx.now.mono.as_micros() - started_us);
+        self.repairs.throttle.on_done(cx.now.mono, None, id.length(), cx.now.mono - started_at);
     }
 
     fn is_movable(&self, slot: &Slot) -> bool {

@@ -3,6 +3,7 @@
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::ids::{CoreAddress, Fingerprint, LogIndex, NodeId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::time::Timestamp;
 
 use crate::image::store::drives::Drives;
 use crate::image::store::slot::Slot;
@@ -10,14 +11,14 @@ use crate::image::store::slot::Slot;
 /// What this core has of an object.
 #[derive(Debug, Default)]
 pub(super) struct StoredObject {
-    pub chunks: Vec<StoredChunk>, // by number, all of them
-    pub claim: LogIndex,          // the record that names this core as holder; 0 while the image is undecided
-    pub is_whole: bool,           // undecided, and that was reported
-    pub is_new_copy: bool,        // claimed, and the leader does not know yet that it is whole
-    pub is_queried: bool,         // its ingest wants to hear when it is whole
-    pub is_batched: bool,         // its ingest tells the leader
-    pub restoring_until_us: u64,  // an operator is sending its chunks
-    pub touched_us: u64,
+    pub chunks: Vec<StoredChunk>,   // by number, all of them
+    pub claim: LogIndex,            // the record that names this core as holder; 0 while the image is undecided
+    pub is_whole: bool,             // undecided, and that was reported
+    pub is_new_copy: bool,          // claimed, and the leader does not know yet that it is whole
+    pub is_queried: bool,           // its ingest wants to hear when it is whole
+    pub is_batched: bool,           // its ingest tells the leader
+    pub restoring_until: Timestamp, // an operator is sending its chunks
+    pub touched_at: Timestamp,
     pub ingest: Option<CoreAddress>,  // who sent the last chunk, or asked last
     pub first_ingest: Option<NodeId>, // who sent the first of several chunks
     pub reserved_blocks: u64,         // set aside for missing chunks
@@ -45,9 +46,9 @@ impl StoredChunk {
 }
 
 impl StoredObject {
-    pub fn new(object: ObjectId, now_us: u64) -> StoredObject {
+    pub fn new(object: ObjectId, now: Timestamp) -> StoredObject {
         let count = object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as usize;
-        StoredObject { chunks: vec![StoredChunk::Missing; count], touched_us: now_us, ..StoredObject::default() }
+        StoredObject { chunks: vec![StoredChunk::Missing; count], touched_at: now, ..StoredObject::default() }
     }
 
     /// Whether a chunk is being read, to see whether it is right.

@@ -171,7 +171,7 @@ impl HolderStage {
         slots.sort_unstable_by_key(|slot| (slot.object.image, slot.chunk));
         for slot in slots {
             let image = slot.object.image;
-            self.startup_cleanup.begin(now.mono.as_micros());
+            self.startup_cleanup.begin(now.mono);
             self.image_bytes += u64::from(slot.length);
             self.packed.insert(&slot, LogIndex(0));
             let is_claimed =
@@ -234,7 +234,7 @@ impl HolderStage {
                     self.undecided.insert(slot.object);
                 }
                 self.to_pack.push(slot.object);
-                StoredObject { claim, ..StoredObject::new(slot.object, now.mono.as_micros()) }
+                StoredObject { claim, ..StoredObject::new(slot.object, now.mono) }
             });
             if claim == LogIndex(0) {
                 self.image_bytes -= u64::from(slot.length) - self.spares.place(&mut self.chunks, known, slot);
@@ -242,11 +242,11 @@ impl HolderStage {
             }
             known.chunks[slot.chunk as usize] = StoredChunk::Durable(slot);
             if self.chunks.drives.is_retired(&slot) && !Mutant::StayOnFailedDrive.is_planted() {
-                self.repairs.enqueue(slot.object, now.mono.as_micros());
+                self.repairs.enqueue(slot.object, now.mono);
             }
         }
         if let Some(claim) = self.packed.take_deferred(image) {
-            self.claim_object(claim, now.mono.as_micros());
+            self.claim_object(claim, now.mono);
         }
     }
 
@@ -279,7 +279,7 @@ impl HolderStage {
         let has_capacity =
             self.undecided.len() < 2 * PARTIAL_IMAGES_MAX && !(may_repair && self.repairs.is_backlogged());
         let Some(from) = self.sweep.take_if(|_| has_capacity) else { return };
-        self.startup_cleanup.prolong(cx.now.mono.as_micros());
+        self.startup_cleanup.prolong(cx.now.mono);
         let mut images = Vec::new();
         for (scanned, row) in self.packed.iter_from(from, 0).enumerate() {
             if row.image > from && (scanned >= SWEEP_ROWS_MAX || images.len() >= images_max) {

@@ -16,6 +16,7 @@ use proto::limits::{CHUNK_BYTES_MAX, LOST_RECORDS_MAX};
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::HolderCopies;
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use super::HolderStage;
 use super::object::StoredChunk;
@@ -55,8 +56,7 @@ impl HolderStage {
         let is_late = |repair: &ChunkRepair| {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
             !repair.is_reading
-                && cx.lanes.waited_us(*asked.unwrap_or(&cx.me), Lane::Fetch, repair.since_us, cx.now)
-                    >= proto::time::micros(FETCH_TIMEOUT)
+                && cx.lanes.waited(*asked.unwrap_or(&cx.me), Lane::Fetch, repair.since, cx.now) >= FETCH_TIMEOUT
         };
         let late: Vec<ObjectId> =
             self.repairs.active.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
@@ -76,7 +76,7 @@ impl HolderStage {
 
     /// Goes on as soon as a rest is over.
     pub(super) fn resume_repairs(&mut self, cx: &mut Context<'_>) {
-        if self.repairs.throttle.take_resumed(cx.now.mono.as_micros()) && cx.view.has_leader {
+        if self.repairs.throttle.take_resumed(cx.now.mono) && cx.view.has_leader {
             self.begin_due(cx);
         }
     }
@@ -85,12 +85,12 @@ impl HolderStage {
         if self.repairs.is_loss_report_pending {
             return; // What the leader is told to be lost must not come back meanwhile.
         }
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         for _ in 0..REPAIR_SCAN_MAX {
-            if !self.repairs.may_begin(now_us) {
+            if !self.repairs.may_begin(now) {
                 return;
             }
-            let Some(object) = self.repairs.take_due(now_us) else { return };
+            let Some(object) = self.repairs.take_due(now) else { return };
             match self.objects[&object].next_to_repair(&self.chunks.drives) {
                 Some(number) => self.begin_repair(cx, ChunkId { object, number }),
                 None => self.finish_if_healthy(cx, object),
@@ -103,7 +103,7 @@ impl HolderStage {
         if self.is_readable(id) && !self.has_space_for(id) {
             return; // It is served from its failed drive until there is room.
         }
-        self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono.as_micros());
+        self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono);
         match chunk.slot() {
             Some(slot) => self.chunks.read(cx, slot, ReadPurpose::Repair),
             None => self.query_holders(cx, id.object),
@@ -141,7 +141,7 @@ impl HolderStage {
             return;
         };
         repair.is_reading = false;
-        repair.since_us = cx.now.mono.as_micros();
+        repair.since = cx.now.mono;
         let Ok(body) = read else { return self.query_holders(cx, object) };
         let chunk = &mut self.objects.get_mut(&object).expect("it is being repaired").chunks[id.number as usize];
         if chunk.slot() == Some(slot) {
@@ -187,11 +187,11 @@ impl HolderStage {
 
     /// Asks the holder whose turn it is.
     fn fetch_next(&mut self, cx: &mut Context<'_>, object: ObjectId) {
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         let repair = &self.repairs.active[&object];
         let id = repair.id;
         let Some(holders) = repair.holders.as_deref().filter(|_| self.needs_fetching(id)) else {
-            return self.repairs.pause(object, now_us);
+            return self.repairs.pause(object, now);
         };
         if repair.tried >= holders.len() {
             if !self.is_gone(id) {
@@ -207,7 +207,7 @@ impl HolderStage {
                 return self.fetch(cx, object, id.offset());
             }
         } else if !self.is_settled() {
-            return self.repairs.pause(object, now_us);
+            return self.repairs.pause(object, now);
         } else if self.objects[&object].is_new_copy && self.is_gone(id) {
             self.request_history_trim(cx, object);
             self.repairs.lost.insert(object); // Another node may have room.
@@ -215,13 +215,13 @@ impl HolderStage {
             self.request_history_trim(cx, object);
             return self.begin_replacement(cx, object);
         }
-        self.repairs.pause(object, now_us);
+        self.repairs.pause(object, now);
     }
 
     pub(super) fn fetch(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64) {
         let repair = self.repairs.active.get_mut(&object).expect("the caller found it");
         let address = repair.holders.as_ref().expect("core 0 has named them")[repair.tried];
-        repair.since_us = cx.now.mono.as_micros();
+        repair.since = cx.now.mono;
         self.repairs.last_request += 1;
         let request = RequestId(self.repairs.last_request | REPAIR_BIT);
         self.repairs.by_request.insert(request, object);
@@ -233,7 +233,7 @@ impl HolderStage {
     pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, request: RequestId, offset: u64, body: Body) {
         let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.active.get_mut(&object));
         let Some(repair) = repair else { return cx.discard_body(DiscardReason::Outdated, body) };
-        repair.since_us = cx.now.mono.as_micros();
+        repair.since = cx.now.mono;
         let id = repair.id;
         let object = id.object;
         if repair.wants_replacement {
@@ -270,7 +270,7 @@ impl HolderStage {
         if self.objects[&object].is_new_copy {
             self.chunks.uncache(cx, object); // Old images must not take the place of those that receivers are about to get.
         }
-        self.repairs.finish(object, cx.now.mono.as_micros());
+        self.repairs.finish(object, cx.now.mono);
         self.finish_if_healthy(cx, object);
         self.begin_due(cx);
     }
@@ -294,7 +294,7 @@ impl HolderStage {
             self.spares.free_all(&mut self.chunks, object);
             self.chunks.forget(cx, object);
             self.repairs.corrupt.insert(object);
-            self.repairs.enqueue(object, cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY));
+            self.repairs.enqueue(object, cx.now.mono + FETCH_RETRY);
         } else if known.is_new_copy {
             self.repairs.mark_copied(object);
             if self.repairs.copied.len() >= LOST_RECORDS_MAX {
@@ -386,7 +386,7 @@ impl HolderStage {
         // One that was supplied stays listed until all its chunks are sound.
         let is_stranded = |object: &ObjectId| {
             self.repairs.stranded.contains(object)
-                || self.objects[object].restoring_until_us > 0
+                || self.objects[object].restoring_until > Timestamp::ZERO
                 || lists_all && !self.repairs.new_copies.contains(object)
         };
         following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
@@ -416,8 +416,8 @@ impl HolderStage {
         self.unpack(object.image, cx.now);
         self.begin(cx, object, false)?;
         let known = self.objects.get_mut(&object).expect("begun above");
-        known.touched_us = cx.now.mono.as_micros();
-        known.restoring_until_us = cx.now.mono.as_micros() + self.upload_idle_us;
+        known.touched_at = cx.now.mono;
+        known.restoring_until = cx.now.mono + self.upload_idle_timeout;
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
         if self.needs_fetching(id) {
             self.write(id, body);

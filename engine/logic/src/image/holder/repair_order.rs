@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::ObjectId;
+use proto::time::Timestamp;
 
 use crate::io::events::RepairPriority;
 use crate::io::limits::{FETCH_RETRY, REPAIR_SCAN_MAX};
@@ -14,16 +15,16 @@ use crate::io::limits::{FETCH_RETRY, REPAIR_SCAN_MAX};
 #[derive(Debug, Default)]
 pub(super) struct RepairQueue {
     entries: BTreeMap<ObjectId, QueuedRepair>,
-    delayed: BTreeSet<(u64, ObjectId)>,
-    fresh: BTreeSet<(RepairPriority, u64, ObjectId)>,
-    retries: BTreeSet<(u64, ObjectId)>,
+    delayed: BTreeSet<(Timestamp, ObjectId)>,
+    fresh: BTreeSet<(RepairPriority, Timestamp, ObjectId)>,
+    retries: BTreeSet<(Timestamp, ObjectId)>,
     /// Whether the last one that was taken was a retry.
     pub was_retry: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct QueuedRepair {
-    due_us: u64,
+    due_at: Timestamp,
     priority: RepairPriority,
     was_tried: bool,
 }
@@ -43,9 +44,9 @@ impl RepairQueue {
     }
 
     /// Does nothing if it is there.
-    pub fn add(&mut self, object: ObjectId, due_us: u64, priority: RepairPriority) {
+    pub fn add(&mut self, object: ObjectId, due_at: Timestamp, priority: RepairPriority) {
         if !self.contains(object) {
-            self.insert(object, QueuedRepair { due_us, priority, was_tried: false });
+            self.insert(object, QueuedRepair { due_at, priority, was_tried: false });
         }
     }
 
@@ -56,12 +57,9 @@ impl RepairQueue {
     }
 
     /// It comes again after a while.
-    pub fn postpone(&mut self, object: ObjectId, now_us: u64) {
+    pub fn postpone(&mut self, object: ObjectId, now: Timestamp) {
         if let Some(entry) = self.remove_entry(object) {
-            self.insert(
-                object,
-                QueuedRepair { due_us: now_us + proto::time::micros(FETCH_RETRY), was_tried: true, ..entry },
-            );
+            self.insert(object, QueuedRepair { due_at: now + FETCH_RETRY, was_tried: true, ..entry });
         }
     }
 
@@ -70,32 +68,32 @@ impl RepairQueue {
     }
 
     /// Without `may_retry`, a retry comes only if nothing else is due.
-    pub fn take(&mut self, now_us: u64, may_retry: bool) -> Option<ObjectId> {
+    pub fn take(&mut self, now: Timestamp, may_retry: bool) -> Option<ObjectId> {
         for _ in 0..REPAIR_SCAN_MAX {
-            let Some(&(due_us, object)) = self.delayed.first().filter(|(due_us, _)| *due_us <= now_us) else { break };
+            let Some(&(due_at, object)) = self.delayed.first().filter(|(due_at, _)| *due_at <= now) else { break };
             self.delayed.pop_first();
             match self.entries[&object] {
-                QueuedRepair { was_tried: true, .. } => self.retries.insert((due_us, object)),
-                QueuedRepair { priority, .. } => self.fresh.insert((priority, due_us, object)),
+                QueuedRepair { was_tried: true, .. } => self.retries.insert((due_at, object)),
+                QueuedRepair { priority, .. } => self.fresh.insert((priority, due_at, object)),
             };
         }
         let retry = self.retries.first().filter(|_| may_retry && !self.was_retry || self.fresh.is_empty());
         self.was_retry = retry.is_some();
         let object = retry.map(|(_, object)| *object).or(self.fresh.first().map(|(.., object)| *object))?;
-        self.postpone(object, now_us);
+        self.postpone(object, now);
         Some(object)
     }
 
     fn insert(&mut self, object: ObjectId, entry: QueuedRepair) {
         self.entries.insert(object, entry);
-        self.delayed.insert((entry.due_us, object));
+        self.delayed.insert((entry.due_at, object));
     }
 
     fn remove_entry(&mut self, object: ObjectId) -> Option<QueuedRepair> {
         let entry = self.entries.remove(&object)?;
-        self.delayed.remove(&(entry.due_us, object));
-        self.retries.remove(&(entry.due_us, object));
-        self.fresh.remove(&(entry.priority, entry.due_us, object));
+        self.delayed.remove(&(entry.due_at, object));
+        self.retries.remove(&(entry.due_at, object));
+        self.fresh.remove(&(entry.priority, entry.due_at, object));
         Some(entry)
     }
 }
@@ -104,26 +102,26 @@ impl RepairQueue {
 mod tests {
     use super::*;
 
-    fn add(agenda: &mut RepairQueue, number: u64, copies: u8, is_received: bool) {
+    fn add(queue: &mut RepairQueue, number: u64, copies: u8, is_received: bool) {
         let mut object = ObjectId::default();
         object.image.sequence.0 = number;
-        agenda.add(object, 0, RepairPriority { copies, is_received });
+        queue.add(object, Timestamp::ZERO, RepairPriority { copies, is_received });
     }
 
-    fn order(agenda: &mut RepairQueue, now_us: u64) -> Vec<u64> {
-        std::iter::from_fn(|| agenda.take(now_us, true)).map(|object| object.image.sequence.0).collect()
+    fn order(queue: &mut RepairQueue, now: Timestamp) -> Vec<u64> {
+        std::iter::from_fn(|| queue.take(now, true)).map(|object| object.image.sequence.0).collect()
     }
 
     #[test]
     fn fewest_copies_come_first_then_waiting_ones_and_failures_hold_up_nobody() {
-        let mut agenda = RepairQueue::default();
+        let mut queue = RepairQueue::default();
         for (number, copies, is_received) in [(1, 2, true), (2, 2, false), (3, 1, true), (4, 1, false)] {
-            add(&mut agenda, number, copies, is_received);
+            add(&mut queue, number, copies, is_received);
         }
-        assert_eq!(order(&mut agenda, 0), [4, 3, 2, 1]);
+        assert_eq!(order(&mut queue, Timestamp::ZERO), [4, 3, 2, 1]);
         for number in 5..7 {
-            add(&mut agenda, number, 3, true);
+            add(&mut queue, number, 3, true);
         }
-        assert_eq!(order(&mut agenda, proto::time::micros(FETCH_RETRY)), [1, 5, 2, 6, 3, 4]);
+        assert_eq!(order(&mut queue, Timestamp::ZERO + FETCH_RETRY), [1, 5, 2, 6, 3, 4]);
     }
 }

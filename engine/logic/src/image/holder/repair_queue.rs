@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{CoreAddress, ObjectId, RequestId};
+use proto::time::Timestamp;
 
 use super::repair_order::RepairQueue;
 use super::throttle::RepairThrottle;
@@ -42,8 +43,8 @@ pub(super) struct ChunkRepair {
     pub holders: Option<Vec<CoreAddress>>, // the other ones, once core 0 has answered
     pub tried: usize,                      // of `holders`, for this chunk
     pub refused: usize,                    // of these, how many do not have it
-    pub since_us: u64,                     // of the question, request or write that is under way
-    started_us: u64,
+    pub since: Timestamp,                  // of the question, request or write that is under way
+    started_at: Timestamp,
     is_retry: bool,
     bytes: u64,
 }
@@ -70,15 +71,15 @@ impl Repairs {
     }
 
     /// Whether another chunk may be fetched now.
-    pub fn may_begin(&self, now_us: u64) -> bool {
-        let in_flight = self.active.values().map(|repair| (repair.bytes, repair.since_us));
-        self.active.len() < REPAIRS_MAX && self.throttle.allows(now_us, in_flight)
+    pub fn may_begin(&self, now: Timestamp) -> bool {
+        let in_flight = self.active.values().map(|repair| (repair.bytes, repair.since));
+        self.active.len() < REPAIRS_MAX && self.throttle.allows(now, in_flight)
     }
 
     /// The repair of a chunk begins.
-    pub fn begin(&mut self, id: ChunkId, is_reading: bool, now_us: u64) {
+    pub fn begin(&mut self, id: ChunkId, is_reading: bool, now: Timestamp) {
         let bytes = id.length();
-        self.throttle.on_started(now_us, bytes);
+        self.throttle.on_started(now, bytes);
         let repair = ChunkRepair {
             id,
             is_reading,
@@ -86,8 +87,8 @@ impl Repairs {
             holders: None,
             tried: 0,
             refused: 0,
-            since_us: now_us,
-            started_us: now_us,
+            since: now,
+            started_at: now,
             is_retry: self.queue.was_retry,
             bytes,
         };
@@ -95,20 +96,20 @@ impl Repairs {
     }
 
     /// That chunk is durable. The object's next one comes before those of other objects.
-    pub fn finish(&mut self, object: ObjectId, now_us: u64) {
+    pub fn finish(&mut self, object: ObjectId, now: Timestamp) {
         if let Some(repair) = self.active.remove(&object) {
             self.by_request.retain(|_, other| *other != object);
             let source = repair.holders.as_ref().and_then(|holders| Some(holders.get(repair.tried)?.node));
             self.done_bytes += repair.bytes;
-            self.throttle.on_done(now_us, source, repair.bytes, now_us - repair.started_us);
+            self.throttle.on_done(now, source, repair.bytes, now - repair.started_at);
             self.continuing.insert(object);
             self.stranded.remove(&object);
         }
     }
 
     /// A claimed object lacks a chunk, which is fetched from then on.
-    pub fn enqueue(&mut self, object: ObjectId, from_us: u64) {
-        self.queue.add(object, from_us, self.default_priority);
+    pub fn enqueue(&mut self, object: ObjectId, from: Timestamp) {
+        self.queue.add(object, from, self.default_priority);
         self.new_copies.remove(&object);
         self.copied.remove(&object);
     }
@@ -140,21 +141,21 @@ impl Repairs {
     }
 
     /// Tries all holders again after a while.
-    pub fn pause(&mut self, object: ObjectId, now_us: u64) {
+    pub fn pause(&mut self, object: ObjectId, now: Timestamp) {
         if self.active.remove(&object).is_some() {
             self.by_request.retain(|_, other| *other != object);
-            self.queue.postpone(object, now_us);
+            self.queue.postpone(object, now);
         }
     }
 
     /// The next object whose time has come. Looks at a bounded number.
-    pub fn take_due(&mut self, now_us: u64) -> Option<ObjectId> {
+    pub fn take_due(&mut self, now: Timestamp) -> Option<ObjectId> {
         if let Some(object) = self.continuing.pop_first() {
             return Some(object);
         }
         // Each may wait for a silent node.
         let may_retry = self.active.values().filter(|repair| repair.is_retry).count() < REPAIRS_MAX / 2;
-        let mut due = std::iter::from_fn(|| self.queue.take(now_us, may_retry)).take(REPAIR_SCAN_MAX);
+        let mut due = std::iter::from_fn(|| self.queue.take(now, may_retry)).take(REPAIR_SCAN_MAX);
         due.find(|object| !self.active.contains_key(object) && !self.lost.contains(object))
     }
 }

@@ -26,7 +26,7 @@ impl HolderStage {
         let has_successor =
             cx.view.ring.members().iter().any(|member| member.up && member.weight > 0 && !holds(member.node));
         if !has_successor {
-            return self.repairs.pause(object, cx.now.mono.as_micros());
+            return self.repairs.pause(object, cx.now.mono);
         }
         repair.wants_replacement = true;
         let offset = repair.id.offset();
@@ -37,7 +37,7 @@ impl HolderStage {
     pub(super) fn confirm_replacement(&mut self, cx: &Context<'_>, object: ObjectId) {
         let is_given_up = Mutant::YieldAtOnce.is_planted();
         if is_given_up { &mut self.repairs.lost } else { &mut self.repairs.to_replace }.insert(object);
-        self.repairs.pause(object, cx.now.mono.as_micros());
+        self.repairs.pause(object, cx.now.mono);
     }
 
     /// Nothing waits for the answer: each further attempt at a repair asks again.

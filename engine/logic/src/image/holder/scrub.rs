@@ -3,6 +3,10 @@
 //! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
 //! `walk` says which chunks it reads, and in which order.
 
+use std::time::Duration;
+
+use proto::time::{Timestamp, micros};
+
 use super::scrub_order::DriveScans;
 use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::image::store::slot::Slot;
@@ -15,42 +19,44 @@ const RATE_MIN: u64 = 5 << 20;
 /// What an image costs beside its bytes.
 const OBJECT_COST: u64 = 16 << 10;
 /// A pass that was held up makes up for at most this much time.
-const CATCH_UP_US: u64 = 1_000_000;
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// The speed is measured over this time, and at least over one part in so many of the period: a burst is no fault.
-const SAMPLE_US: u64 = 10_000_000;
-const SAMPLE_PARTS: u64 = 100;
+const SAMPLE_TIME: Duration = Duration::from_secs(10);
+const SAMPLE_PARTS: u32 = 100;
 /// A period that stretches has a second for so many bytes of the fullest drive: a tenth of what a hard disk reads.
 const DRIVE_RATE: u64 = 20_000_000;
 /// But it is no longer than this.
-const STRETCHED_US_MAX: u64 = 30 * 86_400_000_000;
+const STRETCHED_PERIOD_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 /// The passes of one core.
 #[derive(Debug)]
 pub(crate) struct ChunkScrubber {
-    pass_us: u64,           // time between the beginnings of two passes, at least; 0 if there are none
-    periods_us: (u64, u64), // the least and the most of that
-    rate_min: u64,          // this core's part of `RATE_MIN`
-    next: Now,              // when the next pass begins
+    period: Duration, // time between the beginnings of two passes, at least; 0 if there are none
+    /// `period` stretches between these bounds.
+    period_min: Duration,
+    period_max: Duration,
+    rate_min: u64, // this core's part of `RATE_MIN`
+    next: Now,     // when the next pass begins
     pass: Option<ScrubPass>,
-    late_us: u64,       // how long a pass takes, if that is longer than `pass_us`; else 0
-    is_disturbed: bool, // by faults or a pause, since the last pass ended
-    was_held_up: bool,  // the last pass was disturbed and late, so what it read first, or left out, is long unchecked
+    late_duration: Duration, // how long a pass takes, if that is longer than `period`; else 0
+    is_disturbed: bool,      // by faults or a pause, since the last pass ended
+    was_held_up: bool, // the last pass was disturbed and late, so what it read first, or left out, is long unchecked
 }
 
 #[derive(Debug)]
 struct ScrubPass {
     scans: DriveScans,
-    started_us: u64,
-    total: u64,            // the most work that a whole pass would have been meanwhile
-    rate: u64,             // work per second
-    charged_until_us: u64, // the work so far was due by then
+    started_at: Timestamp,
+    total: u64,               // the most work that a whole pass would have been meanwhile
+    rate: u64,                // work per second
+    charged_until: Timestamp, // the work so far was due by then
     sample: RateSample,
 }
 
 /// A stretch of a pass.
 #[derive(Debug)]
 struct RateSample {
-    started_us: u64,
+    started_at: Timestamp,
     total: u64, // the work of a whole pass at that time
     done: u64,
 }
@@ -66,15 +72,16 @@ pub(super) struct StoredBytes {
 }
 
 impl ChunkScrubber {
-    pub fn new(pass_us: u64, stretches: bool, cores: u16, now: Now) -> ChunkScrubber {
+    pub fn new(period: Duration, stretches: bool, cores: u16, now: Now) -> ChunkScrubber {
         let rate_min = RATE_MIN / u64::from(cores);
         ChunkScrubber {
-            pass_us,
-            periods_us: (pass_us, if stretches { STRETCHED_US_MAX.max(pass_us) } else { pass_us }),
+            period,
+            period_min: period,
+            period_max: if stretches { STRETCHED_PERIOD_MAX.max(period) } else { period },
             rate_min,
-            next: now.after(pass_us),
+            next: now + period,
             pass: None,
-            late_us: 0,
+            late_duration: Duration::ZERO,
             is_disturbed: false,
             was_held_up: false,
         }
@@ -87,17 +94,19 @@ impl ChunkScrubber {
 
     /// Continues where an earlier process ended.
     pub(super) fn resume(&mut self, progress: &ScrubProgress<ScrubCursor>, now: Now) {
-        self.next = progress.due(now, self.periods_us.1);
-        let Some(scans) = progress.cursor.clone().filter(|_| self.pass_us > 0).map(DriveScans::Due) else { return };
-        let started_us = now.mono.as_micros();
-        let sample = RateSample { started_us, total: u64::MAX, done: 0 };
+        self.next = progress.due(now, micros(self.period_max));
+        let Some(scans) = progress.cursor.clone().filter(|_| !self.period.is_zero()).map(DriveScans::Due) else {
+            return;
+        };
+        let started_at = now.mono;
+        let sample = RateSample { started_at, total: u64::MAX, done: 0 };
         self.pass =
-            Some(ScrubPass { scans, total: 0, started_us, rate: self.rate_min, charged_until_us: started_us, sample });
+            Some(ScrubPass { scans, total: 0, started_at, rate: self.rate_min, charged_until: started_at, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
     pub fn late_seconds(&self) -> u64 {
-        self.late_us.div_ceil(1_000_000)
+        micros(self.late_duration).div_ceil(1_000_000)
     }
 
     /// A chunk has read wrong, or not at all.
@@ -112,29 +121,28 @@ impl ChunkScrubber {
 
     /// Whether a pass is late after faults or a pause, so that more faults may lie before it.
     pub(super) fn expects_faults(&self) -> bool {
-        (self.is_disturbed || self.was_held_up) && self.late_us > 0
+        (self.is_disturbed || self.was_held_up) && !self.late_duration.is_zero()
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored.
     pub(super) fn on_tick(&mut self, now: Now, objects: usize, bytes: StoredBytes) {
-        let (least_us, most_us) = self.periods_us;
-        let needed_us = scale(scale(bytes.node, bytes.fullest_drive, bytes.core), 1_000_000, DRIVE_RATE);
+        let needed = time_for(scale(bytes.node, bytes.fullest_drive, bytes.core), DRIVE_RATE);
         // A pass keeps its time when images go.
-        self.pass_us = needed_us.clamp(if self.pass.is_some() { self.pass_us } else { least_us }, most_us);
+        self.period = needed.clamp(if self.pass.is_some() { self.period } else { self.period_min }, self.period_max);
         self.plan(now, bytes.core + objects as u64 * OBJECT_COST);
     }
 
     /// Reads the chunks that are due, as far as they are claimed.
     pub(super) fn turn(&mut self, cx: &mut Context<'_>, chunks: &mut ChunkStore, is_claimed: impl Fn(&Slot) -> bool) {
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         // It would pass the files that are still being read.
         let Some(pass) = self.pass.as_mut().filter(|_| !chunks.drives.is_loading()) else { return };
-        for slot in pass.scans.advance(&chunks.drives, pass.charged_until_us <= now_us, is_claimed) {
-            pass.charge(now_us, u64::from(slot.length) + if slot.chunk == 0 { OBJECT_COST } else { 0 });
+        for slot in pass.scans.advance(&chunks.drives, pass.charged_until <= now, is_claimed) {
+            pass.charge(now, u64::from(slot.length) + if slot.chunk == 0 { OBJECT_COST } else { 0 });
             chunks.read(cx, slot, ReadPurpose::Scrub);
         }
         if pass.scans.are_done() {
-            self.end(now_us);
+            self.end(now);
         }
     }
 
@@ -147,20 +155,19 @@ impl ChunkScrubber {
 
     /// `total` is the work of a whole pass now.
     fn plan(&mut self, now: Now, total: u64) {
-        let now_us = now.mono.as_micros();
-        let sample = RateSample { started_us: now_us, total, done: 0 };
+        let sample = RateSample { started_at: now.mono, total, done: 0 };
         // A quarter faster than needed, for the times at which the drives are busy.
-        let rate_for = |total| scale(total, 1_250_000, self.pass_us).max(self.rate_min);
+        let rate_for = |total| scale(total, 1_250_000, micros(self.period)).max(self.rate_min);
         let rate = rate_for(total);
         let Some(pass) = &mut self.pass else {
-            if self.pass_us > 0 && now_us >= self.next.mono.as_micros() {
-                self.next = now.after(self.pass_us);
+            if !self.period.is_zero() && now.mono >= self.next.mono {
+                self.next = now + self.period;
                 self.pass = Some(ScrubPass {
                     scans: DriveScans::Due(ScrubCursor::default()),
                     total,
-                    started_us: now_us,
+                    started_at: now.mono,
                     rate,
-                    charged_until_us: now_us,
+                    charged_until: now.mono,
                     sample,
                 });
             }
@@ -168,29 +175,30 @@ impl ChunkScrubber {
         };
         pass.total = pass.total.max(total);
         pass.rate = rate_for(pass.total);
-        if now_us >= pass.sample.started_us + SAMPLE_US.max(self.pass_us / SAMPLE_PARTS) {
-            let RateSample { started_us, total: before, done } = std::mem::replace(&mut pass.sample, sample);
+        if now.mono >= pass.sample.started_at + SAMPLE_TIME.max(self.period / SAMPLE_PARTS) {
+            let RateSample { started_at, total: before, done } = std::mem::replace(&mut pass.sample, sample);
             // A sample may fall between two bursts.
-            let on_time =
-                if pass.charged_until_us > now_us { scale(now_us - started_us, pass.rate, 1_000_000) } else { 0 };
+            let sampled_us = micros(now.mono - started_at);
+            let on_time = if pass.charged_until > now.mono { scale(sampled_us, pass.rate, 1_000_000) } else { 0 };
             let done = done.max(on_time);
-            let takes_us = scale(now_us - started_us, total.min(before), done).max(now_us - pass.started_us);
-            self.report_lateness(takes_us);
+            let projected = Duration::from_micros(scale(sampled_us, total.min(before), done));
+            let duration = projected.max(now.mono - pass.started_at);
+            self.report_lateness(duration);
         }
     }
 
-    fn end(&mut self, now_us: u64) {
+    fn end(&mut self, now: Timestamp) {
         let pass = self.pass.take().expect("the caller is in a pass");
-        self.report_lateness(now_us - pass.started_us);
-        self.was_held_up = std::mem::take(&mut self.is_disturbed) && self.late_us > 0;
+        self.report_lateness(now - pass.started_at);
+        self.was_held_up = std::mem::take(&mut self.is_disturbed) && !self.late_duration.is_zero();
     }
 
     /// Tells the operator when passes become late, and when they are in time again.
-    fn report_lateness(&mut self, takes_us: u64) {
-        let was_late = self.late_us > 0;
-        let is_late = takes_us > self.pass_us;
-        self.late_us = if is_late { takes_us } else { 0 };
-        let scrub_seconds = self.pass_us / 1_000_000;
+    fn report_lateness(&mut self, duration: Duration) {
+        let was_late = !self.late_duration.is_zero();
+        let is_late = duration > self.period;
+        self.late_duration = if is_late { duration } else { Duration::ZERO };
+        let scrub_seconds = self.period.as_secs();
         if is_late && !was_late {
             tracing::warn!(
                 "checking all stored images takes about {} s, not {scrub_seconds} s: the drives are too slow or too busy. Raise \
@@ -204,11 +212,15 @@ impl ChunkScrubber {
 }
 
 impl ScrubPass {
-    fn charge(&mut self, now_us: u64, work: u64) {
-        self.charged_until_us =
-            self.charged_until_us.max(now_us.saturating_sub(CATCH_UP_US)) + scale(work, 1_000_000, self.rate);
+    fn charge(&mut self, now: Timestamp, work: u64) {
+        self.charged_until = self.charged_until.max(now - CATCH_UP_MAX) + time_for(work, self.rate);
         self.sample.done += work;
     }
+}
+
+/// How long so much work takes at that rate per second.
+fn time_for(work: u64, rate: u64) -> Duration {
+    Duration::from_micros(scale(work, 1_000_000, rate))
 }
 
 /// `value * times / by`, without overflow. A `by` of 0 counts as 1.
@@ -221,17 +233,19 @@ mod tests {
     use super::*;
     use crate::io::limits::TICK;
 
-    const DAY_US: u64 = 86_400_000_000;
+    const DAY: Duration = Duration::from_secs(86400);
+    const MINUTE: Duration = Duration::from_secs(60);
     const TEN_TB: u64 = 10_000_000_000_000;
 
-    /// Runs a pass over 10 TB for a minute from `from_us`, on a disk that reads so many MiB a tick. Returns the bytes read.
-    fn minute(scrub: &mut ChunkScrubber, from_us: u64, chunks_a_tick: u64) -> u64 {
+    /// Runs a pass over 10 TB for a minute from `from`, on a disk that reads so many MiB a tick. Returns the bytes read.
+    fn minute(scrub: &mut ChunkScrubber, from: Duration, chunks_a_tick: u64) -> u64 {
         let mut read = 0;
-        for now_us in (from_us..from_us + 60_000_000).step_by(proto::time::micros(TICK) as usize) {
-            scrub.plan(Now::default().after(now_us), TEN_TB);
+        for tick in 0..MINUTE.div_duration_f64(TICK).round() as u32 {
+            let now = Now::default() + from + TICK * tick;
+            scrub.plan(now, TEN_TB);
             for _ in 0..chunks_a_tick {
-                if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.charged_until_us <= now_us) {
-                    pass.charge(now_us, 1 << 20);
+                if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.charged_until <= now.mono) {
+                    pass.charge(now.mono, 1 << 20);
                     read += 1 << 20;
                 }
             }
@@ -241,9 +255,9 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
-        assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
-        let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
+        let mut scrub = ChunkScrubber::new(DAY, false, 1, Now::default());
+        assert_eq!(minute(&mut scrub, Duration::ZERO, 100), 0, "it is not due");
+        let hours = TEN_TB / minute(&mut scrub, DAY, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
     }
 
@@ -251,43 +265,43 @@ mod tests {
     fn default_period_leaves_a_large_drive_most_of_its_time() {
         // One of 16 cores, on a node with four equal drives. Returns days, and MB a second on each drive.
         let plan = |terabytes: u64| {
-            let mut scrub = ChunkScrubber::new(DAY_US, true, 16, Now::default());
+            let mut scrub = ChunkScrubber::new(DAY, true, 16, Now::default());
             let drive = terabytes * TEN_TB / 10;
             scrub.on_tick(
-                Now::default().after(DAY_US),
+                Now::default() + DAY,
                 0,
                 StoredBytes { core: drive / 4, node: 4 * drive, fullest_drive: drive / 16 },
             );
-            (scrub.pass_us / DAY_US, scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
+            (scrub.period.as_secs() / DAY.as_secs(), scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
         };
         assert_eq!([1, 16, 100].map(plan), [(1, 14), (9, 25), (30, 48)]);
     }
 
     #[test]
     fn doubt_outlasts_a_pass_that_was_held_up_but_not_the_next_one() {
-        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
-        minute(&mut scrub, DAY_US, 100);
+        let mut scrub = ChunkScrubber::new(DAY, false, 1, Now::default());
+        minute(&mut scrub, DAY, 100);
         scrub.on_pause();
-        scrub.end(4 * DAY_US);
+        scrub.end(Timestamp::ZERO + 4 * DAY);
         assert!(scrub.expects_faults());
-        minute(&mut scrub, 4 * DAY_US, 100);
-        scrub.end(6 * DAY_US);
+        minute(&mut scrub, 4 * DAY, 100);
+        scrub.end(Timestamp::ZERO + 6 * DAY);
         assert!(scrub.late_seconds() > 0 && !scrub.expects_faults());
     }
 
     #[test]
     fn slow_disk_is_reported_unless_it_is_brief_and_so_is_its_recovery() {
-        let mut scrub = ChunkScrubber::new(DAY_US, false, 1, Now::default());
+        let mut scrub = ChunkScrubber::new(DAY, false, 1, Now::default());
         for number in 0..15 {
             assert_eq!(scrub.late_seconds(), 0);
-            minute(&mut scrub, DAY_US + number * 60_000_000, 2);
+            minute(&mut scrub, DAY + number * MINUTE, 2);
         }
         assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
         for number in 15..30 {
-            minute(&mut scrub, DAY_US + number * 60_000_000, 100);
+            minute(&mut scrub, DAY + number * MINUTE, 100);
         }
         assert_eq!(scrub.late_seconds(), 0);
-        scrub.end(2 * DAY_US + 1_000_000);
+        scrub.end(Timestamp::ZERO + 2 * DAY + Duration::from_secs(1));
         assert_eq!(scrub.late_seconds(), 86_401);
     }
 }

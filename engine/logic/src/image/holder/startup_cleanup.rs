@@ -1,31 +1,35 @@
 //! When a core knows its room. Freeing writes nothing, so a start finds chunks of images that are long gone. Until
 //! those are freed again, the core must neither call itself full nor have history evicted.
 
+use std::time::Duration;
+
+use proto::time::Timestamp;
+
 /// The room counts as known when nothing more was freed for this long. A core asks four times meanwhile.
-const QUIET_US: u64 = 2_000_000;
+const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// Tracks whether a core has freed the stale chunks that it found at its start.
 #[derive(Debug, Default)]
 pub(super) struct StartupCleanup {
-    until_us: Option<u64>,
+    until: Option<Timestamp>,
 }
 
 impl StartupCleanup {
     /// Chunks were found.
-    pub fn begin(&mut self, now_us: u64) {
-        self.until_us = Some(now_us + QUIET_US);
+    pub fn begin(&mut self, now: Timestamp) {
+        self.until = Some(now + QUIET_TIME);
     }
 
     /// They are still being sorted out.
-    pub fn prolong(&mut self, now_us: u64) {
-        self.until_us = self.until_us.map(|_| now_us + QUIET_US);
+    pub fn prolong(&mut self, now: Timestamp) {
+        self.until = self.until.map(|_| now + QUIET_TIME);
     }
 
-    pub fn on_tick(&mut self, now_us: u64) {
-        self.until_us.take_if(|until_us| now_us >= *until_us);
+    pub fn on_tick(&mut self, now: Timestamp) {
+        self.until.take_if(|until| now >= *until);
     }
 
     pub fn is_done(&self) -> bool {
-        self.until_us.is_none()
+        self.until.is_none()
     }
 }

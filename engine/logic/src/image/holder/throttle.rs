@@ -6,8 +6,11 @@
 //! and a busy disk is left to the senders. Cores that fetch at the same time share that weight and the operator's
 //! rates.
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
+use proto::time::{Timestamp, micros};
 
 use crate::io::events::RepairPace;
 use crate::io::limits::{COPY_BYTES_PER_SECOND, TICK};
@@ -20,19 +23,19 @@ const QUEUED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64 / 2;
 /// A chunk weighs its bytes, and at least this much.
 const WEIGHT_MIN: u64 = CHUNK_BYTES_MAX as u64 / 8;
 /// A chunk without news for this long waits for a silent or distant node, and keeps no other one waiting.
-const SILENT_US: u64 = 2 * proto::time::micros(TICK);
+const SILENT_AFTER: Duration = TICK.saturating_mul(2);
 
 /// Delay-based congestion control for the fetches of repairs.
 #[derive(Debug, Default)]
 pub(super) struct RepairThrottle {
     pace: RepairPace,
     drives: u64,
-    bytes_per_second: u64, // the operator's cap for the node; 0 if there is none
-    cap_until_us: u64,     // the cap allows the next chunk from then on
-    min_rate_due_us: u64,  // the minimum rate demands it from then on
+    bytes_per_second: u64,   // the operator's cap for the node; 0 if there is none
+    cap_until: Timestamp,    // the cap allows the next chunk from then on
+    min_rate_due: Timestamp, // the minimum rate demands it from then on
     window: u64,
-    base_latency_us: SmallMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
-    paused_until_us: u64, // a window of less than a chunk is kept by resting until then
+    base_latency: SmallMap<(Option<NodeId>, u32), Duration>, // by source, and the logarithm of the weight
+    paused_until: Timestamp, // a window of less than a chunk is kept by resting until then
     is_paused: bool,
 }
 
@@ -44,62 +47,63 @@ impl RepairThrottle {
     /// The next repair measures anew, since lines and disks change.
     pub fn set_pace(&mut self, pace: RepairPace) {
         if pace.cores == 0 {
-            self.base_latency_us.clear();
+            self.base_latency.clear();
             self.window = 0;
         }
         self.pace = pace;
     }
 
     /// Whether another chunk may be fetched beside those under way: their bytes, and the time of their last news.
-    pub fn allows(&self, now_us: u64, in_flight: impl Iterator<Item = (u64, u64)>) -> bool {
-        let moving = in_flight.filter(|(_, last_activity_us)| now_us < last_activity_us + SILENT_US);
+    pub fn allows(&self, now: Timestamp, in_flight: impl Iterator<Item = (u64, Timestamp)>) -> bool {
+        let moving = in_flight.filter(|(_, last_activity)| now < *last_activity + SILENT_AFTER);
         let weight: u64 = moving.map(|(bytes, _)| bytes.max(WEIGHT_MIN)).sum();
-        let is_behind = self.pace.bytes_per_second_min > 0 && now_us >= self.min_rate_due_us;
+        let is_behind = self.pace.bytes_per_second_min > 0 && now >= self.min_rate_due;
         let has_capacity = if self.pace.is_idle || is_behind {
             weight < IDLE_WEIGHT
         } else {
-            weight < self.window() && now_us >= self.paused_until_us
+            weight < self.window() && now >= self.paused_until
         };
-        has_capacity && now_us >= self.cap_until_us
+        has_capacity && now >= self.cap_until
     }
 
     /// A chunk is asked for.
-    pub fn on_started(&mut self, now_us: u64, bytes: u64) {
-        let cost = bytes * 1_000_000 * self.cores();
-        if let Some(cost_us) = cost.checked_div(self.bytes_per_second) {
-            charge(&mut self.cap_until_us, now_us, cost_us);
+    pub fn on_started(&mut self, now: Timestamp, bytes: u64) {
+        let cores = self.cores();
+        if let Some(cost) = transfer_time(bytes * cores, self.bytes_per_second) {
+            charge(&mut self.cap_until, now, cost);
         }
         // Being ahead earns no credit for later.
-        if let Some(cost_us) = cost.checked_div(self.pace.bytes_per_second_min) {
-            self.min_rate_due_us = self.min_rate_due_us.min(now_us + proto::time::micros(TICK));
-            charge(&mut self.min_rate_due_us, now_us, cost_us);
+        if let Some(cost) = transfer_time(bytes * cores, self.pace.bytes_per_second_min) {
+            self.min_rate_due = self.min_rate_due.min(now + TICK);
+            charge(&mut self.min_rate_due, now, cost);
         }
     }
 
-    /// A chunk from another node, or from this one, is durable `elapsed_us` after it was asked for. Rests never make
+    /// A chunk from another node, or from this one, is durable `elapsed` after it was asked for. Rests never make
     /// copying slower than `COPY_BYTES_PER_SECOND`.
-    pub fn on_done(&mut self, now_us: u64, source: Option<NodeId>, bytes: u64, elapsed_us: u64) {
+    pub fn on_done(&mut self, now: Timestamp, source: Option<NodeId>, bytes: u64, elapsed: Duration) {
         if self.pace.is_idle {
             return;
         }
         let weight = bytes.max(WEIGHT_MIN);
         let window = self.window();
-        let base_latency_us = self.base_latency_us.entry((source, weight.ilog2())).or_insert(elapsed_us);
-        *base_latency_us = elapsed_us.min(*base_latency_us);
-        let queued = window * (elapsed_us - *base_latency_us) / elapsed_us.max(1);
+        let base_latency = self.base_latency.entry((source, weight.ilog2())).or_insert(elapsed);
+        *base_latency = elapsed.min(*base_latency);
+        let queued = window * micros(elapsed - *base_latency) / micros(elapsed).max(1);
         let step = weight.min(window) / 4;
         self.window = if queued < self.queued_max() { IDLE_WEIGHT.min(window + step) } else { window - step };
         if window < weight {
-            let cost_us = (elapsed_us * weight / window).min(weight * 1_000_000 * self.cores() / COPY_BYTES_PER_SECOND);
-            charge(&mut self.paused_until_us, now_us.saturating_sub(elapsed_us), cost_us);
+            let cost_us =
+                (micros(elapsed) * weight / window).min(weight * 1_000_000 * self.cores() / COPY_BYTES_PER_SECOND);
+            charge(&mut self.paused_until, now - elapsed, Duration::from_micros(cost_us));
             self.is_paused = true;
         }
     }
 
     /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an image would meet
     /// several.
-    pub fn take_resumed(&mut self, now_us: u64) -> bool {
-        let has_resumed = self.is_paused && now_us >= self.paused_until_us;
+    pub fn take_resumed(&mut self, now: Timestamp) -> bool {
+        let has_resumed = self.is_paused && now >= self.paused_until;
         self.is_paused &= !has_resumed;
         has_resumed
     }
@@ -117,9 +121,14 @@ impl RepairThrottle {
     }
 }
 
+/// How long so many bytes take at that rate. `None` for a rate of 0, which means no limit.
+fn transfer_time(bytes: u64, bytes_per_second: u64) -> Option<Duration> {
+    (bytes * 1_000_000).checked_div(bytes_per_second).map(Duration::from_micros)
+}
+
 /// On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
-fn charge(until_us: &mut u64, now_us: u64, cost_us: u64) {
-    *until_us = (*until_us).max(now_us.saturating_sub(proto::time::micros(TICK))) + cost_us;
+fn charge(until: &mut Timestamp, now: Timestamp, cost: Duration) {
+    *until = (*until).max(now - TICK) + cost;
 }
 
 #[cfg(test)]
@@ -130,7 +139,11 @@ mod tests {
 
     const LOADED: RepairPace = RepairPace { is_idle: false, cores: 1, bytes_per_second_min: 0 };
 
-    /// Fetches chunks over a line, through a disk that does 200 MiB a second. After ten seconds, senders put a queue of
+    fn at(micros: u64) -> Timestamp {
+        Timestamp::from_micros(micros)
+    }
+
+    /// Fetches chunks over a network, through a disk that does 200 MiB a second. After ten seconds, senders put a queue of
     /// `busy_us` before that disk. Returns MiB a second and the longest wait behind other chunks, for the next ten.
     fn fetch(pace: RepairPace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
         let mut throttle = RepairThrottle { pace, ..RepairThrottle::new(cap, 1) };
@@ -141,11 +154,11 @@ mod tests {
         for now_us in (0..20_000_000).step_by(500) {
             let counts = u64::from(now_us >= 10_000_000);
             for (started_us, _) in in_flight.extract_if(.., |(_, done_us)| now_us >= *done_us) {
-                throttle.on_done(now_us, None, MIB, now_us - started_us);
+                throttle.on_done(at(now_us), None, MIB, at(now_us) - at(started_us));
                 fetched += counts;
             }
-            while throttle.allows(now_us, in_flight.iter().map(|_| (MIB, now_us))) {
-                throttle.on_started(now_us, MIB);
+            while throttle.allows(at(now_us), in_flight.iter().map(|_| (MIB, at(now_us)))) {
+                throttle.on_started(at(now_us), MIB);
                 free_us = now_us.max(free_us);
                 wait_us = wait_us.max(counts * (free_us - now_us));
                 free_us += 5000;
@@ -181,9 +194,12 @@ mod tests {
 
     #[test]
     fn end_of_a_rest_is_noticed_once_and_a_silent_node_stops_nothing() {
-        let mut throttle = RepairThrottle { paused_until_us: 1_000_000, ..RepairThrottle::default() };
-        throttle.on_done(1_002_000, None, MIB, 2_000);
-        assert_eq!([1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_resumed(now_us)), [false, true, false]);
-        assert!(RepairThrottle::default().allows(SILENT_US, [(MIB, 0)].into_iter()));
+        let mut throttle = RepairThrottle { paused_until: at(1_000_000), ..RepairThrottle::default() };
+        throttle.on_done(at(1_002_000), None, MIB, Duration::from_millis(2));
+        assert_eq!(
+            [1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_resumed(at(now_us))),
+            [false, true, false]
+        );
+        assert!(RepairThrottle::default().allows(at(0) + SILENT_AFTER, [(MIB, at(0))].into_iter()));
     }
 }

@@ -9,8 +9,10 @@
 //! then repeats few, the oldest first.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::ids::ImageId;
+use proto::time::Timestamp;
 
 use super::upload::IngestUpload;
 use crate::io::context::Context;
@@ -24,8 +26,8 @@ use crate::io::mutant::Mutant;
 #[derive(Debug, Default)]
 pub(super) struct Retransmits {
     earned: BTreeMap<ConnId, usize>, // since the last tick
-    flowing_until_us: u64,
-    next_us: u64, // until then, it repeats only what was earned while images flow
+    flowing_until: Timestamp,
+    next_at: Timestamp, // until then, it repeats only what was earned while images flow
 }
 
 /// What orders an upload among the others.
@@ -38,44 +40,48 @@ struct UploadOrder {
 impl Retransmits {
     /// An upload is accepted, or refused for good.
     pub fn on_decided(&mut self, upload: &IngestUpload, now: Now) {
-        self.flowing_until_us = now.mono.as_micros() + proto::time::micros(RETRANSMIT_TIMEOUT);
+        self.flowing_until = now.mono + RETRANSMIT_TIMEOUT;
         if upload.needed_retransmission() && !Mutant::QuietStayQuiet.is_planted() {
             *self.earned.entry(upload.conn).or_default() += RETRANSMITS_EARNED;
         }
     }
 
-    /// Time passes. Holders give up an upload of which they have not heard for `idle_us`.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, uploads: &mut BTreeMap<ImageId, Box<IngestUpload>>, idle_us: u64) {
+    /// Time passes. Holders give up an upload of which they have not heard for `idle_timeout`.
+    pub fn on_tick(
+        &mut self,
+        cx: &mut Context<'_>,
+        uploads: &mut BTreeMap<ImageId, Box<IngestUpload>>,
+        idle_timeout: Duration,
+    ) {
         let mut earned = std::mem::take(&mut self.earned);
-        let is_flowing = cx.now.mono.as_micros() < self.flowing_until_us && !Mutant::AllFrontsRepeat.is_planted();
-        let unearned =
-            if is_flowing { usize::from(cx.now.mono.as_micros() >= self.next_us) } else { RETRANSMITS_PER_TICK };
+        let is_flowing = cx.now.mono < self.flowing_until && !Mutant::AllFrontsRepeat.is_planted();
+        let unearned = if is_flowing { usize::from(cx.now.mono >= self.next_at) } else { RETRANSMITS_PER_TICK };
         let allowed = unearned + earned.values().sum::<usize>();
-        let quiet_us_max = (idle_us / 3).clamp(proto::time::micros(RETRANSMIT_TIMEOUT), proto::time::micros(QUIET_MAX));
+        let quiet_max = (idle_timeout / 3).clamp(RETRANSMIT_TIMEOUT, QUIET_MAX);
         let mut uploads = Vec::from_iter(uploads.values_mut().map(Box::as_mut));
         let ranks = Vec::from_iter((0..uploads.len()).map(|position| order_of(&uploads, position)));
         let mut due = Vec::new();
         for (position, is_in_front) in in_order(&ranks) {
             let upload = &mut *uploads[position];
             if !is_in_front {
-                upload.quiet_us = cx.now.mono.as_micros();
+                upload.quiet_at = Some(cx.now.mono);
             }
             if !upload.is_overdue(cx) {
                 continue;
             }
             let is_quiet = upload.is_quiet(cx.now);
-            let is_expiring = cx.now.mono.as_micros() >= upload.retransmitted_us + quiet_us_max;
+            let is_expiring = cx.now.mono >= upload.retransmitted_at + quiet_max;
             if is_expiring && !Mutant::QuietIsAbandoned.is_planted() || Mutant::AllRepeat.is_planted() {
                 upload.retransmit(cx);
             } else if is_quiet && let Some(left @ 1..) = earned.get_mut(&upload.conn) {
                 *left -= 1;
                 upload.retransmit(cx);
             } else if is_in_front && (!is_quiet || upload.is_intent_expiring(cx)) {
-                due.push((upload.retransmitted_us, position));
+                due.push((upload.retransmitted_at, position));
             }
         }
         if unearned > 0 && !due.is_empty() {
-            self.next_us = cx.now.mono.as_micros() + proto::time::micros(RETRANSMIT_SPACING);
+            self.next_at = cx.now.mono + RETRANSMIT_SPACING;
         }
         due.sort_unstable();
         for (_, position) in due.into_iter().take(allowed) {

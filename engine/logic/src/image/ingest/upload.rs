@@ -6,14 +6,17 @@
 //!                 '--------> Withdrawn: it can never be accepted <--------'
 //! ```
 
+use std::time::Duration;
+
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
+use proto::time::{Timestamp, micros};
 
-use crate::image::backlogs::QUEUED_US;
+use crate::image::backlogs::QUEUED_AFTER;
 use crate::image::batches::IntentBatcher;
 use crate::image::core_redirects::CoreRedirects;
 use crate::image::hedged_writes::HedgePolicy;
@@ -37,17 +40,17 @@ pub(super) struct IngestUpload {
     pub displaced: Vec<ConnId>, // they announced the same image before; the newest ones hear its outcome, too
     pub begin: Begin,
     pub request: RequestId, // to the leader
-    pub started_us: u64,
-    pub sender_turn_us: u64,   // since when it is the client's turn to send
-    pub retransmitted_us: u64, // when it began, or last repeated
-    pub quiet_us: u64,         // the last tick at which it was not at the front of its connection
+    pub started_at: Timestamp,
+    pub sender_turn_since: Timestamp, // since when it is the client's turn to send
+    pub retransmitted_at: Timestamp,  // when it began, or last repeated
+    pub quiet_at: Option<Timestamp>,  // the last tick at which it was not at the front of its connection
     phase: UploadPhase,
     placement: ImagePlacement,
     replicas: Vec<Replica>,
     full_cores: Vec<CoreAddress>, // cores without room, on nodes that may have some
     received_end: u64,            // what the client has sent in order
     reported_end: u64,            // what the client was told is stored
-    reported_us: u64,             // when it last got a `Progress`
+    reported_at: Timestamp,       // when it last got a `Progress`
     is_batched: bool,             // its holders report here, and not to the leader
     hedged: Option<NodeId>,       // no target any more, but it still tells the leader when it has the bytes
 }
@@ -76,11 +79,11 @@ struct Replica {
     address: CoreAddress,
     planned: CoreAddress, // by the ring; another core of its node may stand in for it
     stored_end: u64,
-    last_activity_us: u64,     // when something was last sent to it or heard of it
-    queried_us: Option<u64>,   // since when it owes an answer
-    unconfirmed_since_us: u64, // since when it lacks bytes that were sent, and has confirmed none
-    was_queried: bool,         // it was asked, so it says when all bytes are on its disk
-    completed_us: Option<u64>, // when it did
+    last_activity: Timestamp,        // when something was last sent to it or heard of it
+    queried_at: Option<Timestamp>,   // since when it owes an answer
+    unconfirmed_since: Timestamp,    // since when it lacks bytes that were sent, and has confirmed none
+    was_queried: bool,               // it was asked, so it says when all bytes are on its disk
+    completed_at: Option<Timestamp>, // when it did
 }
 
 impl Replica {
@@ -89,21 +92,21 @@ impl Replica {
             address,
             planned: address,
             stored_end: 0,
-            last_activity_us: now.mono.as_micros(),
-            queried_us: None,
-            unconfirmed_since_us: now.mono.as_micros(),
+            last_activity: now.mono,
+            queried_at: None,
+            unconfirmed_since: now.mono,
             was_queried: false,
-            completed_us: None,
+            completed_at: None,
         }
     }
 
-    /// For how long it has been waited for since `since_us`, without the time in which bytes were moving towards it.
-    fn waited_us(&self, cx: &Context<'_>, since_us: u64) -> u64 {
-        cx.lanes.waited_us(self.address, Lane::Store, since_us, cx.now)
+    /// For how long it has been waited for since `since`, without the time in which bytes were moving towards it.
+    fn waited(&self, cx: &Context<'_>, since: Timestamp) -> Duration {
+        cx.lanes.waited(self.address, Lane::Store, since, cx.now)
     }
 
     fn is_inactive(&self, now: Now) -> bool {
-        now.mono.as_micros() >= self.last_activity_us + proto::time::micros(RETRANSMIT_TIMEOUT)
+        now.mono >= self.last_activity + RETRANSMIT_TIMEOUT
     }
 }
 
@@ -122,17 +125,17 @@ impl IngestUpload {
             quota_owner,
             displaced: Vec::new(),
             request: open_intent(cx, &begin),
-            started_us: cx.now.mono.as_micros(),
-            sender_turn_us: cx.now.mono.as_micros(),
-            retransmitted_us: cx.now.mono.as_micros(),
-            quiet_us: 0,
+            started_at: cx.now.mono,
+            sender_turn_since: cx.now.mono,
+            retransmitted_at: cx.now.mono,
+            quiet_at: None,
             phase: UploadPhase::Receiving,
             placement,
             replicas: Vec::new(),
             full_cores: Vec::new(),
             received_end: if begin.reuses_input { begin.fingerprint.length } else { 0 },
             reported_end: 0,
-            reported_us: cx.now.mono.as_micros(),
+            reported_at: cx.now.mono,
             is_batched,
             hedged: None,
             begin,
@@ -163,14 +166,14 @@ impl IngestUpload {
         self.conn = conn;
         self.quota_owner = quota_owner;
         self.begin = begin;
-        self.sender_turn_us = cx.now.mono.as_micros();
+        self.sender_turn_since = cx.now.mono;
         if self.phase == UploadPhase::Withdrawn {
             return; // The answer will come.
         }
         cx.requests.forget(self.request);
         self.request = open_intent(cx, &self.begin);
         self.is_batched = false;
-        self.retransmitted_us = cx.now.mono.as_micros();
+        self.retransmitted_at = cx.now.mono;
         self.send_intent(cx);
         self.resume(cx);
     }
@@ -183,13 +186,13 @@ impl IngestUpload {
             return cx.discard(DiscardReason::OutOfOrder);
         }
         self.received_end += u64::from(body.length);
-        self.sender_turn_us = cx.now.mono.as_micros();
+        self.sender_turn_since = cx.now.mono;
         let is_batched = self.is_batched;
         let is_outbound = self.placement.receivers(&self.begin).iter().any(|name| links::is_remote(name));
         for replica in &mut self.replicas {
-            replica.last_activity_us = cx.now.mono.as_micros();
+            replica.last_activity = cx.now.mono;
             if replica.stored_end >= offset {
-                replica.unconfirmed_since_us = cx.now.mono.as_micros();
+                replica.unconfirmed_since = cx.now.mono;
             }
             let message = PeerMessage::Store { image, fingerprint, offset, crc32: body.crc32, is_outbound, is_batched };
             cx.send_body(Lane::Store, replica.address, message, body);
@@ -211,23 +214,21 @@ impl IngestUpload {
         let Some(replica) = self.replicas.iter_mut().find(|replica| replica.address == from) else {
             return cx.discard(DiscardReason::Outdated);
         };
-        let is_reply = replica.queried_us.take().is_some();
-        if !is_reply || stored_end > replica.stored_end || is_whole && replica.completed_us.is_none() {
-            cx.lanes.on_advanced(from, self.started_us);
+        let is_reply = replica.queried_at.take().is_some();
+        if !is_reply || stored_end > replica.stored_end || is_whole && replica.completed_at.is_none() {
+            cx.lanes.on_advanced(from, self.started_at);
         }
-        replica.completed_us =
-            if is_whole { Some(replica.completed_us.unwrap_or(cx.now.mono.as_micros())) } else { None };
-        replica.last_activity_us = cx.now.mono.as_micros();
+        replica.completed_at = if is_whole { Some(replica.completed_at.unwrap_or(cx.now.mono)) } else { None };
+        replica.last_activity = cx.now.mono;
         if stored_end > replica.stored_end {
-            replica.unconfirmed_since_us = cx.now.mono.as_micros();
+            replica.unconfirmed_since = cx.now.mono;
         }
         replica.stored_end = if is_reply { stored_end } else { replica.stored_end.max(stored_end) };
         // On a long or slow line, an answer may be older than the last chunks that were sent.
-        let is_overdue =
-            is_reply && replica.waited_us(cx, replica.unconfirmed_since_us) >= proto::time::micros(RETRANSMIT_TIMEOUT);
+        let is_overdue = is_reply && replica.waited(cx, replica.unconfirmed_since) >= RETRANSMIT_TIMEOUT;
         if let UploadPhase::Resuming { first_ingest: known } = &mut self.phase {
             *known = known.or(first_ingest.filter(|_| stored_end > 0));
-            if self.replicas.iter().all(|replica| replica.queried_us.is_none()) {
+            if self.replicas.iter().all(|replica| replica.queried_at.is_none()) {
                 match known.take().and_then(|first_ingest| self.first_holder(cx, first_ingest)) {
                     Some((position, address)) => self.set_replica(cx, position, Replica::new(address, cx.now)),
                     None => self.rewind(cx),
@@ -284,13 +285,13 @@ impl IngestUpload {
     /// The image is accepted: its holders took no longer than this.
     pub fn on_accepted(&self, cx: &mut Context<'_>, hedging: &mut HedgePolicy) {
         for replica in &self.replicas {
-            hedging.on_accepted(replica.address.node, cx.now.mono.as_micros() - self.sender_turn_us);
+            hedging.on_accepted(replica.address.node, cx.now.mono - self.sender_turn_since);
             cx.lanes.on_finished(replica.address.node, cx.now);
-            cx.lanes.on_advanced(replica.address, self.started_us);
+            cx.lanes.on_advanced(replica.address, self.started_at);
         }
         if let Some(node) = self.hedged {
             // So a holder that stays late, as behind a crowded line, does not have every image written once more.
-            hedging.on_accepted(node, cx.now.mono.as_micros() - self.started_us);
+            hedging.on_accepted(node, cx.now.mono - self.started_at);
         }
     }
 
@@ -338,19 +339,18 @@ impl IngestUpload {
     pub fn on_node_unresponsive(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let Some(position) = self.position_of(node) else { return };
         let replica = &mut self.replicas[position];
-        if replica.completed_us.is_none() || replica.queried_us.is_some() {
-            replica.queried_us = replica.queried_us.map(|_| cx.now.mono.as_micros());
+        if replica.completed_at.is_none() || replica.queried_at.is_some() {
+            replica.queried_at = replica.queried_at.map(|_| cx.now.mono);
             self.replace(cx, position);
         }
     }
 
     /// Sends what `is_overdue` finds again.
     pub fn retransmit(&mut self, cx: &mut Context<'_>) {
-        self.retransmitted_us = cx.now.mono.as_micros();
+        self.retransmitted_at = cx.now.mono;
         cx.requests.retransmit(cx.me, cx.now, self.request, cx.out);
         let is_slow = |replica: &Replica| {
-            replica.is_inactive(cx.now)
-                && replica.waited_us(cx, replica.unconfirmed_since_us) < proto::time::micros(RETRANSMIT_TIMEOUT)
+            replica.is_inactive(cx.now) && replica.waited(cx, replica.unconfirmed_since) < RETRANSMIT_TIMEOUT
         };
         if self.replicas.iter().any(is_slow) {
             self.send_progress(cx);
@@ -364,10 +364,8 @@ impl IngestUpload {
 
     /// One that does not repeat finds out nothing, so its sender must not take the silence for a loss.
     pub fn keep_sender_alive(&mut self, cx: &mut Context<'_>) {
-        let last_activity_us = self.retransmitted_us.max(self.reported_us).max(self.sender_turn_us);
-        if self.phase != UploadPhase::Withdrawn
-            && cx.now.mono.as_micros() >= last_activity_us + proto::time::micros(QUIET_PROGRESS_INTERVAL)
-        {
+        let last_activity = self.retransmitted_at.max(self.reported_at).max(self.sender_turn_since);
+        if self.phase != UploadPhase::Withdrawn && cx.now.mono >= last_activity + QUIET_PROGRESS_INTERVAL {
             self.send_progress(cx);
         }
     }
@@ -376,11 +374,11 @@ impl IngestUpload {
     /// behind whenever the other holder is.
     pub fn query_local_replica(&mut self, cx: &mut Context<'_>) {
         let is_unreported = |replica: &Replica| {
-            replica.address.node == cx.me.node && !replica.was_queried && replica.completed_us.is_none()
+            replica.address.node == cx.me.node && !replica.was_queried && replica.completed_at.is_none()
         };
         if self.is_sent()
             && !self.is_batched
-            && cx.now.mono.as_micros() >= self.sender_turn_us + QUEUED_US / 2
+            && cx.now.mono >= self.sender_turn_since + QUEUED_AFTER / 2
             && let Some(position) = self.replicas.iter().position(is_unreported)
         {
             self.query(cx, position);
@@ -399,30 +397,29 @@ impl IngestUpload {
         for position in 0..self.replicas.len() {
             let replica = &self.replicas[position];
             let node = replica.address.node;
-            let timeout_us = hedging.timeout_us(cx, node, self.sender_turn_us - self.started_us);
-            let Some(timeout_us) = timeout_us.filter(|_| replica.completed_us.is_none()) else { continue };
-            let waited_us = replica.waited_us(
-                cx,
-                hedging.counted_from_us(cx, node, self.sender_turn_us.max(replica.unconfirmed_since_us)),
-            );
-            if HEDGE_FACTOR * waited_us >= timeout_us && !was_queried {
+            let timeout = hedging.timeout(cx, node, self.sender_turn_since - self.started_at);
+            let Some(timeout) = timeout.filter(|_| replica.completed_at.is_none()) else { continue };
+            let waited = replica
+                .waited(cx, hedging.counted_from(cx, node, self.sender_turn_since.max(replica.unconfirmed_since)));
+            if HEDGE_FACTOR * waited >= timeout && !was_queried {
                 for position in 0..self.replicas.len() {
                     self.query(cx, position);
                 }
                 return;
             }
             let is_far_ahead = |other: &Replica| {
-                other.completed_us.is_some_and(|completed_us| {
-                    HEDGE_FACTOR * completed_us.saturating_sub(self.sender_turn_us) <= waited_us
-                }) || Mutant::HedgeAmongEquals.is_planted()
+                other
+                    .completed_at
+                    .is_some_and(|completed_at| HEDGE_FACTOR * (completed_at - self.sender_turn_since) <= waited)
+                    || Mutant::HedgeAmongEquals.is_planted()
             };
             let others = self.replicas.iter().filter(|other| other.address.node != node);
-            if waited_us < timeout_us || !others.clone().all(is_far_ahead) {
+            if waited < timeout || !others.clone().all(is_far_ahead) {
                 continue;
             }
             let others: Vec<NodeId> = others.map(|other| other.address.node).collect();
             let Some(hedge) = self.selector(cx).next_fast(&others) else { continue };
-            tracing::debug!(image = %self.begin.image, %node, rival = %hedge, waited_us, "a late holder gets a rival");
+            tracing::debug!(image = %self.begin.image, %node, rival = %hedge, waited_us = micros(waited), "a late holder gets a rival");
             cx.lanes.on_hedged(node, cx.now);
             self.replicas[position] = Replica::new(hedge, cx.now);
             self.hedged = Some(node);
@@ -442,27 +439,26 @@ impl IngestUpload {
 
     /// Whether it has been behind others of its connection within the last `RETRANSMIT_TIMEOUT`.
     pub fn is_quiet(&self, now: Now) -> bool {
-        self.quiet_us > 0 && now.mono.as_micros() < self.quiet_us + proto::time::micros(RETRANSMIT_TIMEOUT)
+        self.quiet_at.is_some_and(|quiet_at| now.mono < quiet_at + RETRANSMIT_TIMEOUT)
     }
 
     /// Whether the leader or a holder has said nothing for so long that a message may have been lost.
     pub fn is_overdue(&self, cx: &Context<'_>) -> bool {
         self.replicas.iter().any(|replica| replica.is_inactive(cx.now))
-            || cx.requests.age_us(cx.now, self.request) >= proto::time::micros(REQUEST_RETRY)
+            || cx.requests.age(cx.now, self.request) >= REQUEST_RETRY
     }
 
     /// Whether the leader was asked so long ago that it forgets the request, or is about to.
     pub fn is_intent_expiring(&self, cx: &Context<'_>) -> bool {
-        cx.requests.age_us(cx.now, self.request) + proto::time::micros(REQUEST_RETRY) >= proto::time::micros(INTENT_TTL)
-            && !cx.requests.is_deferred(self.request)
+        cx.requests.age(cx.now, self.request) + REQUEST_RETRY >= INTENT_TTL && !cx.requests.is_deferred(self.request)
     }
 
     /// On its acceptance: whether that came after the answers to its queries. If it had only been queued, they would
     /// still be behind it.
     pub fn needed_retransmission(&self) -> bool {
         let has_queried =
-            self.retransmitted_us > self.started_us || self.replicas.iter().any(|replica| replica.was_queried);
-        has_queried && self.replicas.iter().all(|replica| replica.queried_us.is_none())
+            self.retransmitted_at > self.started_at || self.replicas.iter().any(|replica| replica.was_queried);
+        has_queried && self.replicas.iter().all(|replica| replica.queried_at.is_none())
     }
 
     /// What the client has uploaded.
@@ -480,14 +476,14 @@ impl IngestUpload {
     }
 
     /// The holders that owe an answer, and since when.
-    pub fn queries(&self) -> impl Iterator<Item = (CoreAddress, u64)> {
-        self.replicas.iter().filter_map(|replica| Some((replica.address, replica.queried_us?)))
+    pub fn queries(&self) -> impl Iterator<Item = (CoreAddress, Timestamp)> {
+        self.replicas.iter().filter_map(|replica| Some((replica.address, replica.queried_at?)))
     }
 
     /// Those of them that have owed it for `STALL_TIMEOUT`, while their lanes stood still.
     pub fn unresponsive_holders(&self, cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
-        let is_silent = |&(at, queried_us): &(CoreAddress, u64)| {
-            cx.lanes.waited_us(at, Lane::Store, queried_us, cx.now) >= proto::time::micros(STALL_TIMEOUT)
+        let is_silent = |&(at, queried_at): &(CoreAddress, Timestamp)| {
+            cx.lanes.waited(at, Lane::Store, queried_at, cx.now) >= STALL_TIMEOUT
         };
         self.queries().filter(is_silent).map(|(at, _)| at.node)
     }
@@ -495,7 +491,7 @@ impl IngestUpload {
     /// The holders that have not reported it whole.
     pub fn late_holders(&self, batcher: &IntentBatcher) -> impl Iterator<Item = NodeId> {
         let silent =
-            self.replicas.iter().filter(|replica| replica.completed_us.is_none()).map(|replica| replica.address.node);
+            self.replicas.iter().filter(|replica| replica.completed_at.is_none()).map(|replica| replica.address.node);
         silent.filter(move |node| !self.is_batched || batcher.lacks(self.begin.image, *node))
     }
 
@@ -595,9 +591,9 @@ impl IngestUpload {
     fn query(&mut self, cx: &mut Context<'_>, position: usize) {
         let Begin { image, fingerprint, .. } = self.begin;
         let replica = &mut self.replicas[position];
-        replica.queried_us.get_or_insert(cx.now.mono.as_micros());
+        replica.queried_at.get_or_insert(cx.now.mono);
         replica.was_queried = true;
-        replica.last_activity_us = cx.now.mono.as_micros();
+        replica.last_activity = cx.now.mono;
         // On the lane of the chunks, so that the answer counts those that were sent before.
         cx.send_on(Lane::Store, replica.address, PeerMessage::StoreQuery { image, fingerprint });
     }
@@ -606,10 +602,10 @@ impl IngestUpload {
     fn rewind(&mut self, cx: &mut Context<'_>) {
         self.enter(UploadPhase::Receiving);
         for replica in &mut self.replicas {
-            replica.unconfirmed_since_us = cx.now.mono.as_micros();
+            replica.unconfirmed_since = cx.now.mono;
         }
         self.received_end = self.stored_end();
-        self.sender_turn_us = cx.now.mono.as_micros();
+        self.sender_turn_since = cx.now.mono;
         cx.reply(self.conn, ClientReply::BeginReply { image: self.begin.image, resume_from: self.received_end });
     }
 
@@ -625,7 +621,7 @@ impl IngestUpload {
 
     /// Without news, the client would begin again and send everything twice.
     fn send_progress(&mut self, cx: &mut Context<'_>) {
-        self.reported_us = cx.now.mono.as_micros();
+        self.reported_at = cx.now.mono;
         cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: self.stored_end() });
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use proto::ids::ObjectId;
 use proto::limits::BLOCK_BYTES;
+use proto::time::Timestamp;
 
 use crate::image::store::slot::blocks_for;
 use crate::io::events::{Body, BufId};
@@ -16,7 +17,7 @@ use crate::io::limits::CACHE_TTL;
 #[derive(Debug)]
 pub struct ChunkCache {
     chunks: BTreeMap<(ObjectId, u64), (u64, Body)>, // (object, offset) -> (age, body)
-    ages: BTreeMap<u64, (ObjectId, u64, u64)>,      // the same entries and when they came, oldest first
+    ages: BTreeMap<u64, (ObjectId, u64, Timestamp)>, // the same entries and when they came, oldest first
     next_age: u64,
     bytes: u64, // sum over `chunks`
     bytes_max: u64,
@@ -29,10 +30,10 @@ impl ChunkCache {
     }
 
     /// Keeps a chunk; takes over the caller's hold. What must be released instead goes to `released`.
-    pub fn insert(&mut self, now_us: u64, object: ObjectId, offset: u64, body: Body, released: &mut Vec<BufId>) {
+    pub fn insert(&mut self, now: Timestamp, object: ObjectId, offset: u64, body: Body, released: &mut Vec<BufId>) {
         self.remove_one(object, offset, released);
         self.chunks.insert((object, offset), (self.next_age, body));
-        self.ages.insert(self.next_age, (object, offset, now_us));
+        self.ages.insert(self.next_age, (object, offset, now));
         self.next_age += 1;
         self.bytes += size(&body);
         while self.bytes > self.bytes_max && self.chunks.len() > 1 {
@@ -42,9 +43,9 @@ impl ChunkCache {
     }
 
     /// Forgets the chunks that are older than `CACHE_TTL`.
-    pub fn expire(&mut self, now_us: u64, released: &mut Vec<BufId>) {
-        while let Some((_, &(object, offset, since_us))) = self.ages.first_key_value()
-            && now_us >= since_us + proto::time::micros(CACHE_TTL)
+    pub fn expire(&mut self, now: Timestamp, released: &mut Vec<BufId>) {
+        while let Some((_, &(object, offset, since))) = self.ages.first_key_value()
+            && now >= since + CACHE_TTL
         {
             self.remove_one(object, offset, released);
         }
@@ -92,6 +93,7 @@ mod tests {
     use super::{CACHE_TTL, ChunkCache};
     use crate::io::events::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
+    use proto::time::Timestamp;
 
     fn object(sequence: u64) -> ObjectId {
         let image = ImageId { session: SessionId(1), sequence: Sequence(sequence) };
@@ -107,11 +109,11 @@ mod tests {
         let mut cache = ChunkCache::new(3 * 4096);
         let mut released = Vec::new();
         for n in 1..=4 {
-            cache.insert(0, object(n), 0, body(n), &mut released);
+            cache.insert(Timestamp::from_micros(0), object(n), 0, body(n), &mut released);
         }
         assert_eq!(released, [BufId(1)]);
         assert_eq!((cache.get(object(1), 0), cache.get(object(4), 0)), (None, Some(body(4))));
-        cache.insert(0, object(4), 0, body(9), &mut released);
+        cache.insert(Timestamp::from_micros(0), object(4), 0, body(9), &mut released);
         cache.remove(object(3), &mut released);
         cache.remove(object(3), &mut released);
         assert_eq!(released, [BufId(1), BufId(4), BufId(3)]);
@@ -121,11 +123,11 @@ mod tests {
     fn old_chunks_leave_a_cache_that_is_not_full() {
         let mut cache = ChunkCache::new(1 << 20);
         let mut released = Vec::new();
-        cache.insert(10, object(1), 0, body(1), &mut released);
-        cache.insert(20, object(2), 0, body(2), &mut released);
-        cache.expire(9 + proto::time::micros(CACHE_TTL), &mut released);
+        cache.insert(Timestamp::from_micros(10), object(1), 0, body(1), &mut released);
+        cache.insert(Timestamp::from_micros(20), object(2), 0, body(2), &mut released);
+        cache.expire(Timestamp::from_micros(9) + CACHE_TTL, &mut released);
         assert!(released.is_empty());
-        cache.expire(10 + proto::time::micros(CACHE_TTL), &mut released);
+        cache.expire(Timestamp::from_micros(10) + CACHE_TTL, &mut released);
         assert_eq!((released.as_slice(), cache.bytes()), ([BufId(1)].as_slice(), 4096));
     }
 
@@ -133,9 +135,9 @@ mod tests {
     fn newest_chunk_stays_however_small_the_cache_is() {
         let mut cache = ChunkCache::new(0);
         let mut released = Vec::new();
-        cache.insert(0, object(1), 0, body(7), &mut released);
+        cache.insert(Timestamp::from_micros(0), object(1), 0, body(7), &mut released);
         assert!(released.is_empty() && cache.get(object(1), 0).is_some());
-        cache.insert(0, object(2), 0, body(8), &mut released);
+        cache.insert(Timestamp::from_micros(0), object(2), 0, body(8), &mut released);
         assert_eq!(released, [BufId(7)]);
     }
 }

@@ -218,7 +218,7 @@ impl ChunkStore {
                 FileAction::Remove(file) => Effect::FileRemove { file },
             });
         }
-        while let Some(mut extents) = self.drives.take_overwrite(cx.now.mono.as_micros()) {
+        while let Some(mut extents) = self.drives.take_overwrite(cx.now.mono) {
             if Mutant::OverwriteNeighbour.is_planted() {
                 extents[0].blocks += 1;
             }
@@ -237,14 +237,14 @@ impl ChunkStore {
             cx.out.push(Effect::Cached { buf: body.buf });
         }
         let mut released = Vec::new();
-        self.cache.insert(cx.now.mono.as_micros(), object, offset, body, &mut released);
+        self.cache.insert(cx.now.mono, object, offset, body, &mut released);
         release(cx, &released);
     }
 
     /// Frees the memory of chunks that were cached long ago.
     pub fn expire_cached(&mut self, cx: &mut Context<'_>) {
         let mut released = Vec::new();
-        self.cache.expire(cx.now.mono.as_micros(), &mut released);
+        self.cache.expire(cx.now.mono, &mut released);
         release(cx, &released);
     }
 
@@ -412,7 +412,7 @@ impl ChunkStore {
         let mut released = Vec::new();
         for &(id, body) in chunks {
             self.cache.insert(
-                cx.now.mono.as_micros(),
+                cx.now.mono,
                 id.object,
                 u64::from(id.number) * CHUNK_BYTES_MAX as u64,
                 body,

@@ -3,7 +3,10 @@
 //! Each joined gap costs moving the chunks around it. So a core joins only as many as the images need that arrive. The
 //! first large image after many small ones hears "busy" meanwhile.
 
+use std::time::Duration;
+
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::time::micros;
 
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
 use crate::image::store::space::{DefragAttempts, Draining, DriveSpace};
@@ -12,7 +15,7 @@ use crate::io::limits::TICK;
 /// A core wants room for so many of the largest chunks, whatever arrives.
 const WANTED_CHUNKS_MIN: u64 = 4;
 /// An image counts as recent for one to two periods of ten minutes.
-const RECENT_TICKS: u64 = 600_000_000 / proto::time::micros(TICK);
+const RECENT_TICKS: u64 = micros(Duration::from_secs(600)) / micros(TICK);
 /// Gaps are joined only at some ticks. At the others, a chunk that waits in vain is refused.
 const DEFRAG_TICKS: u64 = 4;
 /// To join gaps, at most so many of the largest chunks move at a time. That must make room for one more.

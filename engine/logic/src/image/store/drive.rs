@@ -1,5 +1,9 @@
 //! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
 
+use std::time::Duration;
+
+use proto::time::Timestamp;
+
 use crate::image::store::space::DriveSpace;
 use crate::io::events::{DriveId, Extent, FileId};
 
@@ -49,12 +53,12 @@ pub(super) struct DriveProbe {
 #[derive(Debug, Default)]
 pub(super) struct Rescan {
     pub is_listed: bool,
-    pub due_us: Option<u64>, // `None` during a scan
-    pub wait_us: u64,
+    pub due_at: Option<Timestamp>, // `None` during a scan
+    pub wait: Duration,
     pub give_up: GiveUpState,
-    pub is_loading: bool,               // none has failed: the start left them for later
-    pub is_incomplete: bool,            // none has failed: some are absent
-    pub complete_since_us: Option<u64>, // since when the core has lacked nothing all the same
+    pub is_loading: bool,                  // none has failed: the start left them for later
+    pub is_incomplete: bool,               // none has failed: some are absent
+    pub complete_since: Option<Timestamp>, // since when the core has lacked nothing all the same
 }
 
 /// How far an operator's order to give up these files is carried out.

@@ -9,6 +9,7 @@ use std::ops::Range;
 use proto::client::DriveStatus;
 use proto::ids::ObjectId;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
+use proto::time::Timestamp;
 
 use crate::image::store::defrag::RecentDemand;
 use crate::image::store::drive::{DriveHealth, StoreDrive, UnreadableChunk};
@@ -267,16 +268,16 @@ impl Drives {
     }
 
     /// The free blocks to overwrite now. Ask until there are none. A chunk that finds no room gets its answer first.
-    pub fn take_overwrite(&mut self, now_us: u64) -> Option<Vec<Extent>> {
+    pub fn take_overwrite(&mut self, now: Timestamp) -> Option<Vec<Extent>> {
         if self.writable().all(DriveSpace::lacks_space) {
             return None;
         }
-        self.drives.iter_mut().find_map(|drive| drive.writable()?.next_overwrite(now_us))
+        self.drives.iter_mut().find_map(|drive| drive.writable()?.next_overwrite(now))
     }
 
     /// See `Space::on_overwritten`.
-    pub fn on_overwritten(&mut self, file: FileId, is_done: bool, now_us: u64) {
-        self.space_of(file).on_overwritten(file, is_done, now_us);
+    pub fn on_overwritten(&mut self, file: FileId, is_done: bool, now: Timestamp) {
+        self.space_of(file).on_overwritten(file, is_done, now);
     }
 
     /// A birth number for a new slot.

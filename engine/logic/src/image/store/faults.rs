@@ -8,6 +8,7 @@
 //! ```
 
 use proto::condition::FailedDrive;
+use proto::time::Timestamp;
 
 use crate::image::store::drive::{DriveHealth, GiveUpState, StoreDrive, UnreadableChunk};
 use crate::image::store::drives::Drives;
@@ -134,11 +135,11 @@ impl Drives {
     }
 
     /// Stops waiting for absent files once the core has lacked nothing for a while: the log names no chunk of them.
-    pub fn forget_absent_files(&mut self, lacks_nothing: bool, now_us: u64) {
+    pub fn forget_absent_files(&mut self, lacks_nothing: bool, now: Timestamp) {
         let rescans = self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut());
         for rescan in rescans.filter(|rescan| rescan.is_incomplete && rescan.give_up == GiveUpState::default()) {
-            rescan.complete_since_us = rescan.complete_since_us.or(Some(now_us)).filter(|_| lacks_nothing);
-            if rescan.complete_since_us.is_some_and(|since_us| now_us >= since_us + proto::time::micros(ABSENT_TTL)) {
+            rescan.complete_since = rescan.complete_since.or(Some(now)).filter(|_| lacks_nothing);
+            if rescan.complete_since.is_some_and(|since| now >= since + ABSENT_TTL) {
                 rescan.give_up = GiveUpState::Requested;
             }
         }
@@ -190,7 +191,7 @@ impl Drives {
         for StoreDrive { id, faults, .. } in &mut self.drives {
             let Some(rescan) = &mut faults.rescan else { continue };
             let skips_errors = rescan.give_up == GiveUpState::Requested;
-            if rescan.due_us.take_if(|due_us| skips_errors || cx.now.mono.as_micros() >= *due_us).is_some() {
+            if rescan.due_at.take_if(|due_at| skips_errors || cx.now.mono >= *due_at).is_some() {
                 if skips_errors {
                     rescan.give_up = GiveUpState::Scanning;
                 }
@@ -200,7 +201,7 @@ impl Drives {
     }
 
     /// A scan has ended.
-    pub fn on_scanned(&mut self, drive: DriveId, scanned: DriveScanResult, now_us: u64) {
+    pub fn on_scanned(&mut self, drive: DriveId, scanned: DriveScanResult, now: Timestamp) {
         let at = self.index_of(drive);
         let StoreDrive { space, faults, .. } = &mut self.drives[at];
         let mut rescan = faults.rescan.take().unwrap_or_default();
@@ -216,8 +217,8 @@ impl Drives {
         if rescan.give_up == GiveUpState::Scanning {
             rescan.give_up = GiveUpState::Done;
         }
-        rescan.wait_us = (rescan.wait_us + proto::time::micros(READ_RETRY)).min(proto::time::micros(RESCAN_MAX));
-        rescan.due_us = Some(if rescan.is_loading { now_us } else { now_us + rescan.wait_us });
+        rescan.wait = (rescan.wait + READ_RETRY).min(RESCAN_MAX);
+        rescan.due_at = Some(if rescan.is_loading { now } else { now + rescan.wait });
         faults.rescan = (scanned != DriveScanResult::All).then_some(rescan);
     }
 

@@ -6,6 +6,8 @@
 //! ```
 //! Only free blocks are overwritten. They are *lent* meanwhile: no chunk gets them, and they still count as room.
 
+use proto::time::Timestamp;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -30,9 +32,9 @@ pub(super) struct Overwriter {
     refused: BTreeSet<FileId>,
     /// All in one file.
     in_flight: Vec<Extent>,
-    started_us: u64,
+    started_at: Timestamp,
     /// While chunks are written, a pass rests until then.
-    paused_until_us: u64,
+    paused_until: Timestamp,
     /// Whether a stale file may have erased bytes.
     pub is_erase_pending: bool,
 }
@@ -89,7 +91,12 @@ impl Overwriter {
     }
 
     /// Chooses the free blocks to overwrite next, until `on_batch_done`. `is_busy`: chunks are being written.
-    pub fn next_batch(&mut self, files: &BTreeMap<FileId, FileAllocator>, now_us: u64, is_busy: bool) -> Vec<Extent> {
+    pub fn next_batch(
+        &mut self,
+        files: &BTreeMap<FileId, FileAllocator>,
+        now: Timestamp,
+        is_busy: bool,
+    ) -> Vec<Extent> {
         if self.is_writing() {
             return Vec::new();
         }
@@ -101,7 +108,7 @@ impl Overwriter {
                 break;
             }
         }
-        let may_pass = self.urgent.is_empty() && !(is_busy && now_us < self.paused_until_us);
+        let may_pass = self.urgent.is_empty() && !(is_busy && now < self.paused_until);
         for _ in 0..OVERWRITE_SCAN_MAX {
             if !may_pass || self.is_writing() {
                 break;
@@ -112,14 +119,14 @@ impl Overwriter {
                 self.visit = Some((file, reached));
             }
         }
-        self.started_us = now_us;
+        self.started_at = now;
         self.in_flight.clone()
     }
 
     /// What was lent is overwritten, or its file cannot be written now.
-    pub fn on_batch_done(&mut self, file: FileId, is_done: bool, now_us: u64) -> Vec<Extent> {
+    pub fn on_batch_done(&mut self, file: FileId, is_done: bool, now: Timestamp) -> Vec<Extent> {
         assert_eq!(self.in_flight.first().map(|extent| extent.file), Some(file), "a completion of what was asked for");
-        self.paused_until_us = now_us + (now_us - self.started_us);
+        self.paused_until = now + (now - self.started_at);
         if !is_done {
             self.refused.insert(file);
             self.visit.take_if(|(visited, _)| *visited == file);
@@ -177,11 +184,11 @@ mod tests {
     }
 
     /// The blocks that are overwritten until nothing is left to do.
-    fn finish(remains: &mut Overwriter, files: &BTreeMap<FileId, FileAllocator>) -> Vec<u32> {
+    fn finish(overwriter: &mut Overwriter, files: &BTreeMap<FileId, FileAllocator>) -> Vec<u32> {
         let mut blocks = Vec::new();
-        while !remains.is_idle() {
-            if !remains.next_batch(files, 0, false).is_empty() {
-                let in_flight = remains.on_batch_done(FILE, true, 0);
+        while !overwriter.is_idle() {
+            if !overwriter.next_batch(files, Timestamp::from_micros(0), false).is_empty() {
+                let in_flight = overwriter.on_batch_done(FILE, true, Timestamp::from_micros(0));
                 blocks.extend(in_flight.iter().flat_map(|extent| extent.block..extent.block + extent.blocks));
             }
         }
@@ -191,52 +198,52 @@ mod tests {
     #[test]
     fn erased_extents_come_first_without_the_blocks_that_a_new_chunk_has_taken() {
         let files = files(&[extent(0, 10), extent(12, 1), extent(20, FILE_BLOCKS - 21)]);
-        let mut remains = Overwriter::default();
-        remains.mark_stale(FILE);
-        remains.begin_pass();
+        let mut overwriter = Overwriter::default();
+        overwriter.mark_stale(FILE);
+        overwriter.begin_pass();
         for erased in [extent(11, 4), extent(14, 2)] {
-            remains.mark_erased(erased);
+            overwriter.mark_erased(erased);
         }
-        assert_eq!(remains.next_batch(&files, 0, false), [extent(11, 1), extent(13, 3)]);
-        remains.on_batch_done(FILE, true, 0);
-        assert_eq!(finish(&mut remains, &files), [10, 11, 13, 14, 15, 16, 17, 18, 19, FILE_BLOCKS - 1]);
-        remains.begin_pass();
-        assert!(remains.is_idle(), "nothing was freed since");
+        assert_eq!(overwriter.next_batch(&files, Timestamp::from_micros(0), false), [extent(11, 1), extent(13, 3)]);
+        overwriter.on_batch_done(FILE, true, Timestamp::from_micros(0));
+        assert_eq!(finish(&mut overwriter, &files), [10, 11, 13, 14, 15, 16, 17, 18, 19, FILE_BLOCKS - 1]);
+        overwriter.begin_pass();
+        assert!(overwriter.is_idle(), "nothing was freed since");
     }
 
     #[test]
     fn pass_leaves_half_of_the_time_to_new_chunks() {
         let files = files(&[]);
-        let mut remains = Overwriter::default();
-        remains.mark_stale(FILE);
-        remains.begin_pass();
-        remains.next_batch(&files, 100, true);
-        remains.on_batch_done(FILE, true, 130);
-        assert_eq!(remains.next_batch(&files, 159, true), []);
-        assert_eq!(remains.next_batch(&files, 160, true)[0].block, OVERWRITE_BLOCKS_MAX);
+        let mut overwriter = Overwriter::default();
+        overwriter.mark_stale(FILE);
+        overwriter.begin_pass();
+        overwriter.next_batch(&files, Timestamp::from_micros(100), true);
+        overwriter.on_batch_done(FILE, true, Timestamp::from_micros(130));
+        assert_eq!(overwriter.next_batch(&files, Timestamp::from_micros(159), true), []);
+        assert_eq!(overwriter.next_batch(&files, Timestamp::from_micros(160), true)[0].block, OVERWRITE_BLOCKS_MAX);
     }
 
     #[test]
     fn empty_file_is_overwritten_before_its_removal_only_after_an_erasure() {
-        let mut remains = Overwriter::default();
-        remains.mark_stale(FILE);
-        assert!(remains.release(FILE));
-        remains.is_erase_pending = true;
-        remains.mark_stale(FILE);
-        assert!(!remains.release(FILE) && !remains.release(FILE));
-        assert_eq!(finish(&mut remains, &files(&[])), Vec::from_iter(0..FILE_BLOCKS));
-        assert!(remains.release(FILE));
+        let mut overwriter = Overwriter::default();
+        overwriter.mark_stale(FILE);
+        assert!(overwriter.release(FILE));
+        overwriter.is_erase_pending = true;
+        overwriter.mark_stale(FILE);
+        assert!(!overwriter.release(FILE) && !overwriter.release(FILE));
+        assert_eq!(finish(&mut overwriter, &files(&[])), Vec::from_iter(0..FILE_BLOCKS));
+        assert!(overwriter.release(FILE));
     }
 
     #[test]
     fn file_that_cannot_be_written_waits_for_the_next_pass() {
         let files = files(&[extent(2, FILE_BLOCKS - 2)]);
-        let mut remains = Overwriter::default();
-        remains.mark_erased(extent(0, 1));
-        remains.next_batch(&files, 0, false);
-        remains.on_batch_done(FILE, false, 0);
-        assert!(remains.is_idle() && remains.has_refused());
-        remains.begin_pass();
-        assert_eq!((finish(&mut remains, &files), remains.has_refused()), (vec![0, 1], false));
+        let mut overwriter = Overwriter::default();
+        overwriter.mark_erased(extent(0, 1));
+        overwriter.next_batch(&files, Timestamp::from_micros(0), false);
+        overwriter.on_batch_done(FILE, false, Timestamp::from_micros(0));
+        assert!(overwriter.is_idle() && overwriter.has_refused());
+        overwriter.begin_pass();
+        assert_eq!((finish(&mut overwriter, &files), overwriter.has_refused()), (vec![0, 1], false));
     }
 }

@@ -9,6 +9,8 @@
 //!
 //! Large chunks are taken from the beginning of a file and small ones from its end, so that they leave each other room.
 
+use proto::time::Timestamp;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -261,18 +263,18 @@ impl DriveSpace {
     }
 
     /// The free blocks to overwrite now, all in one file. No chunk gets them until `on_overwritten`.
-    pub(super) fn next_overwrite(&mut self, now_us: u64) -> Option<Vec<Extent>> {
+    pub(super) fn next_overwrite(&mut self, now: Timestamp) -> Option<Vec<Extent>> {
         if self.overwriter.is_idle() {
             return None;
         }
-        let extents = self.overwriter.next_batch(&self.files, now_us, self.writing_blocks > 0);
+        let extents = self.overwriter.next_batch(&self.files, now, self.writing_blocks > 0);
         self.update_file(extents.first()?.file, |file| file.withhold(&extents));
         Some(extents)
     }
 
     /// They are free again.
-    pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now_us: u64) {
-        let extents = self.overwriter.on_batch_done(id, is_done, now_us);
+    pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now: Timestamp) {
+        let extents = self.overwriter.on_batch_done(id, is_done, now);
         self.update_file(id, |file| {
             for extent in extents {
                 file.release(extent);
