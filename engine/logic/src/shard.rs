@@ -289,14 +289,18 @@ struct ShardStages {
     holder: HolderStage,
     delivery: DeliveryStage,
     relays: RelayStage,
-    group: Option<Group>, // core 0 only
+    /// Core 0 only.
+    group: Option<Group>,
     lag: LagMeter,
     traffic: CoreTraffic,
-    next_report_at: Timestamp, // when the next report to core 0 is due
+    /// When the next report to core 0 is due.
+    next_report_at: Timestamp,
     cores: u16,
-    bookmark: Bookmark, // as last written
+    /// As last written.
+    bookmark: Bookmark,
     shell_discards: Discards,
-    frames: u64, // to and from other nodes
+    /// To and from other nodes.
+    frames: u64,
 }
 
 impl ShardStages {

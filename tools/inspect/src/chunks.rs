@@ -1,4 +1,4 @@
-//! The chunks that one core has, as a start finds them.
+//! Lists the chunks of one core, as a starting node would find them.
 
 use std::path::PathBuf;
 

@@ -14,8 +14,8 @@ pub fn data_dir_at(path: &Path) -> Result<Option<DataDirView>, Error> {
     }
 }
 
-/// The folder `name` of a data directory, or `path` itself if it is no such directory. The error is that of a marker which
-/// cannot be used: the folder may still be readable.
+/// The folder `name` of a data directory, or `path` itself if it is no such directory. The error is that of a marker
+/// which cannot be used: the folder may still be readable.
 pub(crate) fn part_of(path: &Path, name: &str) -> Result<(PathBuf, Option<Error>), Error> {
     let part = path.join(name);
     match DataDirView::open(path) {

@@ -1,4 +1,4 @@
-//! What ends a reading, and what only leaves something out.
+//! Errors, which end an inspection, and faults and warnings, which only leave something out.
 
 use std::fmt;
 use std::io::{self, ErrorKind};

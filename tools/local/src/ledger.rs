@@ -104,8 +104,8 @@ impl Ledger {
         self.sent.iter().filter(move |sent| sent.is_for(receiver))
     }
 
-    /// Checks `received`, in order of arrival: the inbox has no gap, every accepted image is there, none twice, every byte is
-    /// equal, and an image accepted before another was begun comes before it.
+    /// Checks `received`, in order of arrival: the inbox has no gap, every accepted image is there, none twice, every
+    /// byte is equal, and an image accepted before another was begun comes before it.
     pub fn check(&self, receiver: &str, received: &[ArrivedImage]) -> Result<(), Problem> {
         self.findings(receiver, received).first.map_or(Ok(()), |first| Err(Problem(first)))
     }

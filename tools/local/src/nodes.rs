@@ -44,9 +44,11 @@ pub struct LocalSetup {
 #[derive(Debug)]
 pub struct LocalCluster {
     setup: LocalSetup,
-    addresses: Vec<String>, // of each node, for clients and for peers
+    /// Of each node, for clients and for peers.
+    addresses: Vec<String>,
     processes: BTreeMap<u64, NodeProcess>,
-    folder: TempDir, // last, so that the processes are gone before their files
+    /// Last, so that the processes are gone before their files.
+    folder: TempDir,
 }
 
 impl LocalCluster {

@@ -1,4 +1,4 @@
-//! An error that only people read.
+//! The error type of the demo and the tests: a message for people.
 
 /// What went wrong, for people.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! When nodes that were just started or killed can be used again.
+//! Checks whether a local cluster has a leader and is ready, after nodes were started or killed.
 
 use std::io;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::wait::poll;
 
 /// How long a whole cluster may take until it is ready. Bootstrap zeroes segments first; a loaded machine is slow.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long a node may take to answer a question about itself.
+/// How long a node may take to answer a query about itself.
 pub const STATUS_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How often a condition is checked.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(15);

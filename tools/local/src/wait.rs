@@ -1,4 +1,4 @@
-//! The loop in which the demo and the tests wait.
+//! Polling with a timeout, for the demo and the tests.
 
 use std::thread;
 use std::time::{Duration, Instant};

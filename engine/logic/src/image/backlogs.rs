@@ -1,5 +1,5 @@
-//! Which nodes do not keep up with one ingest. While a home is among them, its images are placed by their ids, on all
-//! nodes. Only a holder that is late counts: on a full network, spreading would put more bytes on it.
+//! Detects holders that fall behind one ingest. While a home is among them, its images are spread over all nodes by
+//! their ids. Only a late holder counts: on a saturated network, spreading would add bytes.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Gathers the holders' reports on small images, and asks the leader for all that have their copies at once.
+//! Batches the requests to accept small images: collects the holders' reports, and sends the leader one request for all
+//! images that have their copies.
 //!
 //! Each image keeps its own open request, which the single messages repeat if a batch is lost. So nothing here must
 //! be told that an image has ended: what has no open request is dropped. See `docs/design/batches.md`.
@@ -18,8 +19,10 @@ use crate::io::mutant::sized;
 pub(super) struct IntentBatcher {
     storing: BTreeMap<ImageId, BatchedIntent>,
     complete: BTreeMap<ImageId, BatchedIntent>,
-    sent: Vec<(ImageId, BatchedIntent)>, // for the next leader
-    is_due: bool,                        // one of `complete` may be able to go
+    /// For the next leader.
+    sent: Vec<(ImageId, BatchedIntent)>,
+    /// One of `complete` may be able to go.
+    is_due: bool,
 }
 
 #[derive(Debug)]

@@ -141,7 +141,7 @@ fn any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
         let other = Holder { address: CoreAddress { node: NodeId(2), ..ME }, incarnation: Incarnation(1) };
         batching.on_complete(other, ObjectId { fingerprint: object(2).fingerprint, ..object(1) }, 2);
         assert_eq!(turn(batching, cx), []);
-        // The rival, and then the holder that it has replaced.
+        // The hedged write, and then the holder that it has replaced.
         for node in [3, 2] {
             report(batching, node, &[1]);
         }

@@ -1,4 +1,5 @@
-//! Client connections: the handshake, what each client may do, and the requests that are passed to the leader as they are.
+//! Client connections: the handshake, what each client may do, and the requests that are passed to the leader as they
+//! are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,13 +46,17 @@ pub(crate) struct ClientStage {
 #[derive(Debug)]
 struct ConnectedClient {
     caller: Caller,
-    grant: Option<Arc<Grant>>, // what it may do; everything if there is none
+    /// What it may do; everything if there is none.
+    grant: Option<Arc<Grant>>,
     terms: KeyRestrictions,
-    connected_while_slow: bool, // this node was avoided already when it came
+    /// This node was avoided already when it came.
+    connected_while_slow: bool,
     // What it knows of the ring.
     epoch: RingEpoch,
-    name: String,    // for which it knows the nodes, or empty
-    is_sender: bool, // its hello does not tell
+    /// For which it knows the nodes, or empty.
+    name: String,
+    /// Its hello does not tell.
+    is_sender: bool,
 }
 
 impl ConnectedClient {
@@ -157,7 +162,7 @@ impl ClientStage {
         }
     }
 
-    /// Core 0 has caught up. Strangers whom `grants` admit are welcomed with the view that has them.
+    /// Core 0 has caught up. Waiting clients whom `grants` admit are welcomed with the view that has them.
     pub fn on_grants(&mut self, cx: &mut Context<'_>, round: u64, grants: &GrantMap) {
         let now = cx.now;
         let why = |caller| grant_of(grants, caller, now).err();
@@ -175,7 +180,8 @@ impl ClientStage {
         self.query_grants(cx);
     }
 
-    /// A client says something, so it is told if the ring has changed. `false` if its handshake did not succeed, or it was dismissed.
+    /// A client says something, so it is told if the ring has changed. `false` if its handshake did not succeed, or it
+    /// was dismissed.
     pub fn on_message(&mut self, cx: &mut Context<'_>, conn: ConnId) -> bool {
         let Some(client) = self.conns.get_mut(&conn) else {
             if self.unknown_keys.remove(conn) {
@@ -236,7 +242,8 @@ impl ClientStage {
         }
     }
 
-    /// Whether a sender should connect anew, since this node has become slow. One that comes back may know no other way.
+    /// Whether a sender should connect anew, since this node has become slow. One that comes back may know no other
+    /// way.
     fn should_leave_slow_node(&self, cx: &Context<'_>, conn: ConnId) -> bool {
         is_own_node_slow(cx)
             && self.conns.get(&conn).is_some_and(|client| !client.connected_while_slow)
@@ -273,8 +280,8 @@ impl ClientStage {
         }
     }
 
-    /// Grants have changed, or time has passed: closes the connections of those whose rights are not the same any more, and
-    /// welcomes strangers who have some now.
+    /// Grants have changed, or time has passed: closes the connections of those whose rights are not the same any more,
+    /// and welcomes the waiting clients whose keys are known now.
     pub fn recheck_grants(&mut self, cx: &mut Context<'_>) {
         // Not for good: the client may have a new key file by now. If not, its next hello is refused.
         for (&conn, client) in &self.conns {

@@ -1,5 +1,5 @@
-//! Cores without room, and the core of the same node that takes their images meanwhile. Without that memory, every image would be
-//! sent twice.
+//! Redirects images from a full core to another core of the same node, for a short time. Without this cache, every
+//! image would be sent twice.
 
 use proto::ids::{CoreAddress, CoreId};
 use proto::time::Timestamp;
@@ -8,10 +8,12 @@ use crate::io::events::Now;
 use crate::io::limits::REDIRECT_TTL;
 use crate::io::small_map::SmallMap;
 
-/// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the cluster.
+/// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the
+/// cluster.
 #[derive(Debug, Default)]
 pub(super) struct CoreRedirects {
-    by_planned: SmallMap<CoreAddress, (CoreId, Timestamp)>, // and until when
+    /// The substitute core, and when the redirect expires.
+    by_planned: SmallMap<CoreAddress, (CoreId, Timestamp)>,
 }
 
 impl CoreRedirects {

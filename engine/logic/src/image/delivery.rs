@@ -6,8 +6,8 @@
 //! Ack -> leader (batched: one request under way) -> Acked
 //! ```
 //! A relay, which sends an outbox to another cluster, is a receiver, too. Only what is committed moves its window.
-//! A client that only looks at an image that waits (`PendingPeek`) gets its chunks in the same way, and the next one is read ahead.
-//! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
+//! A client that only looks at an image that waits (`PendingPeek`) gets its chunks in the same way, and the next one is
+//! read ahead. A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
 //! `READ_AHEAD_CHUNKS`, `READ_AHEAD_BYTES` and `FETCHES_AHEAD_MAX`. A chunk that is not what the log says is never
 //! sent: the next holder is asked.
@@ -46,13 +46,18 @@ const SUPERSEDED_TEXT: &str = "a newer session of this inbox took over";
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryStage {
     sessions: BTreeMap<ConnId, ReceiverSession>,
-    by_name: BTreeMap<String, ConnId>, // the newest session of each receiver
+    /// The newest session of each receiver.
+    by_name: BTreeMap<String, ConnId>,
     pending: PendingChunks,
-    acks: BTreeMap<InboxId, InboxSeq>, // to be asked with the next request
+    /// To be asked with the next request.
+    acks: BTreeMap<InboxId, InboxSeq>,
     is_ack_pending: bool,
-    next_ack_at: Timestamp, // not before: the leader refused, or was asked a moment ago
-    homes_unchecked: usize, // receivers that may belong elsewhere since the ring changed,
-    last_checked: ConnId,   // beginning after this one
+    /// Not before: the leader refused, or was asked a moment ago.
+    next_ack_at: Timestamp,
+    /// How many receivers are still to be checked for a new home, since the ring changed.
+    homes_unchecked: usize,
+    /// That check continues after this connection.
+    last_checked: ConnId,
     stalls: StallDetector<DeliveryWait>,
 }
 
@@ -68,18 +73,29 @@ enum DeliveryWait {
 #[derive(Debug, Default)]
 struct ReceiverSession {
     name: String,
-    inbox: Option<InboxId>,        // once core 0 answered
-    entries: VecDeque<InboxEntry>, // to be sent, in order, the first one perhaps in part
-    pulled: InboxSeq,              // the last one asked of core 0 and received
+    /// Once core 0 answered.
+    inbox: Option<InboxId>,
+    /// To be sent, in order, the first one perhaps in part.
+    entries: VecDeque<InboxEntry>,
+    /// The last one asked of core 0 and received.
+    pulled: InboxSeq,
     is_pulling: bool,
-    acked: InboxSeq,                 // by the receiver
-    credit: u64,                     // body bytes permitted in all
-    first_credit: u64,               // what was permitted at first; the rest was permitted as it took bytes
-    resume: ResumePoint,             // an image that the receiver has up to that byte
-    sent_bytes: u64,                 // body bytes sent in all
-    is_head_sent: bool,              // of the first entry
-    sent_end: u64,                   // bytes of the first entry that were sent
-    paused_until: Option<Timestamp>, // no holder could serve: wait
+    /// By the receiver.
+    acked: InboxSeq,
+    /// Body bytes permitted in all.
+    credit: u64,
+    /// What was permitted at first; the rest was permitted as it took bytes.
+    first_credit: u64,
+    /// An image that the receiver has up to that byte.
+    resume: ResumePoint,
+    /// Body bytes sent in all.
+    sent_bytes: u64,
+    /// Of the first entry.
+    is_head_sent: bool,
+    /// Bytes of the first entry that were sent.
+    sent_end: u64,
+    /// No holder could serve: wait.
+    paused_until: Option<Timestamp>,
 }
 
 /// An image that a receiver has in part, and the first byte that it lacks.
@@ -100,21 +116,28 @@ pub(crate) struct ChunkKey {
 #[derive(Debug, Default)]
 struct PendingChunks {
     chunks: BTreeMap<ChunkKey, PendingChunk>,
-    fetches: BTreeMap<RequestId, ChunkKey>, // those that other holders were asked for
+    /// Those that other holders were asked for.
+    fetches: BTreeMap<RequestId, ChunkKey>,
     last_fetch: u64,
-    ahead_max: usize, // no image is fetched ahead while so many are under way; a busy holder halves it
+    /// No image is fetched ahead while so many are under way; a busy holder halves it.
+    ahead_max: usize,
 }
 
 /// A chunk that is being read here or fetched from another holder.
 #[derive(Debug)]
 struct PendingChunk {
-    conns: Vec<ConnId>, // sessions that wait for it
+    /// Sessions that wait for it.
+    conns: Vec<ConnId>,
     peeks: Vec<PendingPeek>,
-    index: LogIndex,           // the record of its image
-    holders: Vec<CoreAddress>, // the other ones, in the order in which they are asked
-    tried: usize,              // of the holders
+    /// The record of its image.
+    index: LogIndex,
+    /// The other ones, in the order in which they are asked.
+    holders: Vec<CoreAddress>,
+    /// Of the holders.
+    tried: usize,
     requested_at: Timestamp,
-    was_busy: bool, // a holder has it, but had too many other reads
+    /// A holder has it, but had too many other reads.
+    was_busy: bool,
 }
 
 /// A client that only looks at a chunk.
@@ -127,7 +150,7 @@ struct PendingPeek {
 }
 
 impl DeliveryStage {
-    /// Fetches are numbered from a place of chance, so that bytes sent to a former life of this process are nobody's.
+    /// Fetches are numbered from a random start, so that bytes sent to an earlier process match no request.
     pub fn new(entropy: u64) -> DeliveryStage {
         let pending =
             PendingChunks { last_fetch: entropy >> 1, ahead_max: FETCHES_AHEAD_MAX, ..PendingChunks::default() };
@@ -175,8 +198,8 @@ impl DeliveryStage {
         }
     }
 
-    /// Images up to there were deleted, or acknowledged on another connection. A receiver that was to get one of them opens its inbox
-    /// again.
+    /// Images up to there were deleted, or acknowledged on another connection. A receiver that was to get one of them
+    /// opens its inbox again.
     pub fn on_dropped(&mut self, cx: &mut Context<'_>, conn: ConnId, upto: InboxSeq) {
         let session = self.sessions.get(&conn);
         // A relay may have sent some of them, and must learn that they count as decided.
@@ -529,8 +552,8 @@ impl DeliveryStage {
         }
     }
 
-    /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a stream share
-    /// a record.
+    /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a
+    /// stream share a record.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         if cx.now.mono < self.next_ack_at || self.is_ack_pending || self.acks.is_empty() || !cx.requests.has_capacity()
         {
@@ -730,8 +753,8 @@ fn redirect_home(cx: &mut Context<'_>, conn: ConnId, name: &str) {
     cx.disconnect(conn, Refusal::NotHome, "another node is the receiver's home now");
 }
 
-/// What this connection was about to deliver was acknowledged on another one, or deleted. The receiver opens its inbox again, and
-/// gets what comes after that.
+/// What this connection was about to deliver was acknowledged on another one, or deleted. The receiver opens its inbox
+/// again, and gets what comes after that.
 fn force_reopen(cx: &mut Context<'_>, conn: ConnId) {
     let text = "images of this inbox were acknowledged on another connection, or deleted; open it again";
     cx.disconnect(conn, Refusal::NotReady, text);
@@ -860,7 +883,8 @@ impl ReceiverSession {
         entry.seq.0.saturating_sub(self.acked.0) <= window
     }
 
-    /// The images after the first one that may be sent at once, as long as they fit into `bytes_max` bytes of memory together with it.
+    /// The images after the first one that may be sent at once, as long as they fit into `bytes_max` bytes of memory
+    /// together with it.
     fn following(&self, bytes_max: u64, permitted: u64) -> impl Iterator<Item = &InboxEntry> {
         let mut bytes = self.sent_bytes;
         let mut memory = 0;
@@ -873,8 +897,8 @@ impl ReceiverSession {
         self.entries.iter().take_while(fits).skip(1)
     }
 
-    /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the inbox again
-    /// would end a newer receiver that came meanwhile. A relay has no credit at first, and needs the heads.
+    /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the
+    /// inbox again would end a newer receiver that came meanwhile. A relay has no credit at first, and needs the heads.
     fn only_claims(&self) -> bool {
         self.credit == 0 && !is_outbox(&self.name)
     }

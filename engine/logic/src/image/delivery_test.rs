@@ -36,7 +36,8 @@ const NOW: Now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_mil
 /// The second core of the only node.
 struct Home {
     shard: Shard,
-    name: String, // of a receiver whose home it is
+    /// Of a receiver whose home it is.
+    name: String,
     effects: Vec<Effect>,
 }
 
@@ -155,7 +156,8 @@ fn home() -> Home {
     home
 }
 
-/// A receiver gets 20 images of ten bytes, of which the third is stored elsewhere. Checks the blocks that are read at once.
+/// A receiver gets 20 images of ten bytes, of which the third is stored elsewhere. Checks the blocks that are read at
+/// once.
 fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
     let entries = (1..=20).map(entry).collect::<Vec<_>>();
     let mut table = vec![0; TABLE_BYTES];
@@ -347,7 +349,8 @@ fn image_that_was_acknowledged_and_freed_before_its_bytes_were_sent_does_not_hol
     assert!(home.says(|reply| matches!(reply, ClientReply::Head(head) if head.seq == InboxSeq(2))));
 }
 
-/// Found by the simulator: it waited for ever for bytes that were freed, because it had acknowledged them on its last connection.
+/// Found by the simulator: it waited for ever for bytes that were freed, because it had acknowledged them on its last
+/// connection.
 #[test]
 fn images_that_were_acknowledged_on_another_connection_are_not_waited_for() {
     let is_sent_back = |home: &Home| {
@@ -364,7 +367,8 @@ fn images_that_were_acknowledged_on_another_connection_are_not_waited_for() {
     assert!(is_sent_back(&idle), "{:?}", idle.effects);
 }
 
-/// Found by the simulator: the receiver had the head of the last image, which was deleted then, and waited for its bytes for ever.
+/// Found by the simulator: the receiver had the head of the last image, which was deleted then, and waited for its
+/// bytes for ever.
 #[test]
 fn receiver_of_a_deleted_image_opens_its_inbox_again() {
     let is_sent_back =
@@ -449,7 +453,8 @@ fn core_0_is_asked_for_a_holder_whose_node_has_rejoined_with_fewer_cores() {
     assert!(home.effects.iter().any(is_asked), "{:?}", home.effects);
 }
 
-/// Found by the simulator, seed 42002419: each refused chunk withdrew the image again and sent the client back to the beginning.
+/// Found by the simulator, seed 42002419: each refused chunk withdrew the image again and sent the client back to the
+/// beginning.
 #[test]
 fn image_without_space_is_withdrawn_once() {
     let mut home = connected();

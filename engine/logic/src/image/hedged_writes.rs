@@ -1,8 +1,9 @@
-//! When a holder is so late with an image that another node should store it, too. The leader takes whichever copy comes first.
+//! Hedged writes: decides when a holder is so late with an image that another node should store it, too. The leader
+//! takes whichever copy is complete first.
 //!
-//! A rival costs a write, and the client has to send the image again. So the holder must be late by every measure: its own
-//! past, the other holders of the image, and the time that sending again would take. One that still finishes other images is
-//! only busy, and a rival would add to the load.
+//! A hedged write costs a write, and the client has to send the image again. So the holder must be late by every
+//! measure: its own past, the other holders of the image, and the time that sending again would take. One that still
+//! finishes other images is only busy, and a hedge would add to the load.
 
 use std::time::Duration;
 
@@ -17,9 +18,11 @@ use crate::io::small_map::SmallMap;
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
 #[derive(Debug, Default)]
 pub(super) struct HedgePolicy {
-    usual: SmallMap<NodeId, Duration>, // from the last chunk to acceptance; a peak that fades with each image
+    /// From the last chunk to acceptance; a peak that fades with each image.
+    usual: SmallMap<NodeId, Duration>,
     last_tick: Timestamp,
-    awake_since: Timestamp, // since when this core has been running without a pause
+    /// Since when this core has been running without a pause.
+    awake_since: Timestamp,
 }
 
 impl HedgePolicy {
@@ -42,8 +45,8 @@ impl HedgePolicy {
         *usual = elapsed.max(*usual - Duration::from_micros(micros(*usual) / 16));
     }
 
-    /// How long a holder may take with an image that the client sent within `upload_time`. `None` until its usual time is
-    /// known.
+    /// How long a holder may take with an image that the client sent within `upload_time`. `None` until its usual time
+    /// is known.
     pub fn timeout(&self, cx: &Context<'_>, node: NodeId, upload_time: Duration) -> Option<Duration> {
         let usual = *self.usual.get(&node)?;
         // Images that it holds up at the same time must not excuse each other.

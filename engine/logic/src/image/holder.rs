@@ -4,11 +4,12 @@
 //! ingest --Store--> holder: chunk written, synced     the last one, and the checksum is right: --Stored--> leader
 //! Receiving --all chunks durable--> Whole --Claim: a record names this core--> Claimed --Free--> gone
 //! ```
-//! An object is the bytes of an image, named by its id, length and checksum: other bytes under the same id are another object.
+//! An object is the bytes of an image, named by its id, length and checksum: other bytes under the same id are another
+//! object.
 //!
-//! The leader may count on a copy from the moment at which it is whole. So only the log ends it: core 0 says that a record
-//! names this core (`Claim`), that the image was decided otherwise (`Finished`), or that nobody needs it any more (`Free`).
-//! Only what is not whole is dropped when nobody continues it.
+//! The leader may count on a copy from the moment at which it is whole. So only the log ends it: core 0 says that a
+//! record names this core (`Claim`), that the image was decided otherwise (`Finished`), or that nobody needs it any
+//! more (`Freed`). Only what is not whole is dropped when nobody continues it.
 //!
 //! | file | decides |
 //! |---|---|
@@ -21,9 +22,9 @@
 //! | `repair_order`, `throttle` | in which order; as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
 //! | `erase_schedule` | when the free blocks are overwritten after an erasure |
-//! | `startup_cleanup` | when the room is known after a start |
-//! | `moves` | moves chunks to make room |
-//! | `siblings`, `replacement` | the free space of the other cores; a full holder leaves an image to another node |
+//! | `startup_cleanup` | when the free space is known after a start |
+//! | `moves` | compaction: moves chunks out of a file |
+//! | `sibling_cores`, `replacement` | the free space of the other cores; a full holder leaves an image to another node |
 
 mod batch_reports;
 mod erase_schedule;
@@ -95,25 +96,34 @@ pub(crate) struct StoreRequest {
 pub(crate) struct HolderStage {
     pub chunks: ChunkStore,
     packed: PackedObjects,
-    objects: BTreeMap<ObjectId, StoredObject>, // those that are not packed
-    to_pack: Vec<ObjectId>,                    // perhaps, with the next turn
-    sweep: Option<ImageId>,                    // where it continues
+    /// Those that are not packed.
+    objects: BTreeMap<ObjectId, StoredObject>,
+    /// Objects that the next turn packs, if they are idle by then.
+    to_pack: Vec<ObjectId>,
+    /// The image at which the sweep of the packed objects continues.
+    sweep: Option<ImageId>,
     moves: ChunkMoves,
     siblings: SiblingCores,
     owes_claims_reply: bool,
-    undecided: BTreeSet<ObjectId>, // the objects without a claim
-    partial_images: usize,         // objects that set space aside
-    image_bytes: u64,              // payload of all chunks
+    /// The objects without a claim.
+    undecided: BTreeSet<ObjectId>,
+    /// Objects that set space aside.
+    partial_images: usize,
+    /// Payload of all chunks.
+    image_bytes: u64,
     pub upload_idle_timeout: Duration,
     claims_complete: bool,
     pub claims_upto: LogIndex,
-    next_scan_at: Timestamp, // when undecided objects are looked through next
-    queried_upto: ObjectId,  // the last one of `undecided` that core 0 was asked about in this round
+    /// When undecided objects are looked through next.
+    next_scan_at: Timestamp,
+    /// The last one of `undecided` that core 0 was asked about in this round.
+    queried_upto: ObjectId,
     repairs: Repairs,
     erase_schedule: EraseSchedule,
     startup_cleanup: StartupCleanup,
     spares: Spares,
-    corrupt_at_start: Vec<RangeInclusive<ImageId>>, // from the bookmark: read again before they count
+    /// From the bookmark: read again before they count.
+    corrupt_at_start: Vec<RangeInclusive<ImageId>>,
     pub sample: DriveSample,
     pub scrub: ChunkScrubber,
 }
@@ -370,7 +380,8 @@ impl HolderStage {
         known.claim = index;
         known.is_whole = false;
         known.is_new_copy = is_new_copy;
-        // A new copy may count already, by a record that is not applied yet. So what was found of it is kept, and read again.
+        // A new copy may count already, by a record that is not applied yet. So what was found of it is kept, and read
+        // again.
         for chunk in known.chunks.iter_mut().filter(|_| !is_new_copy && !was_corrupt) {
             if let StoredChunk::Unverified(slot) | StoredChunk::Verifying(slot) = *chunk {
                 *chunk = StoredChunk::Durable(slot);
@@ -673,13 +684,14 @@ impl HolderStage {
         Ok(())
     }
 
-    /// Another cluster may be away for long. What waits for it must leave room for the receivers of this one, on the whole node.
+    /// Another cluster may be away for long. What waits for it must leave room for the receivers of this one, on the
+    /// whole node.
     fn is_half_full(&self) -> bool {
         let available_bytes = self.chunks.drives.available_bytes().saturating_add(self.siblings.free_bytes);
         available_bytes < self.image_bytes + self.siblings.image_bytes
     }
 
-    /// Tells an ingest that the bytes are not stored here, and which other core has room for them.
+    /// Tells an ingest that the bytes are not stored here, and which other core has space for them.
     fn refuse(
         &self,
         cx: &mut Context<'_>,
@@ -795,7 +807,7 @@ fn is_claimed(objects: &BTreeMap<ObjectId, StoredObject>, packed: &PackedObjects
     known.claim != LogIndex(0) && matches!(known.chunks[slot.chunk as usize], StoredChunk::Durable(own) if own == *slot)
 }
 
-/// The refusal of an image for which there is room, but not yet in a row.
+/// The refusal of an image for which there is space, but not yet in a row.
 fn defragmenting_refusal(node: NodeId) -> (Refusal, String) {
     let refusal = if Mutant::NoSpaceWhileJoining.is_planted() { Refusal::NoSpace } else { Refusal::Busy };
     (refusal, format!("node {node} is defragmenting its store to make room for this image; try again"))

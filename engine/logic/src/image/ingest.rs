@@ -4,16 +4,18 @@
 //! client --Begin--> Intent to the leader      client --Chunk--> Store to each holder, in parallel
 //! leader: enough holders have the bytes and it is the image's turn --Ready--> Accepted
 //! ```
-//! `placing` chooses the holders. Small images in company ask only when they have their copies, and together (`batcher`).
+//! `placement` chooses the holders. Small images in company ask only when they have their copies, and together
+//! (`batcher`).
 //!
 //! | file | decides |
 //! |---|---|
 //! | `upload` | the phases and holders of one image |
 //! | `retransmits` | which of the waiting images repeat their messages |
 //!
-//! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the holders say
-//! from where. Only the ingest drives an image: it repeats the intent, asks holders that are silent, and replaces those that
-//! are gone or very late (`hedging`). Whatever it cannot carry out for good becomes a record, so that the image never arrives later.
+//! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the
+//! holders say from where. Only the ingest drives an image: it repeats the intent, asks holders that are silent, and
+//! replaces those that are gone or very late (`hedging`). Whatever it cannot carry out for good becomes a record, so
+//! that the image never arrives later.
 //!
 //! To the client: a `Begin` that resumes is answered by one `BeginAnswer`. Any other one means "go back to there".
 
@@ -58,15 +60,18 @@ use crate::io::view::data_cores;
 #[derive(Debug, Default)]
 pub(crate) struct IngestStage {
     uploads: BTreeMap<ImageId, Box<IngestUpload>>,
-    keepalives: BTreeMap<ConnId, Timestamp>, // when bytes of a slow client last arrived
-    leader_seen_at: Timestamp,               // when a leader was last heard
+    /// When bytes of a slow client last arrived.
+    keepalives: BTreeMap<ConnId, Timestamp>,
+    /// When a leader was last heard.
+    leader_seen_at: Timestamp,
     batcher: IntentBatcher,
     retransmits: Retransmits,
     hedging: HedgePolicy,
     backlogs: HolderBacklogs,
     redirects: CoreRedirects,
     stalls: StallDetector<ImageId>,
-    stalled_by: BTreeSet<NodeId>, // the holders that stalled uploads have waited for, since there last were none
+    /// The holders that stalled uploads have waited for, since there last were none.
+    stalled_by: BTreeSet<NodeId>,
     pub refusals: RecentRefusals,
 }
 
@@ -193,7 +198,7 @@ impl IngestStage {
         }
     }
 
-    /// A holder will not store the bytes. It may name another core of its node that has room.
+    /// A holder will not store the bytes. It may name another core of its node that has space.
     pub fn on_refused(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! The way of an image on every core: from the sender's connection to the store, and from there to the receiver.
+//! The data path on every core: from the sender's connection to the store, and from there to the receiver.
 //!
 //! | file | decides |
 //! |---|---|

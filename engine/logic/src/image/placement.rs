@@ -1,4 +1,5 @@
-//! Which cores store an image. Each copy that lies where the image passes anyway saves a trip over the network.
+//! Replica placement: which cores store an image. Each copy that lies where the image passes anyway saves a trip over
+//! the network.
 //!
 //! | for | first copy | further copies |
 //! |---|---|---|
@@ -21,10 +22,14 @@ use crate::io::view::{FillLevel, counterpart, fill_level, next_holder_with_space
 /// What places one image.
 #[derive(Debug)]
 pub(super) struct ImagePlacement {
-    inboxes: Option<Vec<String>>, // if it names a route
-    is_spread: bool,              // its home lacks room, or falls behind
-    may_stay: bool,               // for a pool, this node may be a holder
-    pub full: Vec<NodeId>,        // nodes without room for it
+    /// If it names a route.
+    inboxes: Option<Vec<String>>,
+    /// Its home lacks space, or falls behind.
+    is_spread: bool,
+    /// For a pool, this node may be a holder.
+    may_stay: bool,
+    /// Nodes without space for it.
+    pub full: Vec<NodeId>,
 }
 
 /// Chooses holders for that image.
@@ -44,7 +49,8 @@ impl ImagePlacement {
             fill_level(&cx.view.capacities, home.node) > FillLevel::Low || backlogs.is_behind(home.node)
         };
         let is_spread = cx.view.ring.home(&queue).is_some_and(is_busy);
-        // If an upload of several chunks is resumed elsewhere, only a holder that its id leads to can tell where it began.
+        // If an upload of several chunks is resumed elsewhere, only a holder that its id leads to can tell where it
+        // began.
         let is_found_again = begin.fingerprint.length <= CHUNK_BYTES_MAX as u64 || cx.view.copies > 1 && !begin.resumes;
         ImagePlacement {
             inboxes,
@@ -102,12 +108,12 @@ impl HolderSelector<'_, '_> {
         }
     }
 
-    /// Another node that has room and can be reached.
+    /// Another node that has space and can be reached.
     pub fn next_holder(&self) -> Option<CoreAddress> {
         self.next_matching(&self.nodes, |member| self.is_available(member)).map(|member| self.core_on(member))
     }
 
-    /// Another node that has not refused it for lack of room.
+    /// Another node that has not refused it for lack of space.
     pub fn next_untried(&self) -> Option<CoreAddress> {
         self.next_matching(&self.nodes, |member| !self.placement.full.contains(&member.node))
             .map(|member| self.core_on(member))

@@ -1,10 +1,11 @@
-//! What one client may take of a core, so that others do not notice it. Whoever exceeds a bound hears "busy" with its name.
+//! Per-client rate limits and quotas on one core, so that one client cannot slow the others. A client that exceeds one
+//! hears "busy", with the limit's name.
 //!
-//! All connections with one key share one account. Without a key, each connection has its own, and only questions are counted: such
-//! nodes trust whoever reaches them.
+//! All connections with one key share one account. Without a key, each connection has its own, and only queries are
+//! counted: such nodes trust whoever reaches them.
 //!
-//! A request for image bytes or for news of an inbox is counted as a question, and given back once it has found some. So a client
-//! reads as fast as it takes the bytes, and still cannot ask without end for what is not there.
+//! A request for image bytes or for news of an inbox is counted as a query, and given back once it has found some. So a
+//! client reads as fast as it takes the bytes, and still cannot ask without end for what is not there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,14 +62,17 @@ struct Quota {
     records: RateQuota,
     refusals: RateQuota,
     repeated_begins: RateQuota,
-    unaccepted: u64, // bytes of images that are on their way
-    abandoned: u64,  // bytes that were on their way when a connection ended; they are forgotten in time
+    /// Bytes of images that are on their way.
+    unaccepted: u64,
+    /// Bytes that were on their way when a connection ended; they are forgotten in time.
+    abandoned: u64,
 }
 
 /// So many a second, and as many as in `BURST` at once.
 #[derive(Debug, Default)]
 struct RateQuota {
-    due_at: Timestamp, // when all that was taken will have been earned
+    /// When all that was taken will have been earned.
+    due_at: Timestamp,
 }
 
 impl RateQuota {
@@ -114,7 +118,7 @@ impl Quotas {
         }
     }
 
-    /// A question has turned out to be a transfer, which has bounds of its own.
+    /// A query has turned out to be a transfer, which has bounds of its own.
     pub fn on_transfer(&mut self, quota_owner: QuotaOwner) {
         self.quota(quota_owner).queries.refund(QUERIES_PER_SECOND);
     }

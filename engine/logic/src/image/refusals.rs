@@ -1,5 +1,5 @@
-//! How often senders were refused lately. Unlike `Counts::refused`, it includes those that never got to announce an
-//! image, and leaves out the answers that are part of sending.
+//! Counts the refusals of senders in a sliding window. Unlike `NodeCounters::refused`, it includes senders that never
+//! got to announce an image, and leaves out the answers that are part of normal sending.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,7 +16,8 @@ const BUCKET_WIDTH: Duration = Duration::from_secs(10);
 /// Counts the recent refusals of senders.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRefusals {
-    buckets: VecDeque<RefusalBucket>, // the oldest first
+    /// The oldest first.
+    buckets: VecDeque<RefusalBucket>,
 }
 
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 //! ```text
 //! outbox --its home--> a relay (`relay`), run by the shell --> the other cluster
 //! ```
-//! To this shard a relay is a receiver: it opens the outbox, gets images and acknowledges them. It does no harm if two relays
-//! send the same outbox, since both send the same images under the same ids. So a home that cannot reach the other cluster asks
-//! the next nodes on the ring for help, and need not know whether they still help.
+//! To this shard a relay is a receiver: it opens the outbox, gets images and acknowledges them. It does no harm if two
+//! relays send the same outbox, since both send the same images under the same ids. So a home that cannot reach the
+//! other cluster asks the next nodes on the ring for help, and need not know whether they still help.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ use crate::io::mutant::Mutant;
 #[derive(Debug, Default)]
 pub(crate) struct RelayStage {
     running: Vec<RelayTask>,
-    helping_until: BTreeMap<String, Timestamp>, // outboxes of other homes, and until when this core sends them
+    /// Outboxes of other homes, and until when this core sends them.
+    helping_until: BTreeMap<String, Timestamp>,
     statuses: BTreeMap<String, RelayStatus>,
 }
 

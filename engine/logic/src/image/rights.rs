@@ -1,4 +1,5 @@
-//! What the holder of a key may ask for. `check_right` judges the right that a request needs; `visible_status` and `redact_status` trim answers. A connection without a grant may do everything.
+//! Authorization: what a client's key allows. `check_right` checks a request; `visible_status` and `redact_status`
+//! filter replies. A connection without a grant may do everything.
 
 use std::sync::Arc;
 
@@ -140,8 +141,8 @@ pub(crate) fn check_terms(terms: &KeyRestrictions, class: RequestClass<'_>) -> O
     }
 }
 
-/// What a key may know of an inbox that it asked for. Another cluster learns its id and public key. Other senders are refused, which
-/// tells them only that the name is registered.
+/// What a key may know of an inbox that it asked for. Another cluster learns its id and public key. Other senders are
+/// refused, which tells them only that the name is registered.
 pub(crate) fn visible_status(grant: &Grant, status: InboxStatus) -> Result<InboxStatus, String> {
     if grant.may_read(&status.name) {
         return Ok(status);

@@ -1,5 +1,5 @@
-//! Clients whose key this node does not know, or knows as expired. The node may lag, so it does not answer their hello until it
-//! has applied everything that was committed when they came.
+//! Holds back the handshakes of clients whose key is unknown here, or expired. This node may lag, so it first applies
+//! everything that was committed when they connected.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,10 @@ use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL, UNK
 #[derive(Debug, Default)]
 pub(super) struct UnknownKeys {
     waiting: BTreeMap<ConnId, UnknownKeyClient>,
-    round: u64,               // of the last question to core 0
-    next_query_at: Timestamp, // no question before this time
+    /// Of the last query to core 0.
+    round: u64,
+    /// No query before this time.
+    next_query_at: Timestamp,
 }
 
 /// A client that waits.
@@ -22,12 +24,13 @@ pub(super) struct UnknownKeys {
 pub(super) struct UnknownKeyClient {
     pub hello: ClientRequest,
     pub caller: Caller,
-    round: u64, // the first question after it came
+    /// The first query after it came.
+    round: u64,
     until: Timestamp,
 }
 
 impl UnknownKeyClient {
-    /// Whether the answer to this question knows every key that was made before the client came.
+    /// Whether the answer to this query knows every key that was made before the client came.
     pub fn is_answered_by(&self, round: u64) -> bool {
         self.round <= round
     }
@@ -50,7 +53,7 @@ impl UnknownKeys {
         self.waiting.insert(conn, pending);
     }
 
-    /// The round of the question that is due now, if one is.
+    /// The round of the query that is due now, if one is.
     pub fn next_query(&mut self, now: Timestamp) -> Option<u64> {
         if self.waiting.is_empty() || now < self.next_query_at {
             return None;

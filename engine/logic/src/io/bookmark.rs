@@ -1,4 +1,4 @@
-//! How far a core's scrub has come, and what it has found, for the next start.
+//! The scrub's checkpoint file: how far a core's scrub has come and what it found, kept for the next start.
 //!
 //! ```text
 //! magic "HELIOSC2", then numbers of 64 bits, then the CRC-32 of all that:
@@ -60,7 +60,8 @@ pub(crate) struct ScrubProgress<Cursor> {
 }
 
 impl<Cursor> ScrubProgress<Cursor> {
-    /// When the next pass begins. If that is more than a period away, the clock or the setting has changed, and it begins now.
+    /// When the next pass begins. If that is more than a period away, the clock or the setting has changed, and it
+    /// begins now.
     pub fn due(&self, now: Now, pass_us: u64) -> Now {
         let wait_us = self.due_ms.saturating_sub(now.wall.as_millis()).saturating_mul(1000);
         if wait_us > pass_us { now } else { now.after(wait_us) }

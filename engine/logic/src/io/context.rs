@@ -1,5 +1,5 @@
-//! What every stage of a shard gets with an input: the time, its own address, the view of the cluster, and the list of
-//! effects.
+//! The context that every stage of a shard gets with an input: the time, its own address, the view of the cluster, and
+//! the list of effects.
 
 use std::sync::Arc;
 
@@ -28,7 +28,8 @@ pub(crate) struct Context<'a> {
     pub counts: &'a mut NodeCounters,
     pub discards: &'a mut Discards,
     pub out: &'a mut Vec<Effect>,
-    pub disconnected: Vec<ConnId>, // in this step; every stage forgets them at its end
+    /// In this step; every stage forgets them at its end.
+    pub disconnected: Vec<ConnId>,
 }
 
 impl Context<'_> {

@@ -1,5 +1,5 @@
-//! The boundary between decisions and the world: everything a shard is told (`Input`) and everything it asks for
-//! (`Effect`).
+//! The interface between a shard's logic and the world: the events that it receives (`Input`), and the actions that it
+//! requests (`Effect`).
 //!
 //! Rules (ARCHITECTURE.md, "Inputs and effects"):
 //! 1. `Shard::step(now, input, &mut effects)`: one input, any number of effects, no waiting, no local failure.
@@ -11,11 +11,12 @@
 //!
 //! Buffers. A `BufId` in an input gives logic one hold (a counted reference) on that buffer; `Effect::Release` gives it
 //! back. An effect that names a buffer has a hold of its own while the operation runs, so logic may release right after
-//! it. A chunk's buffer is laid out as on disk: header sector (the slot is written there before the chunk goes to disk),
-//! payload, zeros up to a whole block.
+//! it. A chunk's buffer is laid out as on disk: header sector (the slot is written there before the chunk goes to
+//! disk), payload, zeros up to a whole block.
 //!
-//! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the other holders,
-//! or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never keep credit.
+//! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the
+//! other holders, or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never
+//! keep credit.
 
 use std::ops::Add;
 use std::sync::Arc;
@@ -158,8 +159,8 @@ impl Extent {
     }
 }
 
-/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or the use of a further
-/// drive (promise P6).
+/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or the use of a
+/// further drive (promise P6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
     /// No room on the filesystem.
@@ -172,7 +173,7 @@ pub enum DiskError {
     Forbidden,
 }
 
-/// Room for new chunk files of a core.
+/// Free space for new chunk files of a core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FilesystemSpace {
     /// Free bytes on the filesystem of the drive.
@@ -243,7 +244,7 @@ pub enum Caller {
 pub enum Input {
     /// A client connection was handed to this core; `hello` is its first message, not yet answered.
     ClientOpened {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
         /// Always `ClientRequest::Hello`.
         hello: ClientRequest,
@@ -252,7 +253,7 @@ pub enum Input {
     },
     /// A message of a client, with the body if it has one.
     Client {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
         /// What it says.
         message: ClientRequest,
@@ -261,12 +262,12 @@ pub enum Input {
     },
     /// The connection is gone.
     ClientClosed {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
     },
     /// Bytes of that client are arriving slowly.
     ClientKeepalive {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
     },
     /// Bytes queue up on a lane, and are moving: on `Fetch` those from that core, and else those for it.
@@ -280,9 +281,9 @@ pub enum Input {
     Peer {
         /// Who says it.
         from: CoreAddress,
-        /// The sender's incarnation, from the handshake of the link.
+        /// The sender's incarnation, from the handshake of the connection.
         incarnation: Incarnation,
-        /// Numbers the links that this process accepted from that shard: messages of an older link have a smaller
+        /// Numbers the connections that this process accepted from that shard: messages of an older one have a smaller
         /// number and are stale. 0 for this node's own cores.
         connection: u64,
         /// What it says.
@@ -362,7 +363,8 @@ pub enum Input {
         /// Which file.
         file: FileId,
     },
-    /// Another completion of `Effect::FileOpen`: the file has holes, and its disk has no room for them. It stays closed.
+    /// Another completion of `Effect::FileOpen`: the file has holes, and its disk has no space for them. It stays
+    /// closed.
     FileUnallocated {
         /// Which file.
         file: FileId,
@@ -377,7 +379,8 @@ pub enum Input {
         /// Which file.
         file: FileId,
     },
-    /// A write or sync on a further drive has failed, or hangs. Its writes under way need no completions any more. Every core hears it.
+    /// A write or sync on a further drive has failed, or hangs. Its writes under way need no completions any more.
+    /// Every core hears it.
     DriveFailed {
         /// Never the data directory.
         drive: DriveId,
@@ -393,7 +396,7 @@ pub enum Input {
     },
     /// What an earlier process wrote with `Effect::BookmarkWrite`, if anything. Comes before all other inputs.
     BookmarkFound(Vec<u8>),
-    /// Room for new chunk files, measured about once a second.
+    /// Free space for new chunk files, measured about once a second.
     FreeSpaceMeasured {
         /// Where.
         drive: DriveId,
@@ -428,14 +431,14 @@ pub enum Input {
     SnapshotWritten {
         /// Which.
         ticket: Ticket,
-        /// Whether there was room.
+        /// Whether there was space.
         result: Result<(), DiskError>,
     },
     /// Completion of `Effect::SnapshotFinish`: it is durable under its name.
     SnapshotFinished {
         /// Which.
         ticket: Ticket,
-        /// Whether there was room.
+        /// Whether there was space.
         result: Result<(), DiskError>,
     },
     /// Completion of `Effect::SnapshotRead`.
@@ -486,7 +489,7 @@ pub enum Input {
 pub enum Effect {
     /// Sends to a client, in order per connection. A connection that is gone is no error.
     ClientSend {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
         /// What to say.
         message: ClientReply,
@@ -495,14 +498,14 @@ pub enum Effect {
     },
     /// Closes a connection after everything that was sent to it.
     ClientClose {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
     },
     /// Sends to a core of any node, this one included. The message may be lost; whoever needs the answer asks again.
     Send {
         /// To whom.
         to: CoreAddress,
-        /// Messages on one lane keep their order. Chunks from an ingest and questions about them: `Store`; `Fetched`:
+        /// Messages on one lane keep their order. Chunks from an ingest and queries about them: `Store`; `Fetched`:
         /// `Fetch`; all else: `Control`.
         lane: Lane,
         /// What to say.
@@ -681,7 +684,7 @@ pub enum Effect {
         /// Which.
         file: SnapshotFile,
     },
-    /// Keep so much room allocated for snapshots, as far as the disk has it.
+    /// Keep so much space allocated for snapshots, as far as the disk has it.
     Ballast {
         /// How much.
         bytes: u64,
@@ -702,10 +705,10 @@ pub enum Effect {
     },
     /// Nothing is read from a client for a moment: it is refused again and again.
     ThrottleClient {
-        /// The connection.
+        /// The client connection.
         conn: ConnId,
     },
-    /// Links of nodes with these certificates are not accepted any more, and end. Replaces earlier ones.
+    /// Connections of nodes with these certificates are not accepted any more, and end. Replaces earlier ones.
     Revoked {
         /// Ascending.
         keys: Vec<KeyId>,
@@ -715,11 +718,11 @@ pub enum Effect {
         /// Of all keys.
         terms: Arc<KeyTerms>,
     },
-    /// The cluster of this node is known now. Links that were made before must be made again.
+    /// The cluster of this node is known now. Connections that were made before must be made again.
     ClusterKnown {
         /// Its identity.
         cluster: ClusterId,
-        /// This node's life.
+        /// This node's incarnation.
         incarnation: Incarnation,
     },
     /// The address of a peer, from the configuration or the ring.
@@ -826,7 +829,7 @@ pub enum CoreNote {
         /// The connection that asks; the answer names it again.
         conn: ConnId,
     },
-    /// From core 0: the answer, from a state with everything that was committed before the question.
+    /// From core 0: the answer, from a state with everything that was committed before the query.
     InboxSubscribed {
         /// Who asked.
         conn: ConnId,
@@ -881,12 +884,12 @@ pub enum CoreNote {
     },
     /// To core 0: what do keys allow, by everything that is committed now? Without a leader there is no answer.
     GrantsQuery {
-        /// Counts the questions of the core. A newer one replaces an older one.
+        /// Counts the queries of the core. A newer one replaces an older one.
         round: u64,
     },
     /// From core 0: the answer.
     GrantsReply {
-        /// From the question.
+        /// From the query.
         round: u64,
         /// What keys allow.
         grants: Arc<GrantMap>,
@@ -897,7 +900,7 @@ pub enum CoreNote {
         conn: ConnId,
         /// What to tell it.
         message: ClientReply,
-        /// It tells of a change that the client waited for, so it does not count as one of its questions.
+        /// It tells of a change that the client waited for, so it does not count as one of its queries.
         is_notification: bool,
     },
     /// From core 0: a client wants to see this piece of an image that waits.
@@ -924,7 +927,7 @@ pub enum CoreNote {
     ReportRequest,
     /// To core 0: the status of a core. Sent every `REPORT_INTERVAL`, and when core 0 asks.
     Report(Box<CoreReport>),
-    /// From core 0: what each core stores, and its room. Only on a node with several cores.
+    /// From core 0: what each core stores, and its free space. Only on a node with several cores.
     CoreSpaces(Arc<[CoreSpace]>),
     /// From core 0: how fast missing chunks may be fetched from now on.
     RepairPace(RepairPace),
@@ -968,7 +971,7 @@ pub enum CoreNote {
 /// What a core reports about itself.
 #[derive(Clone, Debug)]
 pub struct CoreReport {
-    /// Its figures. The room is that of this core alone.
+    /// Its figures. The free space is that of this core alone.
     pub status: CoreStatus,
     /// Its store.
     pub store: StoreStatus,
@@ -1014,7 +1017,7 @@ pub enum ClaimChange {
 pub struct CoreSpace {
     /// Image bytes in its store.
     pub image_bytes: u64,
-    /// Room in its chunk files, which only this core can fill.
+    /// Free space in its chunk files, which only this core can fill.
     pub free_bytes: u64,
 }
 
@@ -1045,7 +1048,7 @@ pub struct CoreLag {
 pub struct StoreStatus {
     /// Its part of each drive, in the same order on every core.
     pub drives: Vec<DriveStatus>,
-    /// Of the room on each drive, what lies in its own chunk files.
+    /// Of the free space on each drive, what lies in its own chunk files.
     pub free_bytes: Vec<u64>,
     /// How long its scrub takes, if that is too long; else 0.
     pub scrub_seconds: u64,

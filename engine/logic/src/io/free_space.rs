@@ -1,13 +1,15 @@
-//! The room of a node, from that of its cores. Each core has its own chunk files, and all share the free space of the filesystems.
+//! Computes a node's free space from that of its cores. Each core has its own chunk files, and all share the free space
+//! of the filesystems.
 
 use proto::limits::CHUNK_BYTES_MAX;
 
-/// What other cores' files add to the room of a core. Less than a chunk in one of them is of no use to most images.
+/// What other cores' files add to the free space of a core. Less than a chunk in one of them is of no use to most
+/// images.
 pub(crate) fn usable_bytes(free_bytes: u64) -> u64 {
     free_bytes - free_bytes % CHUNK_BYTES_MAX as u64
 }
 
-/// `cores`: the room of each, and the part of it that lies in its own files.
+/// `cores`: the free space of each, and the part of it that lies in its own files.
 pub(crate) fn node_available_bytes(cores: impl Iterator<Item = (u64, u64)> + Clone) -> u64 {
     let all: u64 = cores.clone().map(|(_, free_bytes)| usable_bytes(free_bytes)).sum();
     let with_others =

@@ -1,8 +1,8 @@
-//! How long this core is held up by its own disks, and by pauses of its process.
+//! Measures how long this core is held up by its own disks, and by pauses of its process.
 //!
-//! A node measures that itself, so distance plays no part. The *lag* is the mean delay of ticks or of writes, whichever is
-//! larger. Each delay is weighted by the time that it lasted: neither one stall nor many quick writes decide. The cores share their
-//! disks, so what the others wrote excuses a core's writes, too.
+//! A node measures that itself, so distance plays no part. The *lag* is the mean delay of ticks or of writes, whichever
+//! is larger. Each delay is weighted by the time that it lasted: neither one stall nor many quick writes decide. The
+//! cores share their disks, so what the others wrote excuses a core's writes, too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,15 +20,18 @@ pub(crate) struct LagMeter {
     ticks: WeightedDelay,
     writes: WeightedDelay,
     writing: BTreeMap<Ticket, PendingWrite>,
-    writing_bytes: u64, // the sum of `writing`
-    written_bytes: u64, // since the last report
+    /// The sum of `writing`.
+    writing_bytes: u64,
+    /// Since the last report.
+    written_bytes: u64,
 }
 
 #[derive(Debug)]
 struct PendingWrite {
     bytes: u64,
     started_at: Timestamp,
-    allowed: Duration, // for its bytes, and those before it in the queue
+    /// For its bytes, and those before it in the queue.
+    allowed: Duration,
 }
 
 #[derive(Debug, Default)]

@@ -1,4 +1,5 @@
-//! When the lanes to other cores last moved, and which nodes this core avoids.
+//! Failure detection for the data path: when each lane to another core last made progress, and which nodes this core
+//! avoids.
 //!
 //! An answer that is late because bytes queue before it is not lost. A lane moves while its reader sends keep-alives.
 //! If a holder's drive is the limit, there are none. But a lane keeps its order, so it also moves while the holder
@@ -25,19 +26,23 @@ pub(crate) enum Suspicion {
     Unresponsive,
 }
 
-/// When each connection to another core last made progress. At most three entries for each core of the cluster, and one for each node.
+/// When each connection to another core last made progress. At most three entries for each core of the cluster, and one
+/// for each node.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     moved_at: SmallMap<(CoreAddress, Lane), Timestamp>,
-    oldest_advanced: SmallMap<CoreAddress, Timestamp>, // the begin of the oldest upload that it has advanced in this tick
+    /// The begin of the oldest upload that it has advanced in this tick.
+    oldest_advanced: SmallMap<CoreAddress, Timestamp>,
     nodes: SmallMap<NodeId, NodeHealth>,
 }
 
 #[derive(Debug, Default)]
 struct NodeHealth {
-    finished_at: Timestamp, // when it last stored an image whole
+    /// When it last stored an image whole.
+    finished_at: Timestamp,
     hedged_until: Timestamp,
-    suspicion: Option<(Suspicion, Timestamp)>, // and until when
+    /// Why it is avoided, and until when.
+    suspicion: Option<(Suspicion, Timestamp)>,
 }
 
 impl Lanes {
@@ -86,7 +91,7 @@ impl Lanes {
         }
     }
 
-    /// A holder got a rival. Others are preferred for `HEDGED_AVOID_TIME`.
+    /// The write to a holder was hedged. Others are preferred for `HEDGED_AVOID_TIME`.
     pub fn on_hedged(&mut self, node: NodeId, now: Now) {
         if !self.is_hedged(node, now) {
             self.nodes.entry(node).or_default().hedged_until = now.mono + HEDGED_AVOID_TIME;

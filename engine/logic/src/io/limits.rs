@@ -12,13 +12,14 @@ pub const POSITION_MAX: u64 = 1 << 62;
 /// count from here to `POSITION_MAX`, so whatever it writes can be read again.
 pub const POSITION_START_MAX: u64 = POSITION_MAX / 2;
 
-/// How far a message of another node may raise the term. A node that was away for years needs less; without this bound, one message
-/// could use up all terms.
+/// How far a message of another node may raise the term. A node that was away for years needs less; without this bound,
+/// one message could use up all terms.
 pub const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// Time between two `Input::Tick`.
 pub const TICK: Duration = Duration::from_millis(50);
-/// Silence after which a node is marked down, and after which a node without leader stops serving as home. Distant nodes get more.
+/// Silence after which a node is marked down, and after which a node without leader stops serving as home. Distant
+/// nodes get more.
 pub const DOWN_AFTER: Duration = Duration::from_millis(600);
 /// A node that has had no leader for this long sends its clients elsewhere at once. An election takes less.
 pub const ISOLATED_AFTER: Duration = Duration::from_millis(2_500);
@@ -44,7 +45,7 @@ pub const LAG_TTL: Duration = REPORT_INTERVAL.saturating_mul(3);
 pub const DISK_BYTES_PER_SECOND_MIN: u64 = 50 << 20;
 /// The lag that a node reports while its network port is slow, or its link flaps.
 pub const NETWORK_LAG: Duration = Duration::from_secs(5);
-/// A holder gets a rival after this long at the earliest.
+/// The write to a holder is hedged after this long at the earliest.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(100);
 /// It must have taken this many times as long as it usually does, and as the other holders of the image did.
 pub const HEDGE_FACTOR: u32 = 4;
@@ -58,14 +59,14 @@ pub const GONE_AFTER_S: u32 = 900;
 pub const COPY_SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Undelivered images that the leader looks through per tick for those that lack a copy.
 pub const COPY_SCAN_IMAGES_MAX: usize = 1024;
-/// A node that lost bytes, or had no room for them, gets no new copies for this long.
+/// A node that lost bytes, or had no space for them, gets no new copies for this long.
 pub const COPY_AVOID_TIME: Duration = Duration::from_secs(30);
 /// Image bytes that each node gets per second as new copies, on average, when it has no time for more.
 pub const COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 /// Inbox entries handed to a delivering core at once.
 pub const INBOX_PULL_ENTRIES: usize = 64;
-/// Images sent to a receiver and not yet acknowledged. Bounds the queue for a receiver that does not read. One that syncs
-/// files together keeps one batch, writes the next, and needs a third one on its way.
+/// Images sent to a receiver and not yet acknowledged. Bounds the queue for a receiver that does not read. One that
+/// syncs files together keeps one batch, writes the next, and needs a third one on its way.
 pub const DELIVERY_WINDOW: u64 = 384;
 /// Images sent to a relay whose acknowledgement is not committed. One less than the window of its session.
 pub const RELAY_WINDOW: u64 = SESSION_WINDOW - 1;
@@ -97,7 +98,7 @@ pub const BATCH_CONCURRENT_UPLOADS_MIN: usize = 2;
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
 /// After this time a client may leave as many bytes unfinished again.
 pub const ABANDONED_DECAY: Duration = Duration::from_secs(3_600);
-/// Questions that one client may ask a core, on average. Twice as many may come at once.
+/// Queries that one client may ask a core, on average. Twice as many may come at once.
 pub const QUERIES_PER_SECOND: u64 = 500;
 /// What a core may have to refuse one client, on average.
 pub const REFUSALS_PER_SECOND: u64 = 1000;
@@ -121,13 +122,13 @@ pub const UNDECIDED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 pub const UNDECIDED_MAX: usize = 65_536;
 /// Clients of other clusters that the leader knows to have too much waiting there.
 pub const REMOTE_FULL_MAX: usize = 65_536;
-/// It lets one image for such a client through after this long, to find out whether there is room again.
+/// It lets one image for such a client through after this long, to find out whether there is space again.
 pub const REMOTE_FULL_RETRY: Duration = Duration::from_secs(5);
 /// Different images under one id that are asked for at the same time.
 pub const INTENTS_PER_IMAGE_MAX: usize = 4;
 /// Earlier connections that hear the outcome of an image which another one continues.
 pub const DISPLACED_MAX: usize = 16;
-/// The leader forgets an ingest's wish for an image after this long without a repetition.
+/// The leader forgets an ingest's intent for an image after this long without a repetition.
 pub const INTENT_TTL: Duration = REQUEST_RETRY.saturating_mul(5);
 /// An image that nobody asks for is refused after this long if later images of its session wait for it.
 pub const WITHDRAW_AFTER: Duration = Duration::from_secs(20);
@@ -137,7 +138,7 @@ pub const HOME_CHECKS_MAX: usize = 256;
 pub const CONNECTIONS_MAX: usize = 16_384;
 /// Clients of one core whose keys the node does not know, and that wait until it has caught up with the leader.
 pub const UNKNOWN_KEY_CLIENTS_MAX: usize = 256;
-/// Least time between two marks for them: anybody can make a core ask, and each mark is a record.
+/// Least time between two read barriers for them: anybody can make a core ask, and each barrier is a record.
 pub const UNKNOWN_KEY_QUERY_INTERVAL: Duration = Duration::from_millis(200);
 /// After this long they are told to try again.
 pub const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -236,7 +237,7 @@ pub const REPAIR_QUEUE_MAX: usize = 65_536;
 pub const SWEEP_ROWS_MAX: usize = 32_768;
 /// Images that it unpacks per tick.
 pub const SWEEP_IMAGES_MAX: usize = 1024;
-/// Records per tick in which a leader looks for holders of former lives.
+/// Records per tick in which a leader looks for holders of former incarnations.
 pub const STALE_HOLDER_SCAN_MAX: usize = 4096;
 /// Images per tick that are checked for whether their repair can begin.
 pub const REPAIR_SCAN_MAX: usize = 256;
@@ -249,7 +250,7 @@ pub const FETCHES_MAX: usize = 64;
 /// A core fetches images ahead for its receivers while it awaits fewer chunks than this.
 pub const FETCHES_AHEAD_MAX: usize = 48;
 const _: () = assert!(FETCHES_AHEAD_MAX + READ_AHEAD_CHUNKS <= FETCHES_MAX, "one receiver never makes a holder busy");
-/// Questions of one connection that wait until the state is up to date.
+/// Queries of one connection that wait until the state is up to date.
 pub const PENDING_QUERIES_MAX: usize = 16;
 /// Clients of one core that wait for a piece of an image that they only look at.
 pub const PEEKS_MAX: usize = 64;
@@ -259,7 +260,7 @@ pub const PEEKS_PER_CLIENT_MAX: usize = PEEKS_MAX / 4;
 pub const WATCHES_MAX: usize = 65_536;
 /// Of these, so many are answered per tick when their time is up.
 pub const WATCHES_TICK_MAX: usize = 1024;
-/// Such a listing does not count as a question if it finds at most so many images at once.
+/// Such a listing does not count as a query if it finds at most so many images at once.
 pub const WATCH_FREE_IMAGES_MAX: usize = 8;
 /// Chunks that wait to be written.
 pub const WAITING_CHUNKS_MAX: usize = 4096;
@@ -277,7 +278,8 @@ pub const RETURN_LAG_MAX: u64 = 10_000;
 pub const RING_CHANGE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Nodes that vote as soon as there are as many, unless configured otherwise.
 pub const VOTERS_MIN: u8 = 3;
-/// Another node gets the vote of one that was down for so long. That moves no images, so it comes long before the node is gone.
+/// Another node gets the vote of one that was down for so long. That moves no images, so it comes long before the node
+/// is gone.
 pub const VOTER_AWAY_MS: u64 = 10_000;
 /// Time between two looks of the leader at who votes and who leaves.
 pub const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -293,7 +295,7 @@ pub const CHILDREN_OF_LEADER: usize = 2;
 pub const CHILDREN_MAX: usize = 16;
 /// Nodes that a parent remembers. More than `CHILDREN_MAX`, since some of them have another parent by now.
 pub const CHILDREN_KNOWN_MAX: usize = 64;
-/// A parent forgets a child after so many ticks without a question.
+/// A parent forgets a child after so many ticks without a query.
 pub const CHILD_SILENT_TICKS: u32 = 200;
 /// A child asks its parent at least once in so many messages of the leader.
 pub const FOLLOW_HEARTBEATS: u32 = 16;
@@ -302,17 +304,19 @@ pub const FANOUT_BYTES_MAX: usize = 1 << 20;
 
 const _: () = assert!(2 * HEARTBEAT_TICKS_LARGE_CLUSTER <= OBSERVER_SILENT_TICKS as u64);
 const _: () = assert!(2 * FOLLOW_HEARTBEATS as u64 * HEARTBEAT_TICKS_LARGE_CLUSTER <= CHILD_SILENT_TICKS as u64);
-/// A member repeats its version at this interval until it is enabled. A report that the log lacks is repeated twice as often.
+/// A member repeats its version at this interval until it is enabled. A report that the log lacks is repeated twice as
+/// often.
 pub const VERSION_REPORT_MS: u64 = 2_000;
 /// In a large cluster the interval is this much for each member, which bounds the records of all together.
 pub const VERSION_REPORT_MEMBER_MS: u64 = 100;
 /// A member that is up and has not reported for this many intervals runs an older program again.
 pub const VERSION_REPORTS_MISSED: u64 = 3;
-/// No version is enabled for this long after a node was removed. An older one should read that before a record that it cannot read.
+/// No version is enabled for this long after a node was removed. An older one should read that before a record that it
+/// cannot read.
 pub const ENABLE_AFTER_REMOVAL: Duration = Duration::from_secs(3);
 /// A removed node may follow the log for this long, to learn that it was removed.
 pub const REMOVED_GRACE: Duration = Duration::from_secs(60);
-/// Time between two greetings of an empty node, and between two requests to serve again.
+/// Time between two bootstrap messages of an empty node, and between two requests to serve again.
 pub const BOOTSTRAP_RETRY: Duration = Duration::from_millis(200);
 /// Time between two searches for sessions that expired.
 pub const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -373,9 +377,9 @@ pub const STALL_CHECKS: u64 = 20;
 pub const STALL_EXPIRY_CHECKS: u64 = 14;
 /// Pieces of work that one stage watches for stalls.
 pub const STALLS_MAX: usize = 1024;
-/// Bytes are moving on a lane if it had a pulse within this time.
+/// Bytes are moving on a lane if it had a keepalive within this time.
 pub const LANE_MOVING_WINDOW: Duration = Duration::from_secs(3);
-/// An ingest sends images to another core for this long when the planned one had no room.
+/// An ingest sends images to another core for this long when the planned one had no space.
 pub const REDIRECT_TTL: Duration = Duration::from_secs(2);
 
 const _: () = assert!((STALL_CHECKS + 4) * (micros(REPORT_INTERVAL) + micros(TICK)) <= 15_000_000);
@@ -400,7 +404,8 @@ pub const REQUEST_HOPS: u8 = 2;
 pub const IDLE_WORKERS_MAX: usize = 16_384;
 /// The leader forgets one after this long without a repetition of its request.
 pub const IDLE_WORKER_TTL: Duration = REQUEST_RETRY.saturating_mul(2);
-/// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is recorded alone.
+/// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is
+/// recorded alone.
 pub const DONE_WAIT: Duration = Duration::from_millis(20);
 /// Named workers of all pools whose jobs the leader times apart. Further ones count with those that have no name.
 pub const TIMED_WORKERS_MAX: usize = 16_384;

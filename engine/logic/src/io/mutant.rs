@@ -1,4 +1,4 @@
-//! Deliberate wrong decisions, each of which the simulator must catch.
+//! Mutation testing: deliberate wrong decisions, each of which the simulator must catch.
 //!
 //! A mutant is planted for one thread, and only by the simulator and tests. In the same way the simulator shrinks the
 //! table of keys and the pages, which it could not fill otherwise.
@@ -72,7 +72,7 @@ mutants! {
     GatherDifferentBytes = "gather-different-bytes",
     /// An image is accepted before the earlier ones of its session are decided (P2).
     ReadyOutOfTurn = "ready-out-of-turn",
-    /// A record counts although a holder that it names has begun a new life (P1).
+    /// A record counts although a holder that it names has begun a new incarnation (P1).
     ReadyWithFormerIncarnation = "ready-with-former-life",
     /// A vote is sent, or counted for the node itself, before it is durable: after a crash the node votes again in that
     /// term (P1).
@@ -91,7 +91,8 @@ mutants! {
     LastHolderRemoved = "last-holder-removed",
     /// A node is removed although a record names it as a holder (P1).
     RemoveWhileNamed = "remove-while-named",
-    /// A node that joins with the number of a removed one begins its first life again: old records count it as a holder (P1).
+    /// A node that joins with the number of a removed one begins its first incarnation again: old records count it as a
+    /// holder (P1).
     RemovedIncarnationAgain = "removed-life-again",
     /// A log that is corrupt in a provably durable part is truncated there, as if that part was torn (P4).
     TruncateCorruption = "truncate-rot",
@@ -119,13 +120,13 @@ mutants! {
     PortUnjudged = "port-unjudged",
     /// A port is judged only by its own peak, so one that was never fast is not slow (P15).
     PortUncompared = "port-uncompared",
-    /// Parts of a snapshot are requested again while they still queue on a thin line.
+    /// Parts of a snapshot are requested again while they still queue on a slow network.
     LowBandwidthLooksLossy = "thin-line-looks-lossy",
     /// A node counts as unreached while pings queue behind its log, so each leader hands over before that arrives.
     LowBandwidthLooksCut = "thin-line-looks-cut",
-    /// Each probe of a follower's log is a full append, so copies of it fill a thin line (P15).
+    /// Each probe of a follower's log is a full append, so copies of it fill a slow network (P15).
     FullProbes = "full-probes",
-    /// Heartbeats push out the entries that wait for a comparison, so a node on a thin line never gets them.
+    /// Heartbeats push out the entries that wait for a comparison, so a node on a slow network never gets them.
     BeatsDisplaceEntries = "beats-displace-entries",
     /// Any port at which images queue up counts as slow (P15).
     BusyPortIsSlow = "busy-port-is-slow",
@@ -135,7 +136,7 @@ mutants! {
     CurrentAtOnce = "current-at-once",
     /// A node whose log lost entries votes as if it had them (P1, P4).
     VoteWhileHealing = "vote-while-healing",
-    /// Healing ends as soon as a leader is known (P1, P4).
+    /// Log repair ends as soon as a leader is known (P1, P4).
     HealTooEarly = "heal-too-early",
     /// A snapshot has changes that were made while it was written, and lacks what was removed meanwhile (P2).
     SnapshotTorn = "snapshot-torn",
@@ -179,7 +180,7 @@ mutants! {
     LogErrorIsCorruption = "log-error-is-rot",
     /// An order to give up also hits chunks that can be read again (P10).
     GiveUpUnread = "give-up-unread",
-    /// A holder without room gives up its copy before a new one is whole (P10).
+    /// A holder without space gives up its copy before a new one is whole (P10).
     YieldAtOnce = "yield-at-once",
     /// A start frees the older of two slots of a chunk before it has read the younger one (P10).
     FreeOlderSlot = "free-older-slot",
@@ -227,7 +228,8 @@ mutants! {
     LeaseAgain = "lease-again",
     /// A node's repeat of a request begins a lease, although the worker may have heard that there is no image.
     RepeatLeases = "repeat-leases",
-    /// A core does not count the copies that it still looks for, so `take-back` finds nothing missing (P10).
+    /// A core does not count the copies that it still looks for, so an operator who restores copies finds nothing
+    /// missing (P10).
     RepairsUncounted = "repairs-uncounted",
     /// The same for images whose last holder has just rejoined without them (P10).
     RejoinUncounted = "rejoin-uncounted",
@@ -243,7 +245,7 @@ mutants! {
     CorrectionIgnored = "correction-ignored",
     /// Slips age only by log time, which stands still while the cluster does.
     DedupByLogTime = "slip-by-log-time",
-    /// Raft messages that arrive over a replaced link are accepted.
+    /// Raft messages that arrive over a replaced connection are accepted.
     OldConnection = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).
     AnswerByIndex = "answer-by-index",
@@ -264,7 +266,7 @@ mutants! {
     RejoinVotes = "rejoin-votes",
     /// A node rejoins before the other nodes have committed the record that admits it (P1, P4).
     RejoinBeforeCommit = "rejoin-before-commit",
-    /// A node that rejoins keeps its incarnation: records that name its former life count for the new one (P1).
+    /// A node that rejoins keeps its incarnation: records that name its former incarnation count for the new one (P1).
     RejoinKeepsIncarnation = "rejoin-keeps-life",
     /// The leader admits every node that rejoins, as if an image always had its other copies (P10).
     RejoinUnjudged = "rejoin-unjudged",
@@ -276,7 +278,8 @@ mutants! {
     ReleaseLastCopy = "release-last-copy",
     /// A version is enabled although a member that is down has not reported it: that member cannot read the log (P4).
     EnableWhileDown = "enable-while-down",
-    /// A version is enabled when all members run it, although an older program could still start with their directories (P4).
+    /// A version is enabled when all members run it, although an older program could still start with their directories
+    /// (P4).
     EnableAboveMinVersion = "enable-above-floor",
     /// An image is retained although it exceeds the limit alone, so that all others go before it (P10).
     EvictInVain = "evict-in-vain",
@@ -303,7 +306,7 @@ mutants! {
     SlowAmongEquals = "slow-among-equals",
     /// A leader that is slow goes on leading (P9).
     SlowLeaderStays = "slow-leader-stays",
-    /// A holder gets a rival although the other holders are no faster (P9).
+    /// The write to a holder is hedged although the other holders are no faster (P9).
     HedgeAmongEquals = "rival-among-equals",
     /// A track expires like any other session (P2).
     TrackExpires = "track-expires",

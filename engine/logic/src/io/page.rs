@@ -1,4 +1,5 @@
-//! One page of a table: rows of integers, each column as a base and the fewest bytes that fit.
+//! One page of a `PackedTable`: rows of integers in frame-of-reference encoding. Each column has a base, and the fewest
+//! bytes that fit its offsets.
 //!
 //! ```text
 //! stored   0   2   rows
@@ -22,12 +23,14 @@ pub struct PackedPage<const N: usize> {
     /// No other content of a page of this table has it.
     pub stamp: u64,
     bases: [u64; N],
-    maxima: [u64; N], // no value is larger
+    /// No value is larger.
+    maxima: [u64; N],
     widths: [u8; N],
     offsets: [u8; N],
     stride: usize,
     rows: usize,
-    head: usize, // bytes of removed rows before the first one: a queue should not move its rows at each step
+    /// Bytes of removed rows before the first one: a queue should not move its rows at each step.
+    head: usize,
     bytes: Vec<u8>,
 }
 
@@ -209,7 +212,8 @@ impl<const N: usize> PackedPage<N> {
 
     fn write(&mut self, at: usize, row: &[u64; N]) {
         self.update_maxima(row);
-        // Each value overwrites the spare bytes of the one before. Loading those back would stall the CPU for each column.
+        // Each value overwrites the spare bytes of the one before. Loading those back would stall the CPU for each
+        // column.
         let start = self.start(at);
         let bytes = &mut self.bytes[start..][..self.stride + PADDING];
         let following: [u8; PADDING] = *bytes.last_chunk().expect("the padding follows");

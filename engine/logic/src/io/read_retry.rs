@@ -1,4 +1,4 @@
-//! When a part of the log or of a snapshot is read again after an error, and when the error counts as lasting.
+//! The retry policy for a failed read of the log or a snapshot, and when the error counts as permanent.
 
 use std::time::Duration;
 

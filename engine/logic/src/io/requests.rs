@@ -1,9 +1,9 @@
 //! Requests of this core to the leader that wait for an answer.
 //!
-//! Requests go to core 0 of this node, which forwards them to the leader. A link or a leader may lose a request. So
-//! each request can be repeated without harm, and is sent again after a while and when the leader changes. Those for
+//! Requests go to core 0 of this node, which forwards them to the leader. A connection or a leader may lose a request.
+//! So each request can be repeated without harm, and is sent again after a while and when the leader changes. Those for
 //! images are many, so their stage chooses which to repeat. Those for sessions come in bursts, and each repetition
-//! becomes a record, so only the oldest ones repeat. The number of open requests is bounded: without room, a stage
+//! becomes a record, so only the oldest ones repeat. The number of open requests is bounded: without space, a stage
 //! refuses its own caller as busy.
 
 use std::collections::BTreeMap;
@@ -63,7 +63,8 @@ impl RequestOutcome {
     pub fn new(purpose: LeaderCallPurpose, request: &LeaderRequest, reply: LeaderReply) -> RequestOutcome {
         let LeaderReply::Applied { index } = reply else { return RequestOutcome::Other(reply) };
         match request {
-            // The leader did not know the session, and set a barrier. A session has the index of the record that opened it.
+            // The leader did not know the session, and set a barrier. A session has the index of the record that opened
+            // it.
             LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. } => {
                 if image.session.0 > index.0 { RequestOutcome::SessionUnknown } else { RequestOutcome::LeaderLagged }
             }
@@ -100,7 +101,8 @@ impl LeaderCall {
 /// The open requests of one core.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderRequests {
-    open: BTreeMap<RequestId, Box<LeaderCall>>, // boxed, since each removal moves its neighbours
+    /// Boxed, since each removal moves its neighbours.
+    open: BTreeMap<RequestId, Box<LeaderCall>>,
     last: u64,
 }
 
@@ -110,7 +112,7 @@ impl LeaderRequests {
         LeaderRequests { last: entropy >> 1, ..LeaderRequests::default() }
     }
 
-    /// Whether there is room for another request.
+    /// Whether there is space for another request.
     pub fn has_capacity(&self) -> bool {
         self.open.len() < REQUESTS_MAX
     }

@@ -10,7 +10,8 @@ use std::{fmt, mem, vec};
 /// Its methods do what those of `BTreeMap` do, in the same order.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SmallMap<K, V> {
-    entries: Vec<(K, V)>, // keys ascend strictly
+    /// Keys ascend strictly.
+    entries: Vec<(K, V)>,
 }
 
 /// The place of a key, whether or not it has a value.

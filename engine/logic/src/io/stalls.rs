@@ -1,8 +1,8 @@
-//! Notices work that makes no progress, whatever the cause.
+//! A watchdog that notices work which makes no progress, whatever the cause.
 //!
-//! A stage looks at its work every `REPORT_INTERVAL`, and names what waits for the cluster while all nodes that it needs are up. What is
-//! named again and again at the same progress is stalled. Entries outlast retries and connections. Time is counted in looks, so a
-//! pause of the process proves nothing.
+//! A stage looks at its work every `REPORT_INTERVAL`, and names what waits for the cluster while all nodes that it
+//! needs are up. What is named again and again at the same progress is stalled. Entries outlast retries and
+//! connections. Time is counted in checks, so a pause of the process proves nothing.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ pub(crate) struct StallDetector<K> {
 
 #[derive(Debug)]
 struct StallWatch {
-    progress: u64, // the most so far
+    /// The most so far.
+    progress: u64,
     first_check: u64,
     last_check: u64,
 }
@@ -29,7 +30,7 @@ impl<K> Default for StallDetector<K> {
 }
 
 impl<K: Ord> StallDetector<K> {
-    /// Another look begins.
+    /// Begins another check.
     pub fn begin_check(&mut self) {
         self.check += 1;
         self.watches.retain(|_, watch| self.check <= watch.last_check + STALL_EXPIRY_CHECKS);

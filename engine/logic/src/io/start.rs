@@ -1,4 +1,4 @@
-//! What a shard is told once, when its process starts: the configuration, and what was found on disk.
+//! What a shard gets once, when its process starts: the configuration, and what was found on disk.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -85,7 +85,7 @@ pub enum StartMode {
 pub struct ShardOnDisk<'a> {
     /// The chunk files of this core: their ids, and their header sector and slot table as read.
     pub files: Vec<ChunkFileIndex>,
-    /// Room for new chunk files.
+    /// Free space for new chunk files.
     pub free_space: FilesystemSpace,
     /// Files of the consensus group, on core 0; `None` on every other core.
     pub group: Option<GroupOnDisk<'a>>,
@@ -98,9 +98,9 @@ pub struct DriveInfo {
     pub drive: DriveId,
     /// What the node's status calls it.
     pub path: String,
-    /// What `--forget-drive` calls it; empty for the data directory.
+    /// The id by which an operator names it; empty for the data directory.
     pub id: String,
-    /// Room for new chunk files in it.
+    /// Free space for new chunk files in it.
     pub free_space: FilesystemSpace,
 }
 
@@ -149,7 +149,7 @@ impl PageSource for BTreeMap<SnapshotFile, Vec<u8>> {
 pub struct ShardStartError {
     /// What is wrong, with facts and the remedy.
     pub text: String,
-    /// Whether the node lost its log or its votes, so that rejoining (`ShardConfig::rejoin`) is a remedy.
+    /// Whether the node lost its log or its votes, so that rejoining (`StartMode::Rejoin`) is a remedy.
     pub is_amnesia: bool,
 }
 

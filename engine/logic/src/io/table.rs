@@ -1,6 +1,8 @@
-//! A sorted map of many rows of integers, packed into pages. A column costs as many bytes as its values differ within a page.
+//! A sorted map of many rows of integers, packed into pages. A column costs as many bytes as its values differ within a
+//! page.
 //!
-//! A clone shares the pages, which are copied on write. Where pages end depends on the order of the changes, so it must decide nothing.
+//! A clone shares the pages, which are copied on write. Where pages end depends on the order of the changes, so it must
+//! decide nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,8 +19,10 @@ pub struct PackedTable<const K: usize, const N: usize> {
     // No page is empty. The last key of the page before < its key here <= its first key.
     pages: BTreeMap<[u64; K], Arc<PackedPage<N>>>,
     rows: u64,
-    stamp: u64,        // the last one that a page got
-    stored_stamp: u64, // the same at the last `mark_stored`
+    /// The last one that a page got.
+    stamp: u64,
+    /// The same at the last `mark_stored`.
+    stored_stamp: u64,
     changed_rows: u64,
 }
 
@@ -46,8 +50,8 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         self.range(first, [u64::MAX; K])
     }
 
-    /// The key of the next row from `from` on that fits, or of the one at which no steps are left. `fits` gets the lowest and the
-    /// highest values of a page, or twice those of a row.
+    /// The key of the next row from `from` on that fits, or of the one at which no steps are left. `fits` gets the
+    /// lowest and the highest values of a page, or twice those of a row.
     pub fn seek(
         &self,
         from: [u64; K],
@@ -156,7 +160,8 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         Some(page)
     }
 
-    /// Appends a page as it was stored, and returns its stamp and rows. `None` if it is none, or its keys do not ascend.
+    /// Appends a page as it was stored, and returns its stamp and rows. `None` if it is none, or its keys do not
+    /// ascend.
     pub fn push_page(&mut self, bytes: &[u8]) -> Option<(u64, Vec<[u64; N]>)> {
         let mut page = PackedPage::decode(bytes)?;
         let rows = page.unpack();
@@ -195,7 +200,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         self.pages.insert(fence, Arc::new(PackedPage::pack(rows, self.stamp)));
     }
 
-    /// Joins a small page with a neighbour that has room for it.
+    /// Joins a small page with a neighbour that has space for it.
     fn merge(&mut self, fence: [u64; K]) {
         let before = self.pages.range(..fence).next_back();
         let after = self.pages.range((Excluded(fence), Unbounded)).next();

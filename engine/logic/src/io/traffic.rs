@@ -1,4 +1,5 @@
-//! What a core carries over the network, and with which nodes images queue up. Core 0 judges the node's port by it.
+//! Network counters of one core: bytes transferred, and the nodes with which images queue up. Core 0 detects a slow
+//! network port from them.
 
 use std::collections::BTreeSet;
 use std::ops::AddAssign;

@@ -1,4 +1,4 @@
-//! What one core holds, to compare with `limits`.
+//! A snapshot of one core's resource usage, which the simulator compares with `limits`.
 
 /// What one core holds. For the simulator, which compares it with `limits`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

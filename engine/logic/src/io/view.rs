@@ -1,4 +1,4 @@
-//! What core 0 tells the other cores about the cluster.
+//! The read-only view of the cluster that core 0 publishes to all cores of its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -44,12 +44,12 @@ pub struct View {
     pub is_starting: bool,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
-    /// Whether this node heard from a leader within `DOWN_AFTER`. If not, it serves no receivers and takes no uploads as
-    /// home.
+    /// Whether this node heard from a leader within `DOWN_AFTER`. If not, it serves no receivers and takes no uploads
+    /// as home.
     pub has_leader: bool,
     /// The members that do not answer this node, whether or not they are up.
     pub unreachable: Arc<BTreeSet<NodeId>>,
-    /// Whether its leader does not answer, or it has had none, or no room in its log, for `ISOLATED_AFTER`. Then its
+    /// Whether its leader does not answer, or it has had none, or no space in its log, for `ISOLATED_AFTER`. Then its
     /// clients are better off at any other node.
     pub is_isolated: bool,
     /// About how many more bytes the log and the snapshots of this node may need.
@@ -62,13 +62,14 @@ pub struct View {
     pub grants: Arc<GrantMap>,
     /// Which keys are restricted or derived.
     pub terms: Arc<KeyTerms>,
-    /// What the members have room for.
+    /// What the members have space for.
     pub capacities: Arc<Capacities>,
     /// The names of the pools.
     pub pools: Arc<BTreeSet<Arc<str>>>,
     /// The names of the receivers that take only sealed images.
     pub sealed: Arc<BTreeSet<Arc<str>>>,
-    /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.
+    /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be
+    /// committed.
     pub revoking: Arc<BTreeSet<KeyId>>,
     /// Why this node does not belong to the cluster and cannot join it, with the remedy; `None` if it can.
     pub excluded_because: Option<Arc<str>>,
@@ -80,8 +81,8 @@ impl View {
         revoked(&self.grants, &self.revoking)
     }
 
-    /// The guide for a name, without the addresses of nodes that are up and do not answer this one: a client on this machine
-    /// would wait for them, too. Any other node tells them.
+    /// The guide for a name, without the addresses of nodes that are up and do not answer this one: a client on this
+    /// machine would wait for them, too. Any other node tells them.
     pub fn guide(&self, name: &str) -> HomeInfo {
         let mut guide = self.ring.home_info(name);
         let is_hidden = |has_leader: &&mut NodeContact| {
@@ -149,7 +150,7 @@ pub(crate) fn revoked(grants: &GrantMap, revoking: &BTreeSet<KeyId>) -> Vec<KeyI
     keys
 }
 
-/// What the members have said about their room.
+/// What the members have said about their free space.
 pub type Capacities = BTreeMap<NodeId, NodeCapacity>;
 
 /// How full a node's drives are.
@@ -180,7 +181,7 @@ pub(crate) fn counterpart(member: &Member, core: CoreId) -> CoreAddress {
     CoreAddress { node: member.node, core: CoreId(first + (core.0 + count - first) % count) }
 }
 
-/// As `Ring::next_holder`, but a node with more room comes first, unless that costs a zone or speed.
+/// As `Ring::next_holder`, but a node with more space comes first, unless that costs a zone or speed.
 pub(crate) fn next_holder_with_space<'a>(
     (ring, capacities): (&'a Ring, &Capacities),
     name: &str,

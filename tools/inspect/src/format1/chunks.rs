@@ -7,8 +7,8 @@
 //! chunk    0 "HELIOCH1"   8 session   16 sequence   24 offset in the image   32 length u32   40 CRC-64 of the payload
 //!          48 CRC-32 of bytes 0..48   512 payload
 //! ```
-//! Slots may be stale, and a refused upload may have left other bytes under the same id. So only checksums decide: each chunk may come
-//! from another node, as long as together they have the checksum in the image's record.
+//! Slots may be stale, and a refused upload may have left other bytes under the same id. So only checksums decide: each
+//! chunk may come from another node, as long as together they have the checksum in the image's record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -37,13 +37,15 @@ type ChunkIndex = BTreeMap<(u64, u64), Vec<OldChunk>>;
 pub struct OldChunks {
     files: Vec<OldChunkFile>,
     slots: ChunkIndex,
-    /// From the headers in front of the chunks. Reading them all is slow, so it is done only if the slots lack something.
+    /// From the headers in front of the chunks. Reading them all is slow, so it is done only if the slots lack
+    /// something.
     headers: Mutex<Option<Arc<ChunkIndex>>>,
 }
 
 struct OldChunkFile {
     path: Arc<Path>,
-    store: usize, // counts the cores of all nodes
+    /// Counts the cores of all nodes.
+    store: usize,
 }
 
 /// One copy of a chunk.

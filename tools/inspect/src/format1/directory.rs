@@ -168,7 +168,8 @@ pub fn read_at(file: &File, path: &Path, offset: u64, buffer: &mut [u8]) -> Resu
     Ok(unless_lost(file.read_exact_at(buffer, offset), path)?.is_some())
 }
 
-/// Tells lost content, which another directory may have, from errors that say nothing about it, such as missing permissions.
+/// Tells lost content, which another directory may have, from errors that say nothing about it, such as missing
+/// permissions.
 fn unless_lost<T>(result: io::Result<T>, path: &Path) -> Result<Option<T>, Error> {
     match result {
         Ok(value) => Ok(Some(value)),

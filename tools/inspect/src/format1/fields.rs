@@ -43,7 +43,8 @@ pub fn sector<'a>(bytes: &'a [u8], magic: &[u8; 8]) -> Option<&'a [u8]> {
 
 /// A table of a flatbuffer. Fields are numbered from 0 in the order of the schema; a union takes two numbers.
 ///
-/// The crate `flatbuffers` reads tables safely only through generated code, which would be larger than this whole module.
+/// The crate `flatbuffers` reads tables safely only through generated code, which would be larger than this whole
+/// module.
 #[derive(Clone, Copy)]
 pub struct FlatTable<'a> {
     bytes: &'a [u8],

@@ -11,10 +11,10 @@
 //! ```
 //! Files are only appended to: an entry replaces all earlier ones with the same or a higher index.
 //!
-//! Commit hints lag, so they cannot say where the history ends. It ends at the entry with the highest term and index, as it would
-//! after an election among these nodes: that log has every committed entry (Raft paper, section 5.4.1). It may also have a few
-//! that nobody heard a confirmation for. From there the history is followed backwards. Entries with the same index and term are
-//! equal, so one that is damaged in one log comes from another.
+//! Commit hints lag, so they cannot say where the history ends. It ends at the entry with the highest term and index,
+//! as it would after an election among these nodes: that log has every committed entry (Raft paper, section 5.4.1). It
+//! may also have a few that nobody heard a confirmation for. From there the history is followed backwards. Entries with
+//! the same index and term are equal, so one that is damaged in one log comes from another.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +58,10 @@ pub struct MergedEntries<'a> {
 pub struct OldLogs {
     base: EntryId,
     last: EntryId,
-    torn_ends: Vec<EntryId>,                             // see `OldLogScan::broken`
-    entries: BTreeMap<u64, BTreeMap<u64, EntryVersion>>, // by index, then by term
+    /// See `OldLogScan::broken`.
+    torn_ends: Vec<EntryId>,
+    /// By index, then by term.
+    entries: BTreeMap<u64, BTreeMap<u64, EntryVersion>>,
 }
 
 #[derive(Default)]
@@ -83,13 +85,16 @@ struct OldEntry<'a> {
 /// The walk through one node's log.
 #[derive(Default)]
 struct OldLogScan {
-    terms: BTreeMap<u64, u64>, // by index: the node's log at this point, since the last gap
-    committed_upto: u64,       // of `terms`
+    /// By index: the node's log at this point, since the last gap.
+    terms: BTreeMap<u64, u64>,
+    /// Of `terms`.
+    committed_upto: u64,
     is_after_gap: bool,
-    /// A round with damage, and the last whole entry in it. A power cut leaves any part of the last round, so damage there is
-    /// a gap in the history only if another round follows.
+    /// A round with damage, and the last whole entry in it. A power cut leaves any part of the last round, so damage
+    /// there is a gap in the history only if another round follows.
     broken: Option<(u64, EntryId)>,
-    end: SegmentOffset, // of the last whole entry
+    /// Of the last whole entry.
+    end: SegmentOffset,
     has_damage: bool,
 }
 
@@ -264,8 +269,9 @@ impl<'a> OldSegment<'a> {
 mod tests {
     use super::{EntryId, OldEntry, OldLogScan, OldLogs};
 
-    /// A log is words `INDEX.TERM`, each a round of its own. `/N` adds a commit hint, `!` damages the payload, `+` continues the round
-    /// before, and `?` is an entry that cannot be read at all. The history is the term of each entry.
+    /// A log is words `INDEX.TERM`, each a round of its own. `/N` adds a commit hint, `!` damages the payload, `+`
+    /// continues the round before, and `?` is an entry that cannot be read at all. The history is the term of each
+    /// entry.
     fn check(texts: &[&str], expected: &str) {
         let mut logs = OldLogs::after(EntryId::default());
         for text in texts {

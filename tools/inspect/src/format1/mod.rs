@@ -1,7 +1,8 @@
 //! Reads the data directories of a stopped cluster of format 1: its names, and the images that wait for them.
 //!
-//! Format 1 never changes, so this module has its own parsers and uses no other code of this workspace. Only `helio migrate` uses it.
-//! It opens files for reading only. Memory grows with the number of waiting images, never with their bytes.
+//! Format 1 never changes, so this module has its own parsers and uses no other code of this workspace. Only `helio
+//! migrate` uses it. It opens files for reading only. Memory grows with the number of waiting images, never with their
+//! bytes.
 //!
 //! ```text
 //! directory   which files a node has, and whose they are

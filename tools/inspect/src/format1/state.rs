@@ -1,6 +1,8 @@
-//! What snapshots and log records mean. Every node judged a record again when it applied it, so this judges in the same way.
+//! What snapshots and log records mean. Every node judged a record again when it applied it, so this judges in the same
+//! way.
 //!
-//! The flatbuffers, with their fields in order. Inboxes and sessions have the index of the record that made them as their id.
+//! The flatbuffers, with their fields in order. Inboxes and sessions have the index of the record that made them as
+//! their id.
 //!
 //! ```text
 //! Record         time_ms, kind, body
@@ -65,7 +67,8 @@ pub struct Format1Image {
 struct OldQueue {
     name: String,
     acked: u64,
-    acked_record: u64, // only as the snapshot has it
+    /// Only as the snapshot has it.
+    acked_record: u64,
     records: VecDeque<u64>,
 }
 
@@ -73,19 +76,22 @@ struct OldSession {
     sender: Arc<str>,
     low_water: u64,
     used_ms: u64,
-    images: BTreeMap<u64, OldSessionImage>, // by sequence, from `low_water` on
+    /// By sequence, from `low_water` on.
+    images: BTreeMap<u64, OldSessionImage>,
 }
 
 struct OldSessionImage {
     fingerprint: (u64, u64),
-    ready: Vec<(u64, u64)>, // inbox and record
+    /// Inbox and record.
+    ready: Vec<(u64, u64)>,
 }
 
 struct OldUndelivered {
     image: Format1Image,
     receivers: Vec<u64>,
     holders: Vec<OldHolder>,
-    left: usize, // receivers that have not acknowledged
+    /// Receivers that have not acknowledged.
+    left: usize,
 }
 
 #[derive(Default)]
@@ -287,7 +293,8 @@ impl OldState {
         Some(())
     }
 
-    /// One record takes the last holder from at most one image. Its sender is told in its own inbox, and that takes a place there.
+    /// One record takes the last holder from at most one image. Its sender is told in its own inbox, and that takes a
+    /// place there.
     fn lose(&mut self, index: u64, holder: OldHolder, records: &[u64]) -> Option<()> {
         let mut damaged = None;
         for record in records {

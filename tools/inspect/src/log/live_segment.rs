@@ -35,7 +35,8 @@ pub struct LiveSegment {
     /// The offset of the next entry.
     pub offset: u32,
     tail: SegmentTail,
-    fresh_end: u32, // everything from `offset` up to here was read in this turn; nothing if it is not above `offset`
+    /// Everything from `offset` up to here was read in this turn; nothing if it is not above `offset`.
+    fresh_end: u32,
 }
 
 impl LiveSegment {

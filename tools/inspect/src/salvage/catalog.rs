@@ -1,4 +1,5 @@
-//! What the records of one directory say about images: who sent them, to whom, and whether they still wait.
+//! The catalog of one directory: the images that its records name, their senders and receivers, and whether they still
+//! wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -1,7 +1,7 @@
 //! Finds the chunks in all chunk files, and joins them into images.
 //!
-//! Slots may be stale, so only checksums decide: that of each chunk, and that of the whole image. Memory grows with the number of
-//! chunks, never with their bytes.
+//! Slots may be stale, so only checksums decide: that of each chunk, and that of the whole image. Memory grows with the
+//! number of chunks, never with their bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -49,8 +49,10 @@ struct SalvagedChunk {
 pub struct SalvagedChunks {
     /// Of which objects each directory has chunks.
     pub held: Vec<BTreeSet<ObjectId>>,
-    objects: BTreeMap<ObjectId, Vec<SalvagedChunk>>, // ascending by number and checksum
-    wanted: Option<BTreeSet<ObjectId>>,              // all others are left out
+    /// Ascending by number and checksum.
+    objects: BTreeMap<ObjectId, Vec<SalvagedChunk>>,
+    /// All others are left out.
+    wanted: Option<BTreeSet<ObjectId>>,
     slotless: Vec<ChunkLocation>,
     searched_bytes: AtomicI64,
 }
@@ -116,7 +118,8 @@ impl SalvagedChunks {
         })
     }
 
-    /// Takes the slots of the table, and those in front of the chunks. Reads on after an error, and returns it at the end.
+    /// Takes the slots of the table, and those in front of the chunks. Reads on after an error, and returns it at the
+    /// end.
     fn scan(&mut self, part: &NumberedFile<ChunkFileHeader>, buffer: &mut [u8]) -> io::Result<()> {
         let file = files::open(&part.path)?;
         let path: Arc<Path> = part.path.as_path().into();

@@ -33,7 +33,8 @@ pub enum InUsePolicy {
     Read,
 }
 
-/// With `InUsePolicy::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock file.
+/// With `InUsePolicy::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock
+/// file.
 pub struct SalvageDirectory {
     /// Absolute, without symbolic links.
     pub path: PathBuf,

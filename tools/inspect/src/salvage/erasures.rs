@@ -1,7 +1,7 @@
-//! What the log of one directory says is erased, also before its snapshot and past its gaps.
+//! Finds the erasures in one directory's log, also before its snapshot and past its gaps.
 //!
-//! A record names an id, which another history may have used for other bytes. So only this directory says which bytes are meant, and
-//! records past a fork do not count.
+//! A record names an id, which another history may have used for other bytes. So only this directory says which bytes
+//! are meant, and records past a fork do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 

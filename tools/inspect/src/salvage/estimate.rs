@@ -1,7 +1,8 @@
-//! Follows a log past its gaps, where the state machine would go wrong.
+//! Estimates which images still wait, past the gaps of a log, where the state machine would go wrong.
 //!
-//! Acknowledgements name places, and places are only counted. Each lost entry may have taken one in every inbox. So an image has a
-//! highest possible place, and is finished only once that is acknowledged. A pool finishes single places, so there nothing is certain.
+//! Acknowledgements name places, and places are only counted. Each lost entry may have taken one in every inbox. So an
+//! image has a highest possible place, and is finished only once that is acknowledged. A pool finishes single places,
+//! so there nothing is certain.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Follows the forwards past a gap. Their records name only a place and receivers' names, which may both be unknown there.
+//! Follows the forwards past a gap. Their records name only a place and receivers' names, which may both be unknown
+//! there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Joins what all directories know into one list of pictures.
+//! Merges the catalogs of all directories into one list of images to salvage.
 //!
-//! A picture is left out only on evidence: a record of these very bytes is finished, or the snapshot of each node that has them is
-//! done with their id. Another node's snapshot proves nothing, since it may be of another history.
+//! An image is left out only on evidence: a record of these very bytes is finished, or the snapshot of each node that
+//! has them is done with their id. Another node's snapshot proves nothing, since it may be of another history.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,13 +32,13 @@ pub struct Salvage {
     /// Why accepted images may be unknown.
     pub gap: Option<String>,
     pub chunks: SalvagedChunks,
-    /// Pictures that are left out although they are, or may be, retained.
+    /// Images that are left out although they are, or may be, retained.
     pub retained_left_out: u64,
-    /// Whether pictures are left out because they were erased.
+    /// Whether images are left out because they were erased.
     pub has_erased: bool,
 }
 
-/// Which pictures are listed beside those that may wait.
+/// Which images are listed beside those that may wait.
 #[derive(Clone, Copy)]
 pub struct SalvageScope {
     pub retained: bool,
@@ -53,7 +53,7 @@ pub struct SalvagedInbox {
 }
 
 impl Salvage {
-    /// Erased pictures are never listed.
+    /// Erased images are never listed.
     pub fn read(directories: &[SalvageDirectory], scope: SalvageScope) -> Result<Salvage, Error> {
         let cluster = directory::cluster_of(directories)?;
         let chunks = SalvagedChunks::find(directories);
@@ -129,7 +129,7 @@ impl Salvage {
     }
 }
 
-/// Identifies a picture in its inbox, whichever directories a run is given.
+/// Identifies an image in its inbox, whichever directories a run is given.
 pub fn label_of(image: &RecordedImage) -> String {
     format!("{}-{:016x}", id_of(&image.object), image.key(InboxId(0)).content)
 }
@@ -169,7 +169,8 @@ fn images_of(catalogs: &[SalvageCatalog]) -> impl Iterator<Item = &Arc<RecordedI
     catalogs.iter().flat_map(|catalog| catalog.images.values()).map(|status| &status.image)
 }
 
-/// What each history says about each image. One that has lost its description gets it from another, or it would be saved twice.
+/// What each history says about each image. One that has lost its description gets it from another, or it would be
+/// saved twice.
 fn views_of(catalogs: &[SalvageCatalog]) -> BTreeMap<InboxCopyKey, Vec<(&SalvageCatalog, InboxCopy)>> {
     let is_nameless = |image: &RecordedImage| image.description == Description::default();
     let named = images_of(catalogs).filter(|image| !is_nameless(image));
@@ -190,7 +191,8 @@ fn views_of(catalogs: &[SalvageCatalog]) -> BTreeMap<InboxCopyKey, Vec<(&Salvage
     known
 }
 
-/// The sources of the forwards that no history could follow: each place, and `None` for the unknown places of its inbox.
+/// The sources of the forwards that no history could follow: each place, and `None` for the unknown places of its
+/// inbox.
 fn unfollowed(catalogs: &[SalvageCatalog]) -> BTreeSet<(InboxId, Option<u64>)> {
     let exact_upto = catalogs.iter().map(|catalog| catalog.exact_upto).max().unwrap_or(0);
     let known = LazyCell::new(|| BTreeSet::from_iter(images_of(catalogs).map(|image| image.object.image)));

@@ -40,8 +40,10 @@ pub struct SalvagedLog {
     /// The first index at which another directory has another history.
     pub fork: Option<u64>,
     commit: u64,
-    next: LogPosition, // where an entry follows if none is lost
-    round: u64,        // the last one whose end was found
+    /// Where an entry follows if none is lost.
+    next: LogPosition,
+    /// The last one whose end was found.
+    round: u64,
 }
 
 impl SalvagedLog {
@@ -134,7 +136,8 @@ pub fn compare(logs: &mut [SalvagedLog]) {
     }
 }
 
-/// Entries decode only under their segment's header. Other files have all of it but the signature, which counts up with the segments.
+/// Entries decode only under their segment's header. Other files have all of it but the signature, which counts up with
+/// the segments.
 fn restore_header(bytes: &mut Vec<u8>, segment: SegmentId, directory: &SalvageDirectory, rounds: &[RoundRecord]) {
     let Some(store) = directory.store().filter(|_| segment.0 > 0) else { return };
     bytes.resize(bytes.len().max(SEGMENT_BYTES_MIN as usize), 0);

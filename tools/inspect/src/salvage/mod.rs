@@ -3,10 +3,10 @@
 //! ```text
 //! directory, files           what is there; reading past errors
 //! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
-//! replay, estimate, history  what the records of one directory mean, before and after a gap
+//! replay, estimate, catalog  what the records of one directory mean, before and after a gap
 //! rows, forwards, erasures   what damaged snapshots and single records add to that
 //! undos                      the results that reviewers have taken back
-//! remains, owners            the images of all directories
+//! inventory, owners          the images of all directories
 //! ```
 
 pub mod catalog;

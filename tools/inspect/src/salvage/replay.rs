@@ -1,4 +1,5 @@
-//! Makes the history of one directory. A node's own state machine applies the records up to the first gap; `estimate` takes the rest.
+//! Builds the catalog of one directory. A node's own state machine applies the records up to the first gap; `estimate`
+//! takes the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 

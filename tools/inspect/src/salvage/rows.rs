@@ -1,4 +1,5 @@
-//! What the rows of damaged snapshots add to a history. A row may be stale, so it proves that an image was received, never that it waits.
+//! Adds the intact rows of damaged snapshots to a catalog. A row may be stale, so it proves that an image was received,
+//! never that it waits.
 
 use std::sync::Arc;
 

@@ -43,7 +43,7 @@ pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog) {
     }
 }
 
-/// Marks the withdrawn results among the pictures of all directories as erased.
+/// Marks the withdrawn results among the images of all directories as erased.
 pub fn withdraw(copies: &mut [(RecordedInbox, InboxCopy)], catalogs: &[SalvageCatalog]) {
     let exact_upto = catalogs.iter().map(|catalog| catalog.exact_upto).max().unwrap_or(0);
     let open = copies.iter().filter(|(receiver, copy)| receiver.is_pool && copy.state >= DeliveryState::Doubtful);

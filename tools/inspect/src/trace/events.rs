@@ -187,11 +187,15 @@ struct OpenRecord {
     index: u64,
     holders: Vec<Holder>,
     receivers: Vec<TracedReceiver>,
-    waiting: Vec<TracedReceiver>, // of them
+    /// Of them.
+    waiting: Vec<TracedReceiver>,
     retained: Vec<TracedReceiver>,
-    original: ImageId,    // whose bytes it has
-    is_over: bool,        // with a `Freed` event, or before a snapshot
-    hinted: Vec<InboxId>, // with a `PerhapsAcked` event
+    /// Whose bytes it has.
+    original: ImageId,
+    /// With a `Freed` event, or before a snapshot.
+    is_over: bool,
+    /// With a `PerhapsAcked` event.
+    hinted: Vec<InboxId>,
 }
 
 /// The history so far. Takes the merged entries, ascending.
@@ -201,7 +205,8 @@ pub struct ImageTrace {
     // None: an earlier entry is missing and no snapshot covers it, so places are not known.
     state: Option<State>,
     last: u64,
-    has_history: bool, // when the state was last known
+    /// When the state was last known.
+    has_history: bool,
     open: Vec<OpenRecord>,
     pub events: Vec<TraceEvent>,
     /// From the first ready record that was not refused, or from a snapshot.
@@ -393,7 +398,8 @@ impl ImageTrace {
             let why = self.state.as_ref().and_then(|state| state.known_image(self.image).decided?.1);
             return self.emit(at, EventKind::Refused { why: why.unwrap_or(Refusal::NotWaiting) });
         }
-        // Without the state: an earlier record made it ready. If that has other receivers, a change of routes may have voided it.
+        // Without the state: an earlier record made it ready. If that has other receivers, a change of routes may have
+        // voided it.
         let has_routes =
             ready.routed.is_some() || self.events.iter().any(|event| matches!(event.kind, EventKind::Routed { .. }));
         let is_known = self.events.iter().any(|event| match &event.kind {

@@ -1,6 +1,6 @@
 //! The history of an image, from the data directories of some nodes.
 //!
-//! A `source` reads one directory. `merge` joins their logs, `snapshots` fills their gaps, and `trace` follows the
+//! A `source` reads one directory. `merge` joins their logs, `snapshots` fills their gaps, and `events` follows the
 //! image.
 
 pub mod events;

@@ -10,8 +10,9 @@ use crate::error::FileFault;
 
 /// The snapshots that are still to be used.
 pub struct SnapshotQueue {
-    left: VecDeque<(LogIndex, Vec<usize>)>, // ascending, each with the witnesses that have it
-    /// Damaged snapshots among those that were read, each with its witness.
+    /// Ascending, each with the sources that have it.
+    left: VecDeque<(LogIndex, Vec<usize>)>,
+    /// Damaged snapshots among those that were read, each with its source.
     pub faults: Vec<(usize, FileFault)>,
 }
 

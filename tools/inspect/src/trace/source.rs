@@ -1,4 +1,5 @@
-//! Reads one data directory: the entries of its log that count, its snapshots, and the chunks that its slot tables list.
+//! Reads one data directory: the entries of its log that count, its snapshots, and the chunks that its slot tables
+//! list.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,8 @@ use crate::snapshot::SnapshotReader;
 pub struct EntryLocation {
     pub index: u64,
     pub term: u64,
-    segment: u32, // which of the segments that were opened
+    /// Which of the segments that were opened.
+    segment: u32,
     offset: u32,
 }
 
@@ -33,7 +35,8 @@ pub struct EntryLocation {
 #[derive(Debug)]
 pub struct CoreChunks {
     pub core: CoreId,
-    pub chunks: Vec<TracedChunk>, // by number; a number may come twice
+    /// By number; a number may come twice.
+    pub chunks: Vec<TracedChunk>,
 }
 
 /// An intact slot of the image.

@@ -36,9 +36,11 @@ impl ImageCheckReport {
 /// The chunks that were found for the images of one core.
 pub(super) struct CoreCheck<'a> {
     expected: &'a [(CoreId, ObjectId)],
-    starts: Vec<usize>, // where the chunks of each image begin in `found`, and where the last ones end
+    /// Where the chunks of each image begin in `found`, and where the last ones end.
+    starts: Vec<usize>,
     found: Vec<ChunkChecksum>,
-    damaged: BTreeMap<PathBuf, Vec<usize>>, // places in `found`
+    /// Places in `found`.
+    damaged: BTreeMap<PathBuf, Vec<usize>>,
 }
 
 /// The checksum of an intact chunk.

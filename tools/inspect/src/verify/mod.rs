@@ -22,7 +22,8 @@ use crate::error::{Error, FileFault};
 
 /// The time that the flush of a running node gets, at each look.
 const SETTLE_MS: [u64; 5] = [20, 200, 200, 1000, 2000];
-/// How often the images that seem to be missing from a running node are looked for again. They may just have been moved or freed.
+/// How often the images that seem to be missing from a running node are looked for again. They may just have been moved
+/// or freed.
 const RECHECKS: usize = 2;
 
 pub struct VerifyOptions<'a> {

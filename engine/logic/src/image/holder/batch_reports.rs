@@ -1,4 +1,4 @@
-//! Tells ingests which of their batched images are whole here.
+//! Reports to each ingest, in one message, which of its batched images are complete here.
 
 use proto::ids::{CoreAddress, ObjectId};
 use proto::intent_batches::BATCH_IMAGES_MAX;

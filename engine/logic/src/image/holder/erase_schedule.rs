@@ -1,10 +1,11 @@
-//! When a core overwrites all its free blocks, so that nothing of an erased image is left in them.
+//! Schedules secure erasure: when a core overwrites all its free blocks, so that nothing of an erased image is left in
+//! them.
 //!
 //! An erased image may lie where no slot tells: it was moved, or copied to another node, or a smaller image took its
 //! first block. So every erasure is followed by a *pass*, on every core of the cluster.
 //!
 //! ```text
-//! Done --an erasure--> Waiting --> Passing --> Landing --it was the last pass--> Done
+//! Done --an erasure--> Waiting --> Running --> Flushing --it was the last pass--> Done
 //!                         ^-----------------------'
 //! ```
 //! A pass is the last one if all erased bytes were free when it began, and it has left out no file. Only then does the

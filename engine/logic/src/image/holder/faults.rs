@@ -1,4 +1,4 @@
-//! What wrong bytes, failed reads and failed drives mean for the objects.
+//! How a holder reacts to corrupt chunks, failed reads and failed drives.
 //!
 //! Only wrong bytes free a slot. A claimed object is repaired; of an undecided one, the sender sends the chunks again.
 //!
@@ -137,8 +137,8 @@ impl HolderStage {
         }
     }
 
-    /// What the next start should know of the images, once this one knows its claims. Freeing writes nothing, so it will find bad
-    /// chunks again.
+    /// What the next start should know of the images, once this one knows its claims. Freeing writes nothing, so it
+    /// will find bad chunks again.
     pub fn bookmark(&self) -> Option<Bookmark> {
         let mut images = self.repairs.corrupt.iter().map(|object| object.image);
         let mut corrupt: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();

@@ -19,9 +19,12 @@ use crate::io::limits::{REPAIR_SCAN_MAX, REPAIRS_MAX};
 /// The chunks that are being moved out of a file.
 #[derive(Debug, Default)]
 pub(super) struct ChunkMoves {
-    pub cursor: Option<((FileId, u32), u32)>, // what is drained, and the next block to look at
-    pub in_flight: Vec<(Slot, Timestamp)>,    // the originals, and when each began
-    pub verifying: Vec<Slot>, // copies from before the start, which are being read to free their originals
+    /// What is drained, and the next block to look at.
+    pub cursor: Option<((FileId, u32), u32)>,
+    /// The originals, and when each began.
+    pub in_flight: Vec<(Slot, Timestamp)>,
+    /// Copies from before the start, which are being read to free their originals.
+    pub verifying: Vec<Slot>,
 }
 
 impl ChunkMoves {
@@ -37,7 +40,7 @@ impl ChunkMoves {
 }
 
 impl HolderStage {
-    /// Begins the moves that are due, at the pace of repairs unless a chunk waits for the room.
+    /// Begins the moves that are due, at the pace of repairs unless a chunk waits for the free space.
     pub(super) fn move_chunks(&mut self, cx: &mut Context<'_>) {
         let next = || self.chunks.drives.draining().map(|(file, blocks)| ((file, blocks.end), blocks.start));
         let Some(((file, end), mut block)) = self.moves.cursor.or_else(next) else {

@@ -11,17 +11,27 @@ use crate::image::store::slot::Slot;
 /// What this core has of an object.
 #[derive(Debug, Default)]
 pub(super) struct StoredObject {
-    pub chunks: Vec<StoredChunk>,   // by number, all of them
-    pub claim: LogIndex,            // the record that names this core as holder; 0 while the image is undecided
-    pub is_whole: bool,             // undecided, and that was reported
-    pub is_new_copy: bool,          // claimed, and the leader does not know yet that it is whole
-    pub is_queried: bool,           // its ingest wants to hear when it is whole
-    pub is_batched: bool,           // its ingest tells the leader
-    pub restoring_until: Timestamp, // an operator is sending its chunks
+    /// By number, all of them.
+    pub chunks: Vec<StoredChunk>,
+    /// The record that names this core as holder; 0 while the image is undecided.
+    pub claim: LogIndex,
+    /// Undecided, and that was reported.
+    pub is_whole: bool,
+    /// Claimed, and the leader does not know yet that it is whole.
+    pub is_new_copy: bool,
+    /// Its ingest wants to hear when it is whole.
+    pub is_queried: bool,
+    /// Its ingest tells the leader.
+    pub is_batched: bool,
+    /// An operator is sending its chunks.
+    pub restoring_until: Timestamp,
     pub touched_at: Timestamp,
-    pub ingest: Option<CoreAddress>,  // who sent the last chunk, or asked last
-    pub first_ingest: Option<NodeId>, // who sent the first of several chunks
-    pub reserved_blocks: u64,         // set aside for missing chunks
+    /// Who sent the last chunk, or asked last.
+    pub ingest: Option<CoreAddress>,
+    /// Who sent the first of several chunks.
+    pub first_ingest: Option<NodeId>,
+    /// Set aside for missing chunks.
+    pub reserved_blocks: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +71,8 @@ impl StoredObject {
         self.chunks.iter().all(|chunk| matches!(chunk, StoredChunk::Durable(slot) if drives.is_healthy(slot)))
     }
 
-    /// The number of the chunk to repair next. What a read may settle comes first, and what only has to move comes last.
+    /// The number of the chunk to repair next. What a read may settle comes first, and what only has to move comes
+    /// last.
     pub fn next_to_repair(&self, drives: &Drives) -> Option<u32> {
         let rank = |chunk: &StoredChunk| match chunk {
             _ if chunk.slot().is_some_and(|slot| drives.is_unreadable(&slot)) => Some(1),

@@ -31,7 +31,8 @@ pub(super) struct ChunkRow {
     pub chunk: u32,
     pub file: FileId,
     block: u32,
-    pub claim: LogIndex, // 0 until it is judged
+    /// 0 until it is judged.
+    pub claim: LogIndex,
 }
 
 impl ChunkRow {
@@ -58,10 +59,14 @@ impl ChunkRow {
 #[derive(Debug, Default)]
 pub(super) struct PackedObjects {
     rows: PackedTable<5, 6>,
-    claimed: u64,                                          // objects
-    unclaimed: u64,                                        // rows
-    deferred: SmallMap<RepairPriority, PackedTable<2, 6>>, // claims that need a repair while too many others do
-    deferred_new_copies: u64,                              // those of them that are new copies
+    /// How many objects have a claim.
+    claimed: u64,
+    /// How many rows have none.
+    unclaimed: u64,
+    /// Claims that need a repair while too many others do.
+    deferred: SmallMap<RepairPriority, PackedTable<2, 6>>,
+    /// Those of them that are new copies.
+    deferred_new_copies: u64,
 }
 
 impl PackedObjects {

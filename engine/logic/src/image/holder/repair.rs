@@ -1,4 +1,5 @@
-//! Chunks that a record says are here and that are missing, corrupt, unreadable or on a failed drive.
+//! Repairs the claimed chunks that are missing, corrupt, unreadable or on a failed drive, by fetching them from other
+//! holders.
 //!
 //! ```text
 //! the chunk has a slot -> read again -> right: it stays, or is written to another drive
@@ -275,7 +276,7 @@ impl HolderStage {
         self.begin_due(cx);
     }
 
-    /// Ends the repair of an object if all its chunks are sound.
+    /// Ends the repair of an object if all its chunks are healthy.
     fn finish_if_healthy(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let known = self.objects.get_mut(&object).expect("the caller found it");
         if !known.is_healthy(&self.chunks.drives) {
@@ -383,7 +384,7 @@ impl HolderStage {
     pub fn stranded_after(&self, cx: &Context<'_>, after: ImageId) -> Vec<ObjectId> {
         let following = self.repairs.queue.iter_from(ObjectId { image: after, ..ObjectId::default() });
         let lists_all = cx.view.ring.members().iter().any(|member| !member.up);
-        // One that was supplied stays listed until all its chunks are sound.
+        // One that was supplied stays listed until all its chunks are healthy.
         let is_stranded = |object: &ObjectId| {
             self.repairs.stranded.contains(object)
                 || self.objects[object].restoring_until > Timestamp::ZERO

@@ -1,4 +1,4 @@
-//! Which object is repaired next: the most urgent one whose time has come.
+//! A priority queue of repairs: the next one is the most urgent object whose time has come.
 //!
 //! An object that was taken comes again after a while, until it is removed. Such retries get at most every other turn
 //! while other objects wait, so those that cannot be repaired hold up nobody.

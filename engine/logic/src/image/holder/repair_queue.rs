@@ -1,4 +1,4 @@
-//! The objects that lack chunks, the repairs under way, and what the leader still has to hear of them.
+//! The bookkeeping of repairs: which objects wait, which chunks are being fetched, and what the leader has yet to hear.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,35 +15,54 @@ use crate::io::mutant::sized;
 /// The repairs of one holder: waiting, under way, or not yet reported.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
-    pub queue: RepairQueue,                      // claimed objects that are not sound
-    pub lost: BTreeSet<ObjectId>,                // no other holder has the chunks of these
-    pub new_copies: BTreeSet<ObjectId>,          // of `queue`: new copies that have had no fault
-    pub corrupt: BTreeSet<ObjectId>,             // of `queue`: a chunk read wrong, or not at all
-    pub stranded: BTreeSet<ObjectId>, // of `queue`: neither a drive nor another holder gave a chunk that may be here
-    pub to_replace: BTreeSet<ObjectId>, // of `queue`: there is no room, and the leader is to hear it
-    pub active: BTreeMap<ObjectId, ChunkRepair>, // at most `REPAIRS_MAX`
-    pub unplaced: BTreeSet<ObjectId>, // of `queue`: the last write found free blocks, but not enough in a row
+    /// Claimed objects that are not healthy.
+    pub queue: RepairQueue,
+    /// No other holder has the chunks of these.
+    pub lost: BTreeSet<ObjectId>,
+    /// Of `queue`: new copies that have had no fault.
+    pub new_copies: BTreeSet<ObjectId>,
+    /// Of `queue`: a chunk read wrong, or not at all.
+    pub corrupt: BTreeSet<ObjectId>,
+    /// Of `queue`: neither a drive nor another holder gave a chunk that may be here.
+    pub stranded: BTreeSet<ObjectId>,
+    /// Of `queue`: there is no space, and the leader is to hear it.
+    pub to_replace: BTreeSet<ObjectId>,
+    /// At most `REPAIRS_MAX`.
+    pub active: BTreeMap<ObjectId, ChunkRepair>,
+    /// Of `queue`: the last write found free blocks, but not enough in a row.
+    pub unplaced: BTreeSet<ObjectId>,
     pub throttle: RepairThrottle,
-    continuing: BTreeSet<ObjectId>, // got a chunk, and are next; at most `REPAIRS_MAX`
-    pub default_priority: RepairPriority, // of an object whose claim is not at hand
+    /// Got a chunk, and are next; at most `REPAIRS_MAX`.
+    continuing: BTreeSet<ObjectId>,
+    /// Of an object whose claim is not at hand.
+    pub default_priority: RepairPriority,
     pub done_bytes: u64,
     pub by_request: BTreeMap<RequestId, ObjectId>,
     pub last_request: u64,
-    pub is_loss_report_pending: bool, // the leader was told of lost copies, and has not answered
-    pub copied: BTreeSet<ObjectId>,   // whole since the leader was told last
-    pub copied_request: Option<RequestId>, // the leader was told of new copies, and has not answered
+    /// The leader was told of lost copies, and has not answered.
+    pub is_loss_report_pending: bool,
+    /// Whole since the leader was told last.
+    pub copied: BTreeSet<ObjectId>,
+    /// The leader was told of new copies, and has not answered.
+    pub copied_request: Option<RequestId>,
 }
 
 /// The fetching of one chunk.
 #[derive(Debug)]
 pub(super) struct ChunkRepair {
     pub id: ChunkId,
-    pub is_reading: bool,                  // from this core's drive, which is tried first
-    pub wants_replacement: bool,           // there is no room for what is being fetched
-    pub holders: Option<Vec<CoreAddress>>, // the other ones, once core 0 has answered
-    pub tried: usize,                      // of `holders`, for this chunk
-    pub refused: usize,                    // of these, how many do not have it
-    pub since: Timestamp,                  // of the question, request or write that is under way
+    /// From this core's drive, which is tried first.
+    pub is_reading: bool,
+    /// There is no space for what is being fetched.
+    pub wants_replacement: bool,
+    /// The other ones, once core 0 has answered.
+    pub holders: Option<Vec<CoreAddress>>,
+    /// Of `holders`, for this chunk.
+    pub tried: usize,
+    /// Of these, how many do not have it.
+    pub refused: usize,
+    /// Of the query, request or write that is under way.
+    pub since: Timestamp,
     started_at: Timestamp,
     is_retry: bool,
     bytes: u64,

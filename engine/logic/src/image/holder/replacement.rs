@@ -1,6 +1,7 @@
-//! A holder that has no room to repair its copy yields: it asks the leader to be replaced.
+//! A holder that has no space to repair its copy asks the leader to replace it with another node.
 //!
-//! It stays a holder and keeps its bytes until the new copy is whole, since they may be readable again when the other copies are not.
+//! It stays a holder and keeps its bytes until the new copy is whole, since they may be readable again when the other
+//! copies are not.
 
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Holder, ObjectId};
@@ -19,7 +20,8 @@ impl HolderStage {
         cx.requests.send_untracked(cx.me, LeaderRequest::ChangeHistory(change), cx.out);
     }
 
-    /// Asks for the chunk all the same, unless no node could take this one's place: if no holder has it, a successor is of no use.
+    /// Asks for the chunk all the same, unless no node could take this one's place: if no holder has it, a successor is
+    /// of no use.
     pub(super) fn begin_replacement(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let repair = self.repairs.active.get_mut(&object).expect("the caller found it");
         let holds = |node| node == cx.me.node || repair.holders.iter().flatten().any(|holder| holder.node == node);

@@ -9,7 +9,8 @@ use crate::io::mutant::Mutant;
 /// Core 0 asks for one at a time.
 #[derive(Debug, Default)]
 pub(crate) struct DriveSample {
-    reads: usize, // under way
+    /// Under way.
+    reads: usize,
     has_read: bool,
 }
 

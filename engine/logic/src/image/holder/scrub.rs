@@ -1,7 +1,8 @@
-//! Reads stored chunks again, pass after pass: what reads wrong is repaired while another holder has it.
+//! The scrubber: rereads all stored chunks periodically, so that corruption is repaired while another holder still has
+//! the bytes.
 //!
-//! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
-//! `walk` says which chunks it reads, and in which order.
+//! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus
+//! `OBJECT_COST` for each image. `scrub_order` says which chunks it reads, and in which order.
 
 use std::time::Duration;
 
@@ -31,25 +32,34 @@ const STRETCHED_PERIOD_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// The passes of one core.
 #[derive(Debug)]
 pub(crate) struct ChunkScrubber {
-    period: Duration, // time between the beginnings of two passes, at least; 0 if there are none
+    /// Time between the beginnings of two passes, at least; 0 if there are none.
+    period: Duration,
     /// `period` stretches between these bounds.
     period_min: Duration,
     period_max: Duration,
-    rate_min: u64, // this core's part of `RATE_MIN`
-    next: Now,     // when the next pass begins
+    /// This core's part of `RATE_MIN`.
+    rate_min: u64,
+    /// When the next pass begins.
+    next: Now,
     pass: Option<ScrubPass>,
-    late_duration: Duration, // how long a pass takes, if that is longer than `period`; else 0
-    is_disturbed: bool,      // by faults or a pause, since the last pass ended
-    was_held_up: bool, // the last pass was disturbed and late, so what it read first, or left out, is long unchecked
+    /// How long a pass takes, if that is longer than `period`; else 0.
+    late_duration: Duration,
+    /// By faults or a pause, since the last pass ended.
+    is_disturbed: bool,
+    /// The last pass was disturbed and late, so what it read first, or left out, is long unchecked.
+    was_held_up: bool,
 }
 
 #[derive(Debug)]
 struct ScrubPass {
     scans: DriveScans,
     started_at: Timestamp,
-    total: u64,               // the most work that a whole pass would have been meanwhile
-    rate: u64,                // work per second
-    charged_until: Timestamp, // the work so far was due by then
+    /// The most work that a whole pass would have been meanwhile.
+    total: u64,
+    /// Work per second.
+    rate: u64,
+    /// The work so far was due by then.
+    charged_until: Timestamp,
     sample: RateSample,
 }
 
@@ -57,7 +67,8 @@ struct ScrubPass {
 #[derive(Debug)]
 struct RateSample {
     started_at: Timestamp,
-    total: u64, // the work of a whole pass at that time
+    /// The work of a whole pass at that time.
+    total: u64,
     done: u64,
 }
 
@@ -237,7 +248,8 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
     const TEN_TB: u64 = 10_000_000_000_000;
 
-    /// Runs a pass over 10 TB for a minute from `from`, on a disk that reads so many MiB a tick. Returns the bytes read.
+    /// Runs a pass over 10 TB for a minute from `from`, on a disk that reads so many MiB a tick. Returns the bytes
+    /// read.
     fn minute(scrub: &mut ChunkScrubber, from: Duration, chunks_a_tick: u64) -> u64 {
         let mut read = 0;
         for tick in 0..MINUTE.div_duration_f64(TICK).round() as u32 {

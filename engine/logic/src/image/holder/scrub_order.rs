@@ -1,4 +1,4 @@
-//! The order in which a pass of the scrub reads: each drive by its blocks, in bursts, so that a hard disk rarely seeks.
+//! The order in which a scrub pass reads: each drive by ascending blocks, in bursts, so that a hard disk rarely seeks.
 //!
 //! A pass skips the chunks that were written after it began, or it might never end. So a chunk that moves meanwhile is
 //! checked by the pass or by its move, which reads it, too. The next pass reads the new copy.
@@ -35,9 +35,12 @@ pub(super) enum DriveScans {
 #[derive(Debug)]
 pub(super) struct DriveScan {
     next: BlockPosition,
-    burst_bytes: u64,   // that are left
-    reads: Vec<Slot>,   // under way, ascending
-    refused: Vec<Slot>, // those of `reads` that must begin again
+    /// That are left.
+    burst_bytes: u64,
+    /// Under way, ascending.
+    reads: Vec<Slot>,
+    /// Those of `reads` that must begin again.
+    refused: Vec<Slot>,
     is_done: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the other cores of this node store, and the room in their chunk files. It is up to a second old.
+//! The stored bytes and free space of this node's other cores. The figures are up to a second old.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl SiblingCores {
         siblings
     }
 
-    /// The next core with room for so many bytes. Since each names the next, an ingest tries every one of them once.
+    /// The next core with space for so many bytes. Since each names the next, an ingest tries every one of them once.
     pub fn next_with_space(&self, bytes: u64) -> Option<CoreId> {
         self.others().find(|(_, space)| space.free_bytes >= bytes).map(|(core, _)| core)
     }

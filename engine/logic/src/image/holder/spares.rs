@@ -1,4 +1,5 @@
-//! Further slots of a chunk. They are kept until the one that counts has proved good, because they may be the last copy.
+//! Duplicate copies of a chunk on one core. They are kept until the current copy is verified, because one of them may
+//! be the last intact copy.
 //!
 //! A chunk has one while it is written anew, and after a start that finds it twice: the younger write may be torn.
 
@@ -18,7 +19,8 @@ pub(super) struct Spares {
 }
 
 impl Spares {
-    /// Gives a slot that was found on disk its place; the youngest must come first. Returns the bytes that the object gains.
+    /// Gives a slot that was found on disk its place; the youngest must come first. Returns the bytes that the object
+    /// gains.
     pub fn place(&mut self, chunks: &mut ChunkStore, object: &mut StoredObject, slot: Slot) -> u64 {
         let is_same = |chunk: &StoredChunk| chunk.slot().is_none_or(|other| other.crc64 == slot.crc64);
         match object.chunks.get_mut(slot.chunk as usize) {

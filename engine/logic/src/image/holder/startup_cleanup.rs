@@ -1,11 +1,12 @@
-//! When a core knows its room. Freeing writes nothing, so a start finds chunks of images that are long gone. Until
-//! those are freed again, the core must neither call itself full nor have history evicted.
+//! Tracks the cleanup after a start. Freeing writes nothing, so a start finds chunks of images that are long gone.
+//! Until those are freed again, the core does not know its free space: it must neither call itself full nor have
+//! history evicted.
 
 use std::time::Duration;
 
 use proto::time::Timestamp;
 
-/// The room counts as known when nothing more was freed for this long. A core asks four times meanwhile.
+/// The free space counts as known when nothing more was freed for this long. A core asks four times meanwhile.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// Tracks whether a core has freed the stale chunks that it found at its start.

@@ -1,10 +1,11 @@
-//! How fast a core fetches the chunks that it lacks.
+//! Delay-based congestion control for repairs, in the manner of TCP Vegas: how fast a core fetches the chunks that it
+//! lacks.
 //!
 //! While the cluster accepts no images, enough chunks are under way to keep a disk busy. Otherwise a *window* bounds
 //! them. The quickest chunk from a node shows how long one takes without any queue, and the rest of a chunk's time is
-//! waiting. The window grows or shrinks so that only `QUEUED_WEIGHT` waits, wherever that is. So a long line is filled,
-//! and a busy disk is left to the senders. Cores that fetch at the same time share that weight and the operator's
-//! rates.
+//! waiting. The window grows or shrinks so that only `QUEUED_WEIGHT` waits, wherever that is. So a long network path is
+//! filled, and a busy disk is left to the senders. Cores that fetch at the same time share that weight and the
+//! operator's rates.
 
 use std::time::Duration;
 
@@ -30,12 +31,17 @@ const SILENT_AFTER: Duration = TICK.saturating_mul(2);
 pub(super) struct RepairThrottle {
     pace: RepairPace,
     drives: u64,
-    bytes_per_second: u64,   // the operator's cap for the node; 0 if there is none
-    cap_until: Timestamp,    // the cap allows the next chunk from then on
-    min_rate_due: Timestamp, // the minimum rate demands it from then on
+    /// The operator's cap for the node; 0 if there is none.
+    bytes_per_second: u64,
+    /// The cap allows the next chunk from then on.
+    cap_until: Timestamp,
+    /// The minimum rate demands it from then on.
+    min_rate_due: Timestamp,
     window: u64,
-    base_latency: SmallMap<(Option<NodeId>, u32), Duration>, // by source, and the logarithm of the weight
-    paused_until: Timestamp, // a window of less than a chunk is kept by resting until then
+    /// By source, and the logarithm of the weight.
+    base_latency: SmallMap<(Option<NodeId>, u32), Duration>,
+    /// A window of less than a chunk is kept by resting until then.
+    paused_until: Timestamp,
     is_paused: bool,
 }
 
@@ -44,7 +50,7 @@ impl RepairThrottle {
         RepairThrottle { bytes_per_second, drives: drives as u64, ..RepairThrottle::default() }
     }
 
-    /// The next repair measures anew, since lines and disks change.
+    /// The next repair measures anew, since networks and disks change.
     pub fn set_pace(&mut self, pace: RepairPace) {
         if pace.cores == 0 {
             self.base_latency.clear();
@@ -100,8 +106,8 @@ impl RepairThrottle {
         }
     }
 
-    /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an image would meet
-    /// several.
+    /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an
+    /// image would meet several.
     pub fn take_resumed(&mut self, now: Timestamp) -> bool {
         let has_resumed = self.is_paused && now >= self.paused_until;
         self.is_paused &= !has_resumed;
@@ -143,8 +149,8 @@ mod tests {
         Timestamp::from_micros(micros)
     }
 
-    /// Fetches chunks over a network, through a disk that does 200 MiB a second. After ten seconds, senders put a queue of
-    /// `busy_us` before that disk. Returns MiB a second and the longest wait behind other chunks, for the next ten.
+    /// Fetches chunks over a network, through a disk that does 200 MiB a second. After ten seconds, senders put a queue
+    /// of `busy_us` before that disk. Returns MiB a second and the longest wait behind other chunks, for the next ten.
     fn fetch(pace: RepairPace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
         let mut throttle = RepairThrottle { pace, ..RepairThrottle::new(cap, 1) };
         let mut in_flight: Vec<(u64, u64)> = Vec::new();

@@ -1,5 +1,5 @@
-//! Which waiting uploads repeat their request and ask their holders. If all did, a backlog would fill the network with
-//! that.
+//! Retransmission control: which waiting uploads resend their request and query their holders. If all did, a backlog
+//! would fill the network with retransmissions.
 //!
 //! A connection's images are accepted in order, so only those at its front repeat, once they have waited there for a
 //! second. If that gets one accepted, something was lost, and probably for its followers, too: two of them repeat at
@@ -25,15 +25,18 @@ use crate::io::mutant::Mutant;
 /// Chooses the waiting uploads that retransmit their requests.
 #[derive(Debug, Default)]
 pub(super) struct Retransmits {
-    earned: BTreeMap<ConnId, usize>, // since the last tick
+    /// Since the last tick.
+    earned: BTreeMap<ConnId, usize>,
     flowing_until: Timestamp,
-    next_at: Timestamp, // until then, it repeats only what was earned while images flow
+    /// Until then, it repeats only what was earned while images flow.
+    next_at: Timestamp,
 }
 
 /// What orders an upload among the others.
 #[derive(Clone, Copy, Debug)]
 struct UploadOrder {
-    before: Option<usize>, // the position of the upload that it waits for
+    /// The position of the upload that it waits for.
+    before: Option<usize>,
     is_senders_turn: bool,
 }
 

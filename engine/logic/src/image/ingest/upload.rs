@@ -1,4 +1,4 @@
-//! One image on its way through an ingest: its holders, and what its sender is told.
+//! The state machine of one upload at its ingest: its replicas, their progress, and the replies to its sender.
 //!
 //! ```text
 //!   Begin --> Receiving <--- all holders have said what they have --- Resuming <-- Begin that resumes
@@ -37,22 +37,33 @@ use crate::io::requests::LeaderCallPurpose;
 pub(super) struct IngestUpload {
     pub quota_owner: QuotaOwner,
     pub conn: ConnId,
-    pub displaced: Vec<ConnId>, // they announced the same image before; the newest ones hear its outcome, too
+    /// They announced the same image before; the newest ones hear its outcome, too.
+    pub displaced: Vec<ConnId>,
     pub begin: Begin,
-    pub request: RequestId, // to the leader
+    /// To the leader.
+    pub request: RequestId,
     pub started_at: Timestamp,
-    pub sender_turn_since: Timestamp, // since when it is the client's turn to send
-    pub retransmitted_at: Timestamp,  // when it began, or last repeated
-    pub quiet_at: Option<Timestamp>,  // the last tick at which it was not at the front of its connection
+    /// Since when it is the client's turn to send.
+    pub sender_turn_since: Timestamp,
+    /// When it began, or last repeated.
+    pub retransmitted_at: Timestamp,
+    /// The last tick at which it was not at the front of its connection.
+    pub quiet_at: Option<Timestamp>,
     phase: UploadPhase,
     placement: ImagePlacement,
     replicas: Vec<Replica>,
-    full_cores: Vec<CoreAddress>, // cores without room, on nodes that may have some
-    received_end: u64,            // what the client has sent in order
-    reported_end: u64,            // what the client was told is stored
-    reported_at: Timestamp,       // when it last got a `Progress`
-    is_batched: bool,             // its holders report here, and not to the leader
-    hedged: Option<NodeId>,       // no target any more, but it still tells the leader when it has the bytes
+    /// Cores without space, on nodes that may have some.
+    full_cores: Vec<CoreAddress>,
+    /// What the client has sent in order.
+    received_end: u64,
+    /// What the client was told is stored.
+    reported_end: u64,
+    /// When it last got a `Progress`.
+    reported_at: Timestamp,
+    /// Its holders report here, and not to the leader.
+    is_batched: bool,
+    /// No target any more, but it still tells the leader when it has the bytes.
+    hedged: Option<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,13 +88,19 @@ pub(crate) struct StoreProgress {
 #[derive(Debug)]
 struct Replica {
     address: CoreAddress,
-    planned: CoreAddress, // by the ring; another core of its node may stand in for it
+    /// By the ring; another core of its node may stand in for it.
+    planned: CoreAddress,
     stored_end: u64,
-    last_activity: Timestamp,        // when something was last sent to it or heard of it
-    queried_at: Option<Timestamp>,   // since when it owes an answer
-    unconfirmed_since: Timestamp,    // since when it lacks bytes that were sent, and has confirmed none
-    was_queried: bool,               // it was asked, so it says when all bytes are on its disk
-    completed_at: Option<Timestamp>, // when it did
+    /// When something was last sent to it or heard of it.
+    last_activity: Timestamp,
+    /// Since when it owes an answer.
+    queried_at: Option<Timestamp>,
+    /// Since when it lacks bytes that were sent, and has confirmed none.
+    unconfirmed_since: Timestamp,
+    /// It was asked, so it says when all bytes are on its disk.
+    was_queried: bool,
+    /// When it did.
+    completed_at: Option<Timestamp>,
 }
 
 impl Replica {
@@ -224,7 +241,7 @@ impl IngestUpload {
             replica.unconfirmed_since = cx.now.mono;
         }
         replica.stored_end = if is_reply { stored_end } else { replica.stored_end.max(stored_end) };
-        // On a long or slow line, an answer may be older than the last chunks that were sent.
+        // On a long or slow path, an answer may be older than the last chunks that were sent.
         let is_overdue = is_reply && replica.waited(cx, replica.unconfirmed_since) >= RETRANSMIT_TIMEOUT;
         if let UploadPhase::Resuming { first_ingest: known } = &mut self.phase {
             *known = known.or(first_ingest.filter(|_| stored_end > 0));
@@ -240,8 +257,8 @@ impl IngestUpload {
         self.report_progress(cx);
     }
 
-    /// A holder will not store the bytes, and may name another core of its node that has room. Returns the refusal with
-    /// which the upload ends here, if it does.
+    /// A holder will not store the bytes, and may name another core of its node that has space. Returns the refusal
+    /// with which the upload ends here, if it does.
     pub fn on_refused(
         &mut self,
         cx: &mut Context<'_>,
@@ -290,7 +307,7 @@ impl IngestUpload {
             cx.lanes.on_advanced(replica.address, self.started_at);
         }
         if let Some(node) = self.hedged {
-            // So a holder that stays late, as behind a crowded line, does not have every image written once more.
+            // So a holder that stays late, as behind a congested uplink, does not have every image written once more.
             hedging.on_accepted(node, cx.now.mono - self.started_at);
         }
     }
@@ -385,7 +402,7 @@ impl IngestUpload {
         }
     }
 
-    /// Gives a holder a rival if the image waits for it alone, and for far too long.
+    /// Hedges the write to a holder if the image waits for it alone, and for far too long.
     pub fn hedge_if_late(&mut self, cx: &mut Context<'_>, hedging: &HedgePolicy) {
         if !self.is_sent() || self.is_resuming() || self.hedged.is_some() {
             return;
@@ -542,7 +559,7 @@ impl IngestUpload {
             cx.lanes.suspect(lost, Suspicion::Unavailable, cx.now);
         }
         let Some(address) = self.selector(cx).next_holder() else {
-            // The next look asks those again that had no room.
+            // The next look asks those again that had no space.
             self.placement.full.clear();
             self.full_cores.clear();
             return false;
@@ -551,7 +568,7 @@ impl IngestUpload {
         true
     }
 
-    /// Puts another core of the same node in the place of one without room. Returns false if that one was tried
+    /// Puts another core of the same node in the place of one without space. Returns false if that one was tried
     /// already.
     fn try_core(&mut self, cx: &mut Context<'_>, position: usize, core: CoreId) -> bool {
         let Replica { address, planned, .. } = self.replicas[position];

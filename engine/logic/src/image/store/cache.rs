@@ -1,4 +1,4 @@
-//! Recent chunks in memory, so that a connected receiver and the next holder are served without reading the disk.
+//! A FIFO cache of recent chunks, so that a connected receiver and the next holder are served without reading the disk.
 //!
 //! First in, first out: an image is wanted soon after it came, or much later. Each entry has one hold on its buffer.
 //! Entries also expire: nothing tells a core when an image that it only fetched was received.
@@ -16,10 +16,13 @@ use crate::io::limits::CACHE_TTL;
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
 pub struct ChunkCache {
-    chunks: BTreeMap<(ObjectId, u64), (u64, Body)>, // (object, offset) -> (age, body)
-    ages: BTreeMap<u64, (ObjectId, u64, Timestamp)>, // the same entries and when they came, oldest first
+    /// By object and offset, each with its age.
+    chunks: BTreeMap<(ObjectId, u64), (u64, Body)>,
+    /// The same entries and when they came, oldest first.
+    ages: BTreeMap<u64, (ObjectId, u64, Timestamp)>,
     next_age: u64,
-    bytes: u64, // sum over `chunks`
+    /// Sum over `chunks`.
+    bytes: u64,
     bytes_max: u64,
 }
 

@@ -1,13 +1,12 @@
-//! Chunks on their way to disk and back.
+//! Reads and writes chunks: queues and groups the writes, pins extents while they are read, and verifies what was read.
 //!
 //! ```text
 //! write:  waiting -> one durable write of slot and payload
 //! read:   pinned extent -> checked against its slot -> whoever asked
 //! ```
-//! Large chunks are written at once. Small ones that arrive while others are being written wait, and go out together: a flush of
-//! the disk costs the same for one and for many.
-//! A freed extent that is being read is given back only afterwards. One of a write under way cannot be freed: its owner
-//! learns of its end from `on_written`.
+//! Large chunks are written at once. Small ones that arrive while others are being written wait, and go out together: a
+//! flush of the disk costs the same for one and for many. A freed extent that is being read is given back only
+//! afterwards. One of a write under way cannot be freed: its owner learns of its end from `on_written`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -94,17 +93,21 @@ pub(crate) enum ChunkReadError {
 pub(crate) struct ChunkStore {
     pub drives: Drives,
     cache: ChunkCache,
-    waiting: VecDeque<(ChunkId, Body)>, // for their turn, or for a file with room
+    /// For their turn, or for a file with space.
+    waiting: VecDeque<(ChunkId, Body)>,
     writing: BTreeMap<Ticket, Vec<(ChunkId, Slot)>>,
-    small_writes: usize, // of `writing`
+    /// Of `writing`.
+    small_writes: usize,
     reads: BTreeMap<Ticket, (Slot, ReadPurpose)>,
-    pins: BTreeMap<(FileId, u32), ExtentPin>, // by first block of the extent
+    /// By first block of the extent.
+    pins: BTreeMap<(FileId, u32), ExtentPin>,
 }
 
 #[derive(Debug, Default)]
 struct ExtentPin {
     readers: u32,
-    pending_free: Option<Extent>, // freed while being read
+    /// Freed while being read.
+    pending_free: Option<Extent>,
 }
 
 impl ChunkStore {
@@ -125,8 +128,8 @@ impl ChunkStore {
         self.waiting.len() < WAITING_CHUNKS_MAX
     }
 
-    /// Stores a chunk with the next turn, and keeps it in the cache; takes over the hold of `body`. `on_written` tells when it
-    /// is durable.
+    /// Stores a chunk with the next turn, and keeps it in the cache; takes over the hold of `body`. `on_written` tells
+    /// when it is durable.
     pub fn write(&mut self, id: ChunkId, body: Body) {
         assert!(self.waiting.len() < WAITING_CHUNKS_MAX, "the caller asks can_write");
         self.waiting.push_back((id, body));
@@ -318,7 +321,7 @@ impl ChunkStore {
         self.cache.bytes_max()
     }
 
-    /// Chunks that wait for a file with room.
+    /// Chunks that wait for a file with space.
     pub fn waiting(&self) -> u64 {
         self.waiting.len() as u64
     }
@@ -339,8 +342,8 @@ impl ChunkStore {
         }
     }
 
-    /// Chunks that wait for a file that cannot be made now. Smaller ones may still have room. While a file is drained, only its own
-    /// chunks give up, and not while one of them is about to make room.
+    /// Chunks that wait for a file that cannot be made now. Smaller ones may still have space. While a file is drained,
+    /// only its own chunks give up, and not while one of them is about to make room.
     pub fn take_unplaceable(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
         if self.writing.values().flatten().any(|(id, _)| is_moved(*id)) {
             return Vec::new();
@@ -373,7 +376,7 @@ impl ChunkStore {
             }
             !is_next
         });
-        // If there is no room for all of them in a row, there may be some for fewer.
+        // If there is no space for all of them in a row, there may be some for fewer.
         while !small.is_empty() && !self.start(cx, &small) {
             for chunk in small.split_off(small.len() / 2).into_iter().rev() {
                 waiting.push_front(chunk);
@@ -382,7 +385,7 @@ impl ChunkStore {
         self.waiting = waiting;
     }
 
-    /// Writes chunks next to each other. Returns false if no open file has room.
+    /// Writes chunks next to each other. Returns false if no open file has space.
     fn start(&mut self, cx: &mut Context<'_>, chunks: &[(ChunkId, Body)]) -> bool {
         let blocks = chunks.iter().map(|(_, body)| blocks_for(body.length)).sum();
         let Some(extent) = self.drives.allocate(blocks, blocks_for(chunks[0].1.length) <= SMALL_CHUNK_BLOCKS) else {

@@ -1,4 +1,4 @@
-//! Joins the gaps of a full store, so that large chunks find room in a row.
+//! Defragments a full store, so that large chunks find contiguous free blocks.
 //!
 //! Each joined gap costs moving the chunks around it. So a core joins only as many as the images need that arrive. The
 //! first large image after many small ones hears "busy" meanwhile.
@@ -28,7 +28,8 @@ const SURE_PARTS: u64 = 8;
 /// The largest images that a core was offered lately.
 #[derive(Debug, Default)]
 pub(super) struct RecentDemand {
-    bytes: [u64; 2], // in this period, and in the one before
+    /// In this period, and in the one before.
+    bytes: [u64; 2],
     ticks: u64,
 }
 
@@ -44,14 +45,14 @@ impl RecentDemand {
         }
     }
 
-    /// Room for two of them.
+    /// Free space for two of them.
     pub fn wanted_chunks(&self) -> u64 {
         WANTED_CHUNKS_MIN.max(2 * self.bytes[0].max(self.bytes[1]).div_ceil(CHUNK_BYTES_MAX as u64))
     }
 }
 
 impl DriveSpace {
-    /// Time passes. If the core lacks room in a row, empties the stretch with the most small gaps.
+    /// Time passes. If the core lacks space in a row, empties the stretch with the most small gaps.
     pub(super) fn defragment(&mut self, is_wanted: bool) {
         if !is_wanted {
             self.defrag = DefragAttempts::default();

@@ -1,4 +1,4 @@
-//! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
+//! One core's state for one drive. `drives` chooses among the drives, and `faults` handles those that fail.
 
 use std::time::Duration;
 
@@ -27,8 +27,10 @@ impl StoreDrive {
 #[derive(Debug, Default)]
 pub(super) struct DriveHealth {
     pub is_retired: bool,
-    pub is_given_up: bool, // a chunk was, and no read has succeeded since
-    pub unreadable: usize, // chunks
+    /// A chunk was given up, and no read has succeeded since.
+    pub is_given_up: bool,
+    /// How many of its chunks are unreadable.
+    pub unreadable: usize,
     pub probe: Option<DriveProbe>,
     pub rescan: Option<Rescan>,
 }
@@ -37,7 +39,8 @@ pub(super) struct DriveHealth {
 #[derive(Debug)]
 pub(super) struct UnreadableChunk {
     pub extent: Extent,
-    pub is_given_up: bool, // if the next read fails, too
+    /// If the next read fails, too.
+    pub is_given_up: bool,
 }
 
 /// Reads a drive's chunks in batches, for as long as each batch has a failure.
@@ -45,20 +48,26 @@ pub(super) struct UnreadableChunk {
 pub(super) struct DriveProbe {
     pub file: FileId,
     pub block: u32,
-    pub reads: usize,  // under way
-    pub is_over: bool, // no read has failed since the last batch began
+    /// Under way.
+    pub reads: usize,
+    /// No read has failed since the last batch began.
+    pub is_over: bool,
 }
 
 /// Some files of the drive have not been read.
 #[derive(Debug, Default)]
 pub(super) struct Rescan {
     pub is_listed: bool,
-    pub due_at: Option<Timestamp>, // `None` during a scan
+    /// `None` during a scan.
+    pub due_at: Option<Timestamp>,
     pub wait: Duration,
     pub give_up: GiveUpState,
-    pub is_loading: bool,                  // none has failed: the start left them for later
-    pub is_incomplete: bool,               // none has failed: some are absent
-    pub complete_since: Option<Timestamp>, // since when the core has lacked nothing all the same
+    /// None has failed: the start left them for later.
+    pub is_loading: bool,
+    /// None has failed: some are absent.
+    pub is_incomplete: bool,
+    /// Since when the core has lacked nothing all the same.
+    pub complete_since: Option<Timestamp>,
 }
 
 /// How far an operator's order to give up these files is carried out.

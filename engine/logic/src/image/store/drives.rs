@@ -1,5 +1,5 @@
-//! Which drive gets a chunk: the one with the fewest blocks being written, and equal ones in turn. So a slow drive gets less, and a
-//! full or failed one is passed over.
+//! Balances chunks over a core's drives: the one with the fewest blocks being written gets the next chunk, and equal
+//! ones take turns. So a slow drive gets less, and a full or failed one is skipped.
 //!
 //! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
 
@@ -23,12 +23,16 @@ use crate::io::start::{ChunkFileIndex, DriveInfo};
 /// Free and used space of one core's store.
 #[derive(Debug)]
 pub(crate) struct Drives {
-    pub(super) drives: Vec<StoreDrive>, // ascending, at least one
-    rotation: Vec<usize>,               // places in `drives`; the one that got a chunk last is at the end
+    /// Ascending, at least one.
+    pub(super) drives: Vec<StoreDrive>,
+    /// Places in `drives`; the one that got a chunk last is at the end.
+    rotation: Vec<usize>,
     pub(super) next_birth: u64,
-    reserved_blocks: u64, // to uploads begun, not yet allocated
+    /// To uploads begun, not yet allocated.
+    reserved_blocks: u64,
     demand: RecentDemand,
-    pub(super) unreadable: BTreeMap<ObjectId, Vec<UnreadableChunk>>, // the chunks whose last read failed
+    /// The chunks whose last read failed.
+    pub(super) unreadable: BTreeMap<ObjectId, Vec<UnreadableChunk>>,
 }
 
 impl Drives {
@@ -134,7 +138,7 @@ impl Drives {
         self.available_blocks().saturating_mul(BLOCK_BYTES as u64)
     }
 
-    /// The largest image that fits into that room, perhaps after "busy".
+    /// The largest image that fits into that free space, perhaps after "busy".
     pub fn largest_image_bytes(&self) -> u64 {
         self.largest_with(self.healthy().map(DriveSpace::chunks_after_defrag).sum::<u64>().max(self.available_chunks()))
     }
@@ -174,7 +178,7 @@ impl Drives {
         self.drives.iter().map(|drive| drive.space.file_count()).sum()
     }
 
-    /// What each drive holds, and its room.
+    /// What each drive holds, and its free space.
     pub fn statuses(&self) -> Vec<DriveStatus> {
         let status = |StoreDrive { path, space, faults, .. }: &StoreDrive| DriveStatus {
             path: path.clone(),
@@ -188,7 +192,7 @@ impl Drives {
         self.drives.iter().map(status).collect()
     }
 
-    /// Of the room on each drive, what lies in the files that exist.
+    /// Of the free space on each drive, what lies in the files that exist.
     pub fn free_bytes(&self) -> Vec<u64> {
         let free_blocks = |drive: &StoreDrive| {
             if drive.faults.takes_writes() { drive.space.free_blocks.min(drive.space.available_blocks()) } else { 0 }
@@ -201,7 +205,8 @@ impl Drives {
         self.drives[0].space.reserve()
     }
 
-    /// Whether another core could use a file. If a drive has room for none, this core then gives up those that it can spare.
+    /// Whether another core could use a file. If a drive has space for none, this core then gives up those that it can
+    /// spare.
     pub fn share_files(&mut self, is_sharing: bool) {
         for drive in &mut self.drives {
             drive.space.maintenance.is_sharing = is_sharing;
@@ -267,7 +272,7 @@ impl Drives {
         !self.writable().any(|space| space.overwriter.has_refused())
     }
 
-    /// The free blocks to overwrite now. Ask until there are none. A chunk that finds no room gets its answer first.
+    /// The free blocks to overwrite now. Ask until there are none. A chunk that finds no space gets its answer first.
     pub fn take_overwrite(&mut self, now: Timestamp) -> Option<Vec<Extent>> {
         if self.writable().all(DriveSpace::lacks_space) {
             return None;
@@ -338,7 +343,7 @@ impl Drives {
         }
     }
 
-    /// Room for new files on a drive now.
+    /// Free space for new files on a drive now.
     pub fn on_free_space(&mut self, drive: DriveId, free_space: FilesystemSpace) {
         let at = self.index_of(drive);
         self.drives[at].space.on_free_space(free_space);
@@ -387,7 +392,7 @@ mod tests {
     use super::*;
     use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, TABLE_BYTES};
 
-    /// Drives 0 and 5, with room for so many files.
+    /// Drives 0 and 5, with space for so many files.
     fn drives(files: Vec<ChunkFileIndex>, spaces: [u64; 2]) -> (Drives, Vec<Slot>) {
         let start = |(drive, files): (u64, u64)| DriveInfo {
             drive: DriveId(drive),

@@ -1,4 +1,4 @@
-//! What fails on each drive, and when it is tried again.
+//! Tracks the failures of each drive, and schedules the retries.
 //!
 //! ```text
 //! a read fails            the chunk is unreadable until a read succeeds, or it is freed. The drive's other chunks are probed

@@ -1,4 +1,4 @@
-//! The free blocks of one chunk file.
+//! A first-fit allocator for the blocks of one chunk file.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,12 +11,18 @@ use crate::io::events::Extent;
 pub(super) struct FileAllocator {
     pub signature: u64,
     pub state: ChunkFileState,
-    free: BTreeMap<u32, u32>, // first block -> blocks; no two touch
-    pub free_blocks: u32,     // sum over `free`
-    pub free_chunks: u32,     // how many of the largest chunks fit into `free`
-    pub live_blocks: u32,     // what is neither free nor live is being written
-    pub run_blocks: u32,      // the longest in `free`, while it is closed
-    pub drained_to: u32,      // `live_blocks` after its chunks were last moved
+    /// First block -> blocks; no two touch.
+    free: BTreeMap<u32, u32>,
+    /// Sum over `free`.
+    pub free_blocks: u32,
+    /// How many of the largest chunks fit into `free`.
+    pub free_chunks: u32,
+    /// What is neither free nor live is being written.
+    pub live_blocks: u32,
+    /// The longest in `free`, while it is closed.
+    pub run_blocks: u32,
+    /// `live_blocks` after its chunks were last moved.
+    pub drained_to: u32,
 }
 
 /// See `space`.

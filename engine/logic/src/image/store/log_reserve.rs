@@ -1,4 +1,5 @@
-//! Gives the room of chunk files in the data directory back to the log, the snapshots and the gateway.
+//! Gives space in the data directory back to the log, the snapshots and the gateway, by emptying and removing chunk
+//! files.
 //!
 //! ```text
 //! the reserve is short -> the emptiest file takes no chunks -> they move, to any drive -> it is empty: removed
@@ -11,7 +12,7 @@ use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::maintenance::CHECK_TICKS;
 use crate::image::store::space::{DriveRole, DriveSpace, FileAction};
 
-/// The room that a core needs to do without a file, since not every gap fits a chunk.
+/// The free space that a core needs to do without a file, since not every gap fits a chunk.
 const RECLAIM_BLOCKS: u64 = FILE_BLOCKS as u64 / 4 * 5;
 /// A file that could not be emptied is replaced by another one within so many ticks.
 const RETRY_TICKS: u64 = 5 * CHECK_TICKS;
@@ -35,7 +36,7 @@ impl DriveSpace {
         }
     }
 
-    /// Time passes. The other drives have room for `elsewhere` blocks, and uploads were promised `reserved`.
+    /// Time passes. The other drives have space for `elsewhere` blocks, and uploads were promised `reserved`.
     pub(super) fn reclaim_for_log(&mut self, elsewhere: u64, reserved: u64) {
         if self.maintenance.draining.is_some() || self.maintenance.is_removing {
             return;

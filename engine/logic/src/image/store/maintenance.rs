@@ -1,5 +1,5 @@
-//! What a drive does about its files in the background: it removes empty ones, gives old ones a list, and chooses one to drain when
-//! room is short. The chunks of that one go into the gaps of the others, so no file is kept in reserve for that.
+//! Background maintenance of one drive's files: removes empty ones, converts old slot tables to lists, and picks a file
+//! to compact when space is short. Its chunks go into the gaps of the others, so no file is kept in reserve.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,5 @@
-//! Which free blocks of one drive may still have the bytes of an image, and which of them are overwritten next.
+//! Overwrites the free blocks of one drive after an erasure: tracks which may still hold image bytes, and chooses the
+//! next batch.
 //!
 //! ```text
 //! something in a file is freed --> stale --a pass begins--> due --> visited: all its free blocks are overwritten
@@ -135,7 +136,7 @@ impl Overwriter {
         std::mem::take(&mut self.in_flight)
     }
 
-    /// Lends the free blocks of a stretch while the batch has room. Returns the first block that is left.
+    /// Lends the free blocks of a stretch while the batch has space. Returns the first block that is left.
     fn gather(&mut self, id: FileId, file: &FileAllocator, range: Range<u32>) -> u32 {
         // Stretches may overlap, and come in ascending order.
         let mut block = match self.in_flight.last() {

@@ -1,5 +1,5 @@
-//! A slot says that an extent is in use, by which chunk, and what its bytes are. It lies in front of the chunk, in its header
-//! sector, and once the file is closed in its table, too.
+//! A slot says that an extent is in use, by which chunk, and what its bytes are. It lies in front of the chunk, in its
+//! header sector, and once the file is closed in its table, too.
 //!
 //! ```text
 //! 0  magic "SLT2"   4 slot crc32      8 session          16 sequence
@@ -7,9 +7,9 @@
 //! 48 block          52 blocks         56 crc32           60 file (low 32)
 //! 64 crc64          72 birth          80 signature       88.. zero
 //! ```
-//! All little-endian; the CRC is over all bytes from 8 on. `birth` grows with every slot a store writes, so of two slots
-//! whose extents overlap the younger one tells the truth; it is never above `POSITION_MAX`. File and block bind a slot to its place. The signature is a secret of its file:
-//! bytes of an image that look like a slot do not have it.
+//! All little-endian; the CRC is over all bytes from 8 on. `birth` grows with every slot a store writes, so of two
+//! slots whose extents overlap the younger one tells the truth; it is never above `POSITION_MAX`. File and block bind a
+//! slot to its place. The signature is a secret of its file: bytes of an image that look like a slot do not have it.
 
 use proto::checksum::crc32;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
@@ -131,8 +131,8 @@ pub fn table_of(slots: impl Iterator<Item = Slot>, signature: u64) -> Vec<u8> {
     table
 }
 
-/// How many slots of the table of `file` hold something that can be neither read nor believed. What they spoke of, the node
-/// lacks, and takes from other holders.
+/// How many slots of the table of `file` hold something that can be neither read nor believed. What they spoke of, the
+/// node lacks, and takes from other holders.
 pub fn damaged_slots(table: &[u8], file: FileId, signature: u64) -> usize {
     let slots = table.chunks_exact(SLOT_BYTES).take(FILE_BLOCKS as usize).enumerate();
     let is_damaged = |&(block, bytes): &(usize, &[u8])| {

@@ -1,4 +1,4 @@
-//! The slots of the durable chunks on one drive, packed by their place.
+//! The in-memory index of the durable chunks on one drive, by file and block.
 
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;

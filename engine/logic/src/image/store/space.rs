@@ -1,13 +1,14 @@
-//! Which blocks of the chunk files on one drive are free, and which files take new chunks.
+//! Space allocation on one drive: which blocks of its chunk files are free, and which files take new chunks.
 //!
 //! ```text
 //! Closed --Open--> Opening --> Open --another file is open--> Retiring --its writes are done: Close--> Closing --> Closed
 //! ```
-//! A chunk carries its slot, so nothing else must be written for it. The slots of a closed file are in its table, too, and a
-//! start reads only that. Freeing writes nothing: what was freed is found again at a start, and the log says that nobody needs
-//! it.
+//! A chunk carries its slot, so nothing else must be written for it. The slots of a closed file are in its table, too,
+//! and a start reads only that. Freeing writes nothing: what was freed is found again at a start, and the log says that
+//! nobody needs it.
 //!
-//! Large chunks are taken from the beginning of a file and small ones from its end, so that they leave each other room.
+//! Large chunks are taken from the beginning of a file and small ones from its end, so that they leave each other
+//! space.
 
 use proto::time::Timestamp;
 
@@ -26,9 +27,10 @@ use crate::io::start::ChunkFileIndex;
 
 /// With fewer free blocks in the open files the next one is made ready.
 const SPARE_BLOCKS: u32 = FILE_BLOCKS / 4;
-/// The same once chunks had to wait for a new file, until an old one is opened again. Making a file takes many steps on a busy disk.
+/// The same once chunks had to wait for a new file, until an old one is opened again. Making a file takes many steps on
+/// a busy disk.
 const SPARE_BLOCKS_GROWING: u32 = FILE_BLOCKS / 8 * 7;
-/// A closed file with fewer free blocks is opened again only if there is no other room.
+/// A closed file with fewer free blocks is opened again only if there is no other space.
 const WORTH_OPENING_BLOCKS: u32 = FILE_BLOCKS / 8;
 /// Files that take new chunks. A start reads them completely.
 pub(super) const OPEN_FILES_MAX: usize = 2;
@@ -54,16 +56,21 @@ type Ranking = BTreeSet<(u32, Reverse<FileId>)>;
 #[derive(Debug, Default)]
 pub(super) struct FileMaintenance {
     pub writes_lists: bool,
-    pub unlisted: BTreeSet<FileId>, // they were last closed with a whole table
+    /// They were last closed with a whole table.
+    pub unlisted: BTreeSet<FileId>,
     pub draining: Option<Draining>,
-    pub leaving: Option<FileId>, // see `shedding`
+    /// See `log_reserve`.
+    pub leaving: Option<FileId>,
     pub is_removing: bool,
     pub listing: Option<FileId>,
-    pub may_list: bool, // one in each tick
+    /// One in each tick.
+    pub may_list: bool,
     pub ticks: u64,
-    pub empty_min: usize, // the fewest empty files at the recent looks
+    /// The fewest empty files at the recent looks.
+    pub empty_min: usize,
     pub removable: usize,
-    pub is_sharing: bool, // another core could use a file
+    /// Another core could use a file.
+    pub is_sharing: bool,
 }
 
 /// Chunks that are to be moved.
@@ -80,7 +87,8 @@ pub struct Draining {
 /// How the attempts of `defrag` have gone.
 #[derive(Debug, Default)]
 pub(super) struct DefragAttempts {
-    pub last: Option<(u64, u64)>, // `free_blocks` and `free_chunks` before the last one
+    /// `free_blocks` and `free_chunks` before the last one.
+    pub last: Option<(u64, u64)>,
     pub failures: u8,
 }
 
@@ -98,30 +106,46 @@ pub(crate) enum DriveRole {
 pub struct DriveSpace {
     pub(super) files: BTreeMap<FileId, FileAllocator>,
     slots: SlotIndex,
-    pub(super) by_free: Ranking, // the closed files by their free blocks,
-    by_run: Ranking,             // and by the most in a row
+    /// The closed files by their free blocks.
+    pub(super) by_free: Ranking,
+    /// The closed files by their longest run of free blocks.
+    by_run: Ranking,
     pub(super) maintenance: FileMaintenance,
     pub(super) defrag: DefragAttempts,
     pub(super) overwriter: Overwriter,
-    closing: usize,                        // files
-    pub(super) active: Vec<FileId>,        // neither closed nor closing
-    is_preparing: bool,                    // a file is being made or opened
-    spare_blocks: u32,                     // `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`
-    pub(super) needed_blocks: u32, // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
-    pub(super) is_stuck: bool,     // for what is lacking there is no other file to open, and none can be made
-    pub(super) refused: Option<DiskError>, // why the last creation failed; cleared when it may do better
+    /// How many files are being closed.
+    closing: usize,
+    /// Neither closed nor closing.
+    pub(super) active: Vec<FileId>,
+    /// A file is being made or opened.
+    is_preparing: bool,
+    /// `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`.
+    spare_blocks: u32,
+    /// Blocks in a row that no open file has, the fewest asked for; 0 if nothing waits.
+    pub(super) needed_blocks: u32,
+    /// For what is lacking there is no other file to open, and none can be made.
+    pub(super) is_stuck: bool,
+    /// Why the last creation failed; cleared when it may do better.
+    pub(super) refused: Option<DiskError>,
     next_file: u64,
     next_birth: u64,
     pub(super) filesystem: FilesystemSpace,
     reserve_bytes: u64,
     pub(super) role: DriveRole,
-    pub(super) log_growth_bytes: u64, // what log and snapshots may come to take beside what they have
-    pub(super) free_blocks: u64,      // over all files
-    pub(super) free_chunks: u64,      // the same
-    pub(super) unallocated: BTreeSet<FileId>, // closed; they take no chunks until the disk has room for their holes
-    unallocated_blocks: u64,          // their part of `free_blocks`
-    writing_blocks: u64,              // allocated, and neither written nor given back
-    image_bytes: u64,                 // payload of the written ones
+    /// What log and snapshots may come to take beside what they have.
+    pub(super) log_growth_bytes: u64,
+    /// Over all files.
+    pub(super) free_blocks: u64,
+    /// Over all files.
+    pub(super) free_chunks: u64,
+    /// Closed; they take no chunks until the disk has space for their holes.
+    pub(super) unallocated: BTreeSet<FileId>,
+    /// Their part of `free_blocks`.
+    unallocated_blocks: u64,
+    /// Allocated, and neither written nor given back.
+    writing_blocks: u64,
+    /// Payload of the written ones.
+    image_bytes: u64,
 }
 
 impl DriveSpace {
@@ -187,13 +211,13 @@ impl DriveSpace {
         (usable + self.creatable_files() * u64::from(FILE_BLOCKS)).saturating_sub(self.owed_blocks())
     }
 
-    /// How many of the largest chunks fit into that room.
+    /// How many of the largest chunks fit into that free space.
     pub fn available_chunks(&self) -> u64 {
         let chunks = self.free_chunks + self.creatable_files() * u64::from(FILE_BLOCKS / CHUNK_BLOCKS);
         chunks.min(self.available_blocks() / u64::from(CHUNK_BLOCKS))
     }
 
-    /// The most blocks in a row of that room, in the files that exist.
+    /// The most blocks in a row of that free space, in the files that exist.
     pub fn longest_run(&self) -> u64 {
         let open = self.active.iter().map(|id| self.files[id].longest_run());
         let longest = open.chain(self.by_run.last().map(|(blocks, _)| *blocks)).max();
@@ -373,7 +397,7 @@ impl DriveSpace {
         self.on_open(file);
     }
 
-    /// The file could not be opened: a copy has left it with holes, and the disk has no room for them.
+    /// The file could not be opened: a copy has left it with holes, and the disk has no space for them.
     pub fn on_file_unallocated(&mut self, file: FileId) {
         self.on_file_forbidden(file);
         // The last measurement may be older than that.
@@ -417,7 +441,7 @@ impl DriveSpace {
         self.reserve_bytes.max(self.log_growth_bytes)
     }
 
-    /// Room for new files now.
+    /// Free space for new files now.
     pub fn on_free_space(&mut self, filesystem: FilesystemSpace) {
         let had_bytes = std::mem::replace(&mut self.filesystem, filesystem).free_bytes;
         // A creation may fail with less than a file's bytes free, and then it needs more than there were.
@@ -429,7 +453,7 @@ impl DriveSpace {
         self.is_stuck &= self.refused.is_some() || self.new_files() == 0;
     }
 
-    /// Files that there is room for.
+    /// Files that there is space for.
     pub(super) fn new_files(&self) -> u64 {
         self.filesystem.free_bytes.saturating_sub(self.reserve()) / FILE_BYTES
     }
@@ -439,7 +463,7 @@ impl DriveSpace {
         if self.is_exhausted() { Some(std::mem::take(&mut self.needed_blocks)) } else { None }
     }
 
-    /// Whether a chunk found no room, and no file can give it any now.
+    /// Whether a chunk found no space, and no file can give it any now.
     pub fn is_exhausted(&self) -> bool {
         self.lacks_space()
             && self.closing == 0
@@ -469,7 +493,8 @@ impl DriveSpace {
         }
     }
 
-    /// A closed file with so many free blocks, and enough of them in a row: the emptiest, or that with the most in a row.
+    /// A closed file with so many free blocks, and enough of them in a row: the emptiest, or that with the most in a
+    /// row.
     fn closed_with(&self, blocks: u32) -> Option<FileId> {
         let best =
             |ranking: &Ranking| ranking.iter().rev().map(|(_, Reverse(id))| *id).find(|id| self.takes_chunks(*id));

@@ -151,7 +151,7 @@ fn closed_file_is_opened_again_when_enough_of_it_is_free() {
     assert_eq!(space.take_action(), Some(FileAction::Open(FileId(1))));
 }
 
-/// It was found once that no other file is worth opening. After that all chunks were refused, though there was room.
+/// It was found once that no other file is worth opening. After that all chunks were refused, though there was space.
 #[test]
 fn last_space_in_closed_files_is_used_when_a_chunk_needs_it() {
     let (mut space, used) = full_file();

@@ -1,4 +1,4 @@
-//! How long the image stays after it was received, who shares its bytes, and whether it is erased.
+//! Traces retention, forwards and erasure: how long the image stays after it was received, and who shares its bytes.
 
 use logic::group::state::{ApplyOutcome, ApplyRule, StoredImage, returned_image_id};
 use proto::history::{ForwardRecord, HistoryAction, HistoryChange};

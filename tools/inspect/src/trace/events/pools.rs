@@ -1,4 +1,5 @@
-//! What workers and limits do to the image. Their records do not name it, so its standing is compared before and after each.
+//! Traces what workers and limits do to the image. Their records do not name it, so its state is compared before and
+//! after each.
 
 use proto::pools::{InboxAction, InboxChange, WorkStatus};
 use proto::record::{Record, RecordBody};
@@ -9,7 +10,7 @@ use super::{EventKind, ImageTrace, LogLocation, TracedReceiver};
 pub(super) type WorkStates = Vec<(TracedReceiver, Option<WorkStatus>)>;
 
 impl ImageTrace {
-    /// The standings that this record may change.
+    /// The work states that this record may change.
     pub(super) fn work_states(&self, record: Option<&Record>) -> WorkStates {
         let may_change = match record.map(|record| &record.body) {
             Some(RecordBody::ChangeInbox(..)) => true,
