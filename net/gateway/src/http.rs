@@ -1,5 +1,7 @@
 //! The API under `/v1`: sending, inboxes, pools, routes and history. See docs/http.md.
 
+#![allow(clippy::too_many_arguments)] // A handler has one argument for each of its extractors.
+
 mod audit;
 mod bundle;
 mod claims;

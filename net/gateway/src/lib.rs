@@ -176,6 +176,18 @@ pub fn serve_s3(config: GatewayConfig, settings: GatewaySettings) -> Result<Runn
     start(None, config, settings)
 }
 
+/// The runtime of one gateway, which has threads of its own.
+fn build_runtime(sizes: &GatewaySizes) -> std::io::Result<tokio::runtime::Runtime> {
+    check_threads(sizes.threads() + 1)?;
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(sizes.threads())
+        .max_blocking_threads(sizes.blocking_threads())
+        .thread_name("http")
+        .enable_io()
+        .enable_time()
+        .build()
+}
+
 /// Whether so many more threads can run. If one of tokio's cannot, it panics and then waits for the others for ever.
 fn check_threads(count: usize) -> std::io::Result<()> {
     let gate = std::sync::RwLock::new(());
@@ -212,9 +224,12 @@ fn start(
     let GatewayConfig { options, spool, names, report, node, metrics } = config;
     let address =
         listeners.iter().flatten().next().ok_or_else(|| std::io::Error::other("no port is named"))?.local_addr()?;
-    listeners.iter().flatten().try_for_each(|listener| listener.set_nonblocking(true))?;
+    for listener in listeners.iter().flatten() {
+        listener.set_nonblocking(true)?;
+    }
     let waiting = WaitBudget::new(waiting_max);
-    let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
+    let certificates = Arc::new(certificates);
+    let has_keys = options.key.is_some();
     let callers = Callers::new(options.clone(), connections_max, sizes);
     let guard = Arc::new(OriginGuard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
@@ -229,7 +244,7 @@ fn start(
     let domains = Domains::new(&s3_domains, &names);
     let s3_guard = Arc::new(OriginGuard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
     let (s3, sweep) =
-        s3.map(|(secret, idle)| s3::routes(gateway.clone(), secret, domains, (idle, connections_max))).unzip();
+        s3.map(|(secret, idle)| s3::routes(gateway.clone(), secret, domains, idle, connections_max)).unzip();
     let s3 = s3_router(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
     let apis = http::routes()
         .merge(tus::routes().with_state(Tus::new(gateway.clone(), address.port())))
@@ -244,21 +259,16 @@ fn start(
     let is_reloading = tls.is_some();
     let server = HttpServer { routers, tls, plain, has_keys, idle_timeout, connections_max, waiting };
     let (handover_sink, handovers) = mpsc::channel(HANDOVERS_MAX);
-    check_threads(sizes.threads() + 1)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(sizes.threads())
-        .max_blocking_threads(sizes.blocking_threads())
-        .thread_name("http")
-        .enable_io()
-        .enable_time()
-        .build()?;
+    let runtime = build_runtime(&sizes)?;
     let (stop, stopped) = oneshot::channel::<()>();
     let [http, s3] = listeners.map(|listener| {
         let _inside = runtime.enter();
         listener.map(tokio::net::TcpListener::from_std).transpose()
     });
     let listeners = [http?, s3?];
-    drop(sweep.map(|sweep| runtime.spawn(sweep)));
+    if let Some(sweep) = sweep {
+        runtime.spawn(sweep);
+    }
     let thread = thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             tokio::select! {

@@ -8,11 +8,13 @@
 mod buckets;
 mod checksums;
 mod chunks;
+mod client;
 mod copy;
 mod delete;
 mod delete_choice;
 mod encoded_words;
 mod fault;
+mod folder_markers;
 mod folders;
 mod get;
 mod hosts;
@@ -64,14 +66,15 @@ pub fn routes(
     gateway: Arc<Gateway>,
     secret: Option<S3Secret>,
     domains: Domains,
-    (upload_idle, parts_max): (Duration, usize),
+    upload_idle: Duration,
+    parts_max: usize,
 ) -> (Router, impl Future<Output = ()>) {
     let uploads = MultipartUploads::new(gateway.node, upload_idle, parts_max);
     let s3 = Arc::new(S3State {
         gateway,
         secret: secret.map(SecretFile::new),
         domains,
-        folders: Default::default(),
+        folders: folder_markers::FolderMarkers::default(),
         activities: key_activity::KeyActivities::default(),
         non_buckets: non_buckets::NonBuckets::default(),
         key_indexes: key_index::KeyIndexes::default(),
@@ -111,7 +114,8 @@ async fn serve(State(s3): State<Arc<S3State>>, http_request: Request) -> Respons
 async fn dispatch(call: S3Request, body: Body) -> Result<Response, Fault> {
     let upload = call.parameter("uploadId").map(str::to_owned);
     if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.table.other_node_of(id)) {
-        let (caller, http_request) = (call.caller.clone(), Request::from_parts(call.head, body));
+        let caller = call.caller.clone();
+        let http_request = Request::from_parts(call.head, body);
         return relay::forward_s3(caller, node, http_request)
             .await
             .map_err(|problem| Fault::unavailable(problem.detail()));

@@ -116,15 +116,15 @@ impl HttpServer {
     async fn serve(&self, connection: &Arc<HttpConnection>, arrival: ConnectionInfo) -> io::Result<()> {
         let mut socket = TimedSocket::new(connection.clone());
         let Some(first) = socket.peek().await? else { return Ok(()) };
-        let outcome = match self.tls.as_ref().filter(|_| TlsConnection::begins_with(first)) {
+        let outcome = match &self.tls {
             // Boxed, or plain connections would take as much memory.
-            Some(tls) => {
+            Some(tls) if TlsConnection::begins_with(first) => {
                 let mut stream = Box::new(Box::pin(tls.accept(socket)).await?);
                 stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES));
                 self.serve_requests(stream, connection, ConnectionInfo { needs_tls: false, is_tls: true, ..arrival })
                     .await
             }
-            None => self.serve_requests(socket, connection, arrival).await,
+            _ => self.serve_requests(socket, connection, arrival).await,
         };
         match &outcome {
             Ok(()) => connection.linger(LINGER).await,

@@ -74,13 +74,17 @@ impl Tus {
 pub fn routes() -> OpenApiRouter<Arc<Tus>> {
     let mut endpoints = CollectionApi::openapi().paths;
     let mut with_slash = endpoints.paths["/v1/uploads"].clone();
-    [&mut with_slash.post, &mut with_slash.options].into_iter().flatten().for_each(|same| same.operation_id = None);
+    for same in [&mut with_slash.post, &mut with_slash.options].into_iter().flatten() {
+        same.operation_id = None;
+    }
     let mut uploads = UploadApi::openapi().paths;
     for upload in uploads.paths.values_mut() {
         // OPTIONS has the same answer here. Of DELETE's parameters, it needs only the name.
         let name = upload.delete.iter().flat_map(|delete| delete.parameters.iter().flatten()).next().cloned();
         upload.options = with_slash.options.clone();
-        upload.options.iter_mut().for_each(|options| options.parameters = name.clone().map(|name| vec![name]));
+        if let Some(options) = &mut upload.options {
+            options.parameters = name.clone().map(|name| vec![name]);
+        }
     }
     endpoints.paths.insert("/v1/uploads/".to_owned(), with_slash);
     let router = OpenApiRouter::new().routes((Vec::new(), endpoints, any(on_endpoint)));
@@ -177,10 +181,14 @@ async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Respon
         return Err(Problem::bad("a new upload begins at 0: leave Upload-Offset out"));
     }
     let body = if has_bytes(&head.headers) { body } else { expect_empty(body).await? };
-    let (body_files, length) = (tus.gateway.body_files.clone(), spec.length);
+    let body_files = tus.gateway.body_files.clone();
+    let length = spec.length;
     let made = offload(move || body_files.file(length).map(|file| (file.available_bytes(), file)));
     let (available_bytes, file) = made.await?.map_err(spool::no_space)?;
-    let client = token.clone().filter(|_| caller.has_key()).map_or(spec.from.clone(), |token| token.to_lowercase());
+    let client = match &token {
+        Some(token) if caller.has_key() => token.to_lowercase(),
+        _ => spec.from.clone(),
+    };
     let upload = Arc::new(TusUpload::new(token, spec, file));
     let guard = upload.take_over().await?;
     tus.uploads.add(&name, client, upload.clone(), available_bytes)?;
@@ -309,7 +317,8 @@ async fn tell(context: &UploadRequest) -> Result<Response, Problem> {
 )]
 async fn append(context: &UploadRequest, request: Request) -> Result<Response, Problem> {
     let (Parts { mut headers, .. }, body) = request.into_parts();
-    let (sum, spec) = (take_checksum(&mut headers)?, &context.upload.spec);
+    let sum = take_checksum(&mut headers)?;
+    let spec = &context.upload.spec;
     if !has_bytes(&headers) {
         return Err(wrong_type());
     }
@@ -401,7 +410,9 @@ impl UploadRequest {
     /// The headers that tell the client how far the upload is.
     fn report(&self, guard: &UploadGuard) -> [(&'static str, String); 3] {
         let spec = &self.upload.spec;
-        spec.notes.texts().into_iter().for_each(|text| self.notes.add(text));
+        for text in spec.notes.texts() {
+            self.notes.add(text);
+        }
         // If a later request waits, nobody reads this answer.
         if spec.is_reported_once && guard.offset() == spec.length && guard.is_newest() {
             self.tus.uploads.remove(&self.name);

@@ -56,7 +56,7 @@ struct Rights {
 /// What the caller's key allows
 #[utoipa::path(get, path = "/v1/rights", tag = "keys", responses((status = 200, description = "Its rights.", body = Rights)))]
 async fn rights(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<Rights>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let has_keys = caller.has_key();
     let grant = if has_keys { caller.status().await?.grant } else { None };
     let administer = grant.is_none();
@@ -131,8 +131,8 @@ async fn sign_in(
         return Err(without_keys());
     }
     let too_large = |bytes_max| Problem::bad(format!("a key file has at most {bytes_max} bytes: send admin.pem"));
-    let (mut content, mut text) =
-        (Content::open((&headers, body), (KEY_FILE_BYTES_MAX, too_large), &notes)?, Vec::new());
+    let mut content = Content::open(&headers, body, KEY_FILE_BYTES_MAX, too_large, &notes)?;
+    let mut text = Vec::new();
     while let Some(piece) = content.next().await? {
         text.extend_from_slice(&piece);
     }
@@ -166,7 +166,7 @@ async fn redeem(
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Redeemed>), Problem> {
-    let link = gateway.callers.get(callers::token(&headers)?)?;
+    let link = gateway.authenticate(&headers)?;
     if !link.has_key() {
         return Err(without_keys());
     }
@@ -196,7 +196,8 @@ struct SignedOut {
 async fn sign_out(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<SignedOut>, Problem> {
     let token = callers::token(&headers)?;
     let caller = gateway.callers.get(token.clone())?;
-    let Some(key) = token.filter(|_| caller.has_key()).as_deref().and_then(SignInKey::parse) else {
+    let key = if caller.has_key() { token.as_deref().and_then(SignInKey::parse) } else { None };
+    let Some(key) = key else {
         return Ok(Json(SignedOut { is_revoked: false }));
     };
     let grant = caller.status().await?.grant;

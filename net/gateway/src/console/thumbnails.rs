@@ -25,7 +25,6 @@ use utoipa_axum::routes;
 
 pub use self::decoder::ThumbnailDecoder;
 use self::service::Thumbnails;
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::{Binary, Name};
@@ -85,7 +84,7 @@ async fn thumbnail(
     Query(expected): Query<ExpectedInbox>,
     request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
+    let mut view = InboxView { caller: gateway.authenticate(&request_headers)?, name, expected };
     // The cluster judges the caller here, also if the thumbnail is known.
     let Some(image) = view.find(place).await? else {
         return Err(Problem::new(
@@ -118,7 +117,7 @@ async fn history_thumbnail(
     Query(expected): Query<ExpectedInbox>,
     request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
+    let mut view = InboxView { caller: gateway.authenticate(&request_headers)?, name, expected };
     let Some(image) = view.find_in_history(place).await? else {
         let text = format!("no image waits or is retained at place {place}: search the history again");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));

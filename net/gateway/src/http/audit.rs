@@ -15,7 +15,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::history::selection::parse_time_ms;
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::problem::{Problem, Query, quoted};
 
@@ -85,8 +84,9 @@ async fn audit(
     Query(AuditParams { since, until, by, action, subject }): Query<AuditParams>,
     headers: HeaderMap,
 ) -> Result<Json<Trail>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
-    let (since_ms, until_ms) = (parse_time_ms("since", since)?, parse_time_ms("until", until)?);
+    let mut client = gateway.authenticate(&headers)?.client()?;
+    let since_ms = parse_time_ms("since", since)?;
+    let until_ms = parse_time_ms("until", until)?;
     let words = Vec::from_iter(AuditAction::ALL.iter().map(|action| action.as_str()));
     if let Some(word) = action.as_deref().filter(|word| !words.contains(word)) {
         return Err(Problem::bad(format!("{} is no action: give one of {}", quoted(word), words.join(", "))));

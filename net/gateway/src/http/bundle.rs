@@ -74,11 +74,12 @@ impl Bundle {
     /// Reads the list. `bytes_of` tells the length of an item.
     pub async fn open<T: DeserializeOwned>(
         gateway: &Gateway,
-        request: (&HeaderMap, Body),
+        headers: &HeaderMap,
+        body: Body,
         notes: &Notes,
         bytes_of: fn(&T) -> u64,
     ) -> Result<(Vec<T>, Bundle), Problem> {
-        let content = Content::open(request, (BUNDLE_BYTES_MAX, too_large), notes)?;
+        let content = Content::open(headers, body, BUNDLE_BYTES_MAX, too_large, notes)?;
         let mut bundle = Bundle {
             has_spilled: false,
             content,
@@ -144,8 +145,10 @@ pub fn uri_of(query: &str, known: &[&str]) -> Result<Uri, Problem> {
     if !keys.all(|key| known.contains(&key)) {
         return Err(Problem::bad(format!("an item's query takes only {}", known.join(", "))));
     }
-    let uri = Uri::try_from(format!("/?{query}")).ok().filter(|_| !query.contains('#'));
-    uri.ok_or_else(|| Problem::bad("an item's query must be percent-encoded"))
+    match Uri::try_from(format!("/?{query}")) {
+        Ok(uri) if !query.contains('#') => Ok(uri),
+        _ => Err(Problem::bad("an item's query must be percent-encoded")),
+    }
 }
 
 fn malformed(why: impl std::fmt::Display) -> Problem {

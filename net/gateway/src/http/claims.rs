@@ -28,7 +28,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::http::watch::InboxWatch;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::limits::CLAIM_GAP;
@@ -84,7 +84,7 @@ async fn claim(
     Query(expected): Query<ExpectedInbox>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let mut view = InboxView { caller: caller.clone(), name: name.clone(), expected };
     // A request that is refused must not end the present receiver.
     let status = view.page(InboxSeq(0), true).await?.inbox;
@@ -113,7 +113,8 @@ fn events(
 ) -> impl Stream<Item = Event> {
     let superseded = format!("a newer receiver took over the inbox of '{name}': run one receiver for each name");
     stream::unfold(Some((news, fill, false)), move |state| {
-        let (id, superseded) = (id.clone(), superseded.clone());
+        let id = id.clone();
+        let superseded = superseded.clone();
         async move {
             let (mut news, mut fill, mut is_held) = state?;
             let end = |name, facts: Value| Some((Event::default().event(name).data(facts.to_string()), None));

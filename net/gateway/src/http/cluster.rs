@@ -11,7 +11,7 @@ use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::KEY_CHECK_TIMEOUT;
 use crate::shared::offload::offload;
@@ -25,7 +25,7 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
 /// The state of the cluster, as `helio status --json` prints it
 #[utoipa::path(get, path = "/v1/cluster", tag = "state", responses((status = 200, description = "The state.", body = Object)))]
 async fn cluster(State(gateway): GatewayState, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     admit(&gateway, &caller).await?;
     let state = redact(&caller, offload(move || (gateway.report)()).await?).await;
     Ok(axum::Json(state).into_response())
@@ -58,7 +58,9 @@ async fn redact(caller: &Caller, mut report: Value) -> Value {
             }
     };
     if !errors.is_empty() && caller.has_key() && !is_administrator.await {
-        errors.into_iter().for_each(|text| *text = HIDDEN_LINK_ERROR_TEXT.into());
+        for text in errors {
+            *text = HIDDEN_LINK_ERROR_TEXT.into();
+        }
     }
     report
 }
@@ -66,7 +68,7 @@ async fn redact(caller: &Caller, mut report: Value) -> Value {
 /// What this node has done and how it is, for Prometheus
 #[utoipa::path(get, path = "/metrics", tag = "state", responses((status = 200, description = "Metrics.", body = String)))]
 async fn metrics(State(gateway): GatewayState, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let Some(metrics) = gateway.metrics.clone() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "a gateway without a node has no metrics: ask the nodes"));
     };

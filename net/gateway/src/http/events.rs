@@ -23,7 +23,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::http::watch::InboxWatch;
-use crate::shared::callers;
 use crate::shared::description::label_filter;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -107,8 +106,9 @@ async fn events(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
-    let (last, wanted) = (last_seen(&headers)?, label_filter(&uri)?);
+    let caller = gateway.authenticate(&headers)?;
+    let last = last_seen(&headers)?;
+    let wanted = label_filter(&uri)?;
     let mut after = InboxSeq(last.unwrap_or(start.after));
     let mut view = InboxView { caller, name, expected };
     let mut page = view.page(after, true).await?;

@@ -26,7 +26,7 @@ use crate::http::receivers;
 use crate::http::rules::Standing;
 use crate::shared::body::content::Content;
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::description::{label_filter, labels_of};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, Image, ImagePage, InboxView};
@@ -74,7 +74,7 @@ async fn register(
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Registered>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     if let Some(Err(error)) = key.as_deref().map(seal::check_public) {
         return Err(Problem::bad(error));
     }
@@ -130,7 +130,7 @@ struct Key(Option<String>);
 
 impl Key {
     fn from_seal(seal: &str) -> Key {
-        Key((!seal.is_empty()).then(|| seal.to_owned()))
+        if seal.is_empty() { Key(None) } else { Key(Some(seal.to_owned())) }
     }
 }
 
@@ -146,7 +146,7 @@ async fn keys(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Keys>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let names = parse_receivers(&to)?;
     let seals = caller.client()?.seals(&names).await?;
     let keys =
@@ -212,11 +212,11 @@ async fn inboxes(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Inboxes>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let page = caller.client()?.inboxes(&names.prefix, &names.after).await?;
     let mut counts = BTreeMap::new();
     if names.receivers {
-        counts = receivers::count(&caller, &page.inboxes, (&names.prefix, &names.after)).await;
+        counts = receivers::count(&caller, &page.inboxes, &names.prefix, &names.after).await;
     }
     let inbox = |inbox: &InboxStatus| Inbox {
         name: inbox.name.clone(),
@@ -228,7 +228,7 @@ async fn inboxes(
         receivers: counts.get(&inbox.name).copied(),
         href: format!("/v1/inboxes/{}", inbox.name),
     };
-    let next_after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
+    let next_after = if page.more { page.inboxes.last().map(|last| last.name.clone()) } else { None };
     Ok(Json(Inboxes { inboxes: page.inboxes.iter().map(inbox).collect(), next_after, notes: notes.texts() }))
 }
 
@@ -278,12 +278,13 @@ async fn list(
     State(gateway): GatewayState,
     Path(name): Path<String>,
     Query(query): Query<ImageListParams>,
-    (Query(expected), Query(proofs)): (Query<ExpectedInbox>, Query<ProofParams>),
+    Query(expected): Query<ExpectedInbox>,
+    Query(proofs): Query<ProofParams>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Waiting>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let limit = query.limit.unwrap_or(LIST_MAX);
     if limit == 0 || limit > LIST_MAX {
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
@@ -359,12 +360,13 @@ struct Left {
 async fn acknowledge(
     State(gateway): GatewayState,
     Path(name): Path<String>,
-    (Query(expected), Query(proofs)): (Query<ExpectedInbox>, Query<ProofParams>),
+    Query(expected): Query<ExpectedInbox>,
+    Query(proofs): Query<ProofParams>,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Left>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let upto = acknowledged_place(&headers, body, &proofs, &notes).await?;
     check_conditions(&caller, &name, &headers).await?;
     let mut client = caller.client()?;
@@ -409,7 +411,7 @@ async fn acknowledged_place(
 ) -> Result<u64, Problem> {
     let too_large =
         |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
-    let mut content = Content::open((headers, body), (JSON_BYTES_MAX as u64, too_large), notes)?;
+    let mut content = Content::open(headers, body, JSON_BYTES_MAX as u64, too_large, notes)?;
     let mut text = Vec::new();
     while let Some(piece) = content.next().await? {
         text.extend_from_slice(&piece);

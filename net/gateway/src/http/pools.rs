@@ -23,7 +23,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::hangup::Hangup;
 use crate::shared::ignored_input::NoIgnoredInput;
@@ -82,13 +82,8 @@ impl PoolHandle {
         })
     }
 
-    async fn open(
-        (gateway, headers): (&Gateway, &HeaderMap),
-        name: String,
-        inbox: String,
-    ) -> Result<PoolHandle, Problem> {
-        PoolHandle::find(gateway.callers.get(callers::token(headers)?)?, name, &ExpectedInbox { inbox: Some(inbox) })
-            .await
+    async fn open(gateway: &Gateway, headers: &HeaderMap, name: String, inbox: String) -> Result<PoolHandle, Problem> {
+        PoolHandle::find(gateway.authenticate(headers)?, name, &ExpectedInbox { inbox: Some(inbox) }).await
     }
 
     /// Its change spares a place that has another image than the client saw.
@@ -282,18 +277,17 @@ struct Changed {
 async fn lease(
     State(gateway): GatewayState,
     Path(path): Path<LeasePath>,
-    (Query(params), Query(worker_params), Query(expected)): (
-        Query<LeaseParams>,
-        Query<WorkerParams>,
-        Query<ExpectedInbox>,
-    ),
+    Query(params): Query<LeaseParams>,
+    Query(worker_params): Query<WorkerParams>,
+    Query(expected): Query<ExpectedInbox>,
     Extension(hangup): Extension<Hangup>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Lease>, Problem> {
-    let (caller, lease, started) =
-        (gateway.callers.get(callers::token(&headers)?)?, parse_lease(&path.lease)?, Instant::now());
+    let caller = gateway.authenticate(&headers)?;
+    let lease = parse_lease(&path.lease)?;
+    let started = Instant::now();
     if params.wait_ms > LEASE_WAIT_MS_MAX {
         return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
     }
@@ -315,7 +309,9 @@ async fn lease(
         if left_ms == 0 {
             break;
         }
-        permit = Some(permit.map_or_else(|| gateway.waiting.permit(pool.caller.owner(&pool.name), 1), Ok)?);
+        if permit.is_none() {
+            permit = Some(gateway.waiting.permit(pool.caller.owner(&pool.name), 1)?);
+        }
         changed = ask(left_ms.min(proto::pools::LEASE_WAIT_MS_MAX.into()) as u32).await?.0;
         if worker_params.worker.is_some() || hangup.has_happened() {
             break;
@@ -330,7 +326,7 @@ async fn lease(
         lease: format!("{:016x}", leased.lease),
         image: view.describe(&leased.image),
     };
-    let batch = changed.images.iter().filter(|_| changed.is_shared).map(shown).collect();
+    let batch = if changed.is_shared { changed.images.iter().map(shown).collect() } else { Vec::new() };
     Ok(Json(Lease { image, was_failed, batch, name: view.name, inbox, time }))
 }
 
@@ -343,7 +339,8 @@ async fn renew(
     State(gateway): GatewayState,
     Path(path): Path<LeasePath>,
     Query(pool_id): Query<PoolIdParams>,
-    (Query(params), Query(worker_params)): (Query<RenewParams>, Query<WorkerParams>),
+    Query(params): Query<RenewParams>,
+    Query(worker_params): Query<WorkerParams>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
@@ -351,7 +348,7 @@ async fn renew(
     let action = InboxAction::Renew { lease: parse_lease(&path.lease)?, lease_ms: 0 };
     let mut worker = worker_params.facts()?;
     worker.is_waiting = params.waits;
-    let pool = PoolHandle::open((&gateway, &headers), path.name.clone(), pool_id.inbox).await?.for_worker(worker);
+    let pool = PoolHandle::open(&gateway, &headers, path.name.clone(), pool_id.inbox).await?.for_worker(worker);
     let changed = pool.change(action).await?;
     let attempt_ms = match worker_params.worker {
         Some(_) => {
@@ -390,7 +387,8 @@ async fn give_back(
     State(gateway): GatewayState,
     Path(path): Path<LeasePath>,
     Query(pool_id): Query<PoolIdParams>,
-    (Query(params), Query(worker_params)): (Query<GiveBackParams>, Query<WorkerParams>),
+    Query(params): Query<GiveBackParams>,
+    Query(worker_params): Query<WorkerParams>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
@@ -402,7 +400,7 @@ async fn give_back(
     };
     let action =
         InboxAction::GiveBack { lease: parse_lease(&path.lease)?, how, reason: truncate_reason(&params.reason) };
-    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+    PoolHandle::open(&gateway, &headers, path.name, pool_id.inbox)
         .await?
         .for_worker(worker_params.facts()?)
         .count(action, &notes)
@@ -417,14 +415,15 @@ async fn give_back(
 async fn done(
     State(gateway): GatewayState,
     Path(path): Path<ImagePath>,
-    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
+    Query(pool_id): Query<PoolIdParams>,
+    Query(proofs): Query<ProofParams>,
     notes: Notes,
     headers: HeaderMap,
     _: NoIgnoredInput,
 ) -> Result<Json<Changed>, Problem> {
     proofs.check_covers(path.place)?;
     let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
-    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+    PoolHandle::open(&gateway, &headers, path.name, pool_id.inbox)
         .await?
         .with_proof(&proofs)?
         .count(action, &notes)
@@ -445,7 +444,7 @@ async fn retry(
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Retry { places: vec![InboxSeq(path.place)] };
-    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox).await?.count(action, &notes).await
+    PoolHandle::open(&gateway, &headers, path.name, pool_id.inbox).await?.count(action, &notes).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -475,13 +474,14 @@ async fn done_several(
     State(gateway): GatewayState,
     Path(name): Path<String>,
     Query(places): Query<PlacesParams>,
-    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
+    Query(pool_id): Query<PoolIdParams>,
+    Query(proofs): Query<ProofParams>,
     notes: Notes,
     headers: HeaderMap,
     _: NoIgnoredInput,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: places.parse()? };
-    PoolHandle::open((&gateway, &headers), name, pool_id.inbox).await?.with_proof(&proofs)?.count(action, &notes).await
+    PoolHandle::open(&gateway, &headers, name, pool_id.inbox).await?.with_proof(&proofs)?.count(action, &notes).await
 }
 
 /// Read several images of up to 1 MiB
@@ -523,10 +523,7 @@ async fn retry_several(
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let places = places.parse()?;
-    PoolHandle::open((&gateway, &headers), name, pool_id.inbox)
-        .await?
-        .count(InboxAction::Retry { places }, &notes)
-        .await
+    PoolHandle::open(&gateway, &headers, name, pool_id.inbox).await?.count(InboxAction::Retry { places }, &notes).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -545,7 +542,8 @@ struct DiscardParams {
 async fn discard(
     State(gateway): GatewayState,
     Path(path): Path<ImagePath>,
-    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
+    Query(pool_id): Query<PoolIdParams>,
+    Query(proofs): Query<ProofParams>,
     Query(params): Query<DiscardParams>,
     notes: Notes,
     headers: HeaderMap,
@@ -554,7 +552,7 @@ async fn discard(
     proofs.check_covers(path.place)?;
     let lease = params.lease.as_deref().map_or(Ok(0), parse_lease)?;
     let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
-    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+    PoolHandle::open(&gateway, &headers, path.name, pool_id.inbox)
         .await?
         .with_proof(&proofs)?
         .count(action, &notes)

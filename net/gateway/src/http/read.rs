@@ -19,7 +19,7 @@ use crate::shared::inbox_view::{ExpectedInbox, InboxView, is_erased};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
-use crate::shared::{callers, description, media_types};
+use crate::shared::{description, media_types};
 
 /// Bytes of a file name that a header has as %XX.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
@@ -61,7 +61,7 @@ async fn read(
     notes: Notes,
     request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
+    let view = InboxView { caller: gateway.authenticate(&request_headers)?, name, expected };
     serve(view, place, ReadScope::Waiting, method, notes, request_headers).await
 }
 
@@ -150,12 +150,12 @@ async fn serve(
     if request_headers.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    let (status, (start, end)) = match requested_range(&request_headers, &tag, length).filter(|_| method == Method::GET)
-    {
-        None => (StatusCode::OK, (0, length)),
-        Some((start, end)) if start < end => {
-            headers.typed_insert(ContentRange::bytes(start..end, length).expect("it has an end"));
-            (StatusCode::PARTIAL_CONTENT, (start, end))
+    let requested = if method == Method::GET { requested_range(&request_headers, &tag, length) } else { None };
+    let (status, range) = match requested {
+        None => (StatusCode::OK, 0..length),
+        Some(range) if !range.is_empty() => {
+            headers.typed_insert(ContentRange::bytes(range.clone(), length).expect("it has an end"));
+            (StatusCode::PARTIAL_CONTENT, range)
         }
         Some(_) => {
             let problem = Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, format!("the image has {length} bytes"));
@@ -165,11 +165,11 @@ async fn serve(
         }
     };
     headers.typed_insert(AcceptRanges::bytes());
-    headers.typed_insert(ContentLength(end - start));
+    headers.typed_insert(ContentLength(range.end - range.start));
     description::write_headers(&image.details, &mut headers, &notes);
     let given = image.details.content_type().and_then(media_types::safe_image_type);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
-    let reader = ImageReader::new(view, image, (start, end));
+    let reader = ImageReader::new(view, image, range);
     let reader = if scope == ReadScope::History { reader.with_history() } else { reader };
     let (kind, pieces) = reader.begin(chunk).await?;
     let shown = if kind.is_some() { "inline" } else { "attachment" };

@@ -83,7 +83,7 @@ async fn send_results(
     check_from(&address.from)?;
     let sender = caller.sender(&address.from).await?;
     let (items, mut bundle) =
-        Bundle::open(&gateway, (&headers, body), &notes, |item: &ResultItem| item.bytes.unwrap_or(0)).await?;
+        Bundle::open(&gateway, &headers, body, &notes, |item: &ResultItem| item.bytes.unwrap_or(0)).await?;
     let inputs = BundleInputs::find(view, address, &items).await?;
     let mut started = Vec::new();
     for item in &items {

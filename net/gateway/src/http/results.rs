@@ -29,7 +29,7 @@ use crate::http::send::{Receipt, read_image, with_described};
 use crate::shared::body::content::Content;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::description::ResolvedDescription;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -92,17 +92,17 @@ struct ResultInput {
 )]
 async fn send_result(
     State(gateway): GatewayState,
-    Path(path): Path<(String, u64)>,
+    Path((name, place)): Path<(String, u64)>,
     Query(address): Query<ResultParams>,
     requested: RequestedChanges,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
-    let input = ResultInput::find(caller, path, &address).await?;
+    let caller = gateway.authenticate(&headers)?;
+    let input = ResultInput::find(caller, name, place, &address).await?;
     let changes = requested.with_body_type(&headers, &notes);
-    let image = input.read_body(&gateway, (&headers, body), &notes).await?;
+    let image = input.read_body(&gateway, &headers, body, &notes).await?;
     let description = input.lineage().result(&changes, &first_bytes(&image).await?).map_err(invalid)?;
     let submission = input.submission(address, &description, &changes).await?;
     Ok(created(&send(submission.for_result(input.place), image, &notes).await?, &description, &notes))
@@ -127,15 +127,15 @@ async fn send_result(
 )]
 async fn forward(
     State(gateway): GatewayState,
-    Path(path): Path<(String, u64)>,
+    Path((name, place)): Path<(String, u64)>,
     Query(address): Query<ResultParams>,
     RequestedChanges(changes): RequestedChanges,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
-    let input = ResultInput::find(caller, path, &address).await?;
+    let caller = gateway.authenticate(&headers)?;
+    let input = ResultInput::find(caller, name, place, &address).await?;
     input.check_passable(&changes).await?;
     let description = input.lineage().passed(&changes).map_err(invalid)?;
     let submission = input.submission(address, &description, &changes).await?;
@@ -182,10 +182,10 @@ async fn send_output(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
-    let input = ResultInput::find(caller, (name, place), &address).await?;
+    let caller = gateway.authenticate(&headers)?;
+    let input = ResultInput::find(caller, name, place, &address).await?;
     let changes = requested.with_body_type(&headers, &notes);
-    let image = input.read_body(&gateway, (&headers, body), &notes).await?;
+    let image = input.read_body(&gateway, &headers, body, &notes).await?;
     let lineage = input.lineage();
     let sent = async {
         let description =
@@ -193,7 +193,7 @@ async fn send_output(
         let mut submission = input.submission(address, &description, &changes).await?;
         submission.hide_details(&image, &notes).await.map_err(as_image_failure)?;
         let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
-        Ok(match submission.send_output((input.place.clone(), number), image).await? {
+        Ok(match submission.send_output(input.place.clone(), number, image).await? {
             Some(receipt) => created(&receipt, &description, &notes).into_response(),
             None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
         })
@@ -230,7 +230,8 @@ fn gone(place: InboxSeq) -> Problem {
 impl ResultInput {
     async fn find(
         caller: Arc<Caller>,
-        (name, place): (String, u64),
+        name: String,
+        place: u64,
         address: &ResultParams,
     ) -> Result<ResultInput, Problem> {
         let expected = ExpectedInbox { inbox: Some(address.inbox.clone()) };
@@ -296,14 +297,15 @@ impl ResultInput {
     async fn read_body(
         &self,
         gateway: &Gateway,
-        request: (&HeaderMap, Body),
+        headers: &HeaderMap,
+        body: Body,
         notes: &Notes,
     ) -> Result<SpooledImage, Problem> {
-        if Parameters::of(request.0, "content-type")?.kind == "multipart/form-data" {
+        if Parameters::of(headers, "content-type")?.kind == "multipart/form-data" {
             return Err(Problem::bad("a result is the body itself, not a form"));
         }
         let bytes_max = self.view.caller.image_bytes_max().await?;
-        read_image(gateway, Content::open(request, (bytes_max, spool::too_large), notes)?, bytes_max).await
+        read_image(gateway, Content::open(headers, body, bytes_max, spool::too_large, notes)?, bytes_max).await
     }
 
     /// Its own bytes.
@@ -311,7 +313,7 @@ impl ResultInput {
         self.check_leased().await?;
         let bytes_max = self.view.caller.image_bytes_max().await?;
         let length = self.image.fingerprint.length;
-        let mut reader = ImageReader::new(self.view, self.image, (0, length));
+        let mut reader = ImageReader::whole(self.view, self.image);
         let mut spool = Spool::new(&gateway.body_files, length);
         while let Some(piece) = reader.next().await? {
             spool.push(piece, bytes_max).await?;

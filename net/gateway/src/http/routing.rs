@@ -12,7 +12,6 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers;
 use crate::shared::description::labels_of;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
@@ -93,7 +92,7 @@ struct RouteSender {
     responses((status = 200, description = "Routes by name.", body = Routes)),
 )]
 async fn list_routes(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<Routes>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let routes = caller.client()?.routes().await?;
     Ok(Json(Routes { routes: routes.into_iter().map(Route::from_status).collect() }))
 }
@@ -109,7 +108,7 @@ async fn show_route(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<Route>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     let Some(status) = caller.client()?.route(&name).await? else {
         let text = format!("'{name}' is no route that you may read or send to: /v1/routes lists those");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
@@ -137,7 +136,7 @@ impl Route {
 impl RouteRule {
     fn from_status(status: &RouteStatus, position: usize) -> RouteRule {
         let rule = &status.route.rules[position];
-        let pattern = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let pattern = |text: &str| if text.is_empty() { None } else { Some(text.to_owned()) };
         RouteRule {
             number: rule.number,
             sender: pattern(&rule.sender),

@@ -13,7 +13,6 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::ignored_input::IgnoredInput;
 use crate::shared::openapi::Name;
@@ -106,7 +105,9 @@ impl Standing {
             attempts,
             delay_ms,
         } = *inbox.rules;
-        let (keep_for_ms, retry_after_ms, attempt_time_ms) = (keep_ms, delay_ms, attempt_ms);
+        let keep_for_ms = keep_ms;
+        let retry_after_ms = delay_ms;
+        let attempt_time_ms = attempt_ms;
         Standing {
             rules: Rules {
                 max_images,
@@ -159,7 +160,7 @@ async fn register_pool(
     ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
     rules.check(ignored)?;
-    configure(gateway, (name, true, rules), &notes, &headers).await
+    configure(gateway, name, true, rules, &notes, &headers).await
 }
 
 /// Change the rules of an inbox; an unknown name gets an ordered one
@@ -177,21 +178,25 @@ async fn change_rules(
     ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
     rules.check(ignored)?;
-    configure(gateway, (name, false, rules), &notes, &headers).await
+    configure(gateway, name, false, rules, &notes, &headers).await
 }
 
 async fn configure(
     State(gateway): GatewayState,
-    (name, is_pool, rules): (String, bool, Rules),
+    name: String,
+    is_pool: bool,
+    rules: Rules,
     notes: &Notes,
     headers: &HeaderMap,
 ) -> Result<Json<Configured>, Problem> {
     let Rules { max_images, max_bytes, drops_oldest, keep_for_ms, attempts, retry_after_ms, lease_ms, attempt_time_ms } =
         rules;
-    let (keep_ms, delay_ms, attempt_ms) = (keep_for_ms, retry_after_ms, attempt_time_ms);
+    let keep_ms = keep_for_ms;
+    let delay_ms = retry_after_ms;
+    let attempt_ms = attempt_time_ms;
     let rules =
         heliograph::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
-    let mut client = gateway.callers.get(callers::token(headers)?)?.client()?;
+    let mut client = gateway.authenticate(headers)?.client()?;
     client.configure(&name, is_pool, rules, "").await?;
     let inbox = client.inbox(&name).await?;
     Ok(Json(Configured { standing: Standing::from_status(&inbox), name: inbox.name, notes: notes.texts() }))

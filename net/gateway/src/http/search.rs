@@ -17,7 +17,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::http::rules::Standing;
-use crate::shared::callers;
 use crate::shared::description::label_filter;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, Image, InboxView, text_bytes};
@@ -107,9 +106,11 @@ async fn search(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Findings>, Problem> {
-    let mut view = InboxView { caller: gateway.callers.get(callers::token(&headers)?)?, name: name.clone(), expected };
+    let mut view = InboxView { caller: gateway.authenticate(&headers)?, name: name.clone(), expected };
     let mut search = InboxSearch { name, details: label_filter(&uri)?, ..params.into_search()? };
-    let (mut images, mut bytes, mut steps) = (Vec::new(), 0, 0);
+    let mut images = Vec::new();
+    let mut bytes = 0;
+    let mut steps = 0;
     loop {
         let mut client = view.caller.client()?;
         let found = client.search(&search).await?;
@@ -117,7 +118,8 @@ async fn search(
         view.expected.inbox = Some(inbox.clone());
         images.extend(found.images.iter().map(|image| view.describe(image)));
         bytes += found.images.iter().map(text_bytes).sum::<usize>();
-        (search.past, search.limit) = (found.next, search.limit.saturating_sub(found.images.len() as u32));
+        search.past = found.next;
+        search.limit = search.limit.saturating_sub(found.images.len() as u32);
         steps += 1;
         if found.next.0 == 0 || search.limit == 0 || bytes >= LIST_TEXT_BYTES_MAX || steps == SEARCH_STEPS_MAX {
             view.add_ack_links(&mut images, AckCoverage::new(&found.inbox).as_mut());

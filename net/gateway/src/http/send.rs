@@ -27,7 +27,7 @@ use crate::shared::body::head;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::parts::{self, Parts};
 use crate::shared::budgets::{self, ADMISSION};
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::description::{ExplicitDetails, FileHints, ResolvedDescription};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::{ADMISSION_HOLD_READING, ADMISSION_HOLD_SENDING, ADMISSION_TIMEOUT};
@@ -80,7 +80,8 @@ struct Stored {
 
 impl Stored {
     fn from_receipt(receipt: &heliograph::Receipt, name: String) -> Stored {
-        let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
+        let image = receipt.image.to_string();
+        let checksum = format!("{:016x}", receipt.fingerprint.checksum);
         Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name }
     }
 }
@@ -136,7 +137,7 @@ async fn send(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     head::check_unconditional(&headers)?;
     let key = idempotency_key(&headers)?;
     let kind = Parameters::of(&headers, "content-type")?;
@@ -156,7 +157,7 @@ async fn send(
     let image_bytes_max = caller.image_bytes_max().await?;
     let mut receipt = if let Some(boundary) = boundary {
         let limit = form::bytes_max(&headers, image_bytes_max);
-        let content = Content::open((&headers, body), (limit, form::too_large), &notes)?;
+        let content = Content::open(&headers, body, limit, form::too_large, &notes)?;
         let mut spool = Spool::new(&gateway.body_files, content.expected());
         let parts = Parts::new(content, &boundary)?;
         let form = ImageForm {
@@ -172,7 +173,7 @@ async fn send(
         let images = send_all(caller, &address, files, key, &notes).await?;
         Receipt { first: images[0].clone(), images, notes: Vec::new() }
     } else {
-        let content = Content::open((&headers, body), (image_bytes_max, spool::too_large), &notes)?;
+        let content = Content::open(&headers, body, image_bytes_max, spool::too_large, &notes)?;
         let mut admission = admit_body(content.expected()).await;
         let image = admission.hold_for(ADMISSION_HOLD_READING, read_image(&gateway, content, image_bytes_max)).await?;
         if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
@@ -231,7 +232,9 @@ async fn send_after(
 /// The request's idempotency key.
 pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
-    key.as_deref().map(|key| submission::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
+    if let Some(key) = &key {
+        submission::check_key(if key.is_ascii() { key } else { "" })?;
+    }
     Ok(key)
 }
 
@@ -266,10 +269,12 @@ fn describe_files(
         (_, None) => {}
         ([only], Some((name, path))) => {
             if !only.name.is_empty() && only.name != name {
-                let (old, new) = (quoted(&only.name), quoted(&name));
+                let old = quoted(&only.name);
+                let new = quoted(&name);
                 notes.add(format!("the name {old} was changed to {new}, as the request says"));
             }
-            (only.name, only.path) = (name, path.or(only.path.take()));
+            only.name = name;
+            only.path = path.or(only.path.take());
         }
         (_, Some((name, _))) => notes.add(format!("the name {} was ignored: each file keeps its own", quoted(&name))),
     }
@@ -284,7 +289,8 @@ async fn send_all(
     key: Option<String>,
     notes: &Notes,
 ) -> Result<Vec<Stored>, Problem> {
-    let (count, has_key) = (files.len(), key.is_some());
+    let count = files.len();
+    let has_key = key.is_some();
     // Several files always get a key: without one, a form that fails halfway could not be completed safely.
     let key = if has_key || count == 1 { key } else { Some(random_key()?) };
     let mut submissions = Vec::new();
@@ -301,7 +307,7 @@ async fn send_all(
             Ok(receipt) => receipt,
             Err(problem) if count == 1 => return Err(problem),
             Err(problem) => {
-                return Err(partial_failure(problem, (&stored, &name), (&key.unwrap_or_default(), has_key)));
+                return Err(partial_failure(problem, &stored, &name, &key.unwrap_or_default(), has_key));
             }
         };
         stored.push(Stored::from_receipt(&receipt, name));
@@ -310,12 +316,13 @@ async fn send_all(
 }
 
 /// The answer to a form whose file `name` failed. `is_own` tells that the key came with the request.
-fn partial_failure(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own): (&str, bool)) -> Problem {
+fn partial_failure(mut problem: Problem, stored: &[Stored], name: &str, key: &str, is_own: bool) -> Problem {
     // Clients repeat a request after a server error. Without the key, the stored files would arrive twice.
     if problem.status.is_server_error() && !is_own && !stored.is_empty() {
         problem.status = StatusCode::CONFLICT;
     }
-    let (name, count) = (quoted(name), stored.len());
+    let name = quoted(name);
+    let count = stored.len();
     let text = format!(
         "the file {name} failed; the {count} before it are stored. Send the form again only with `Idempotency-Key: {key}`. The cause"
     );

@@ -18,7 +18,7 @@ use utoipa_axum::routes;
 
 use crate::http::bundle::{Answer, Answers, Bundle, uri_of};
 use crate::http::send::Receipt;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::description::{ExplicitDetails, FileHints};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::BUNDLE_IMAGE_TIMEOUT;
@@ -80,10 +80,10 @@ async fn send_several(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Answers>, Problem> {
-    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let caller = gateway.authenticate(&headers)?;
     check_from(&from)?;
     caller.image_bytes_max().await?;
-    let (items, mut bundle) = Bundle::open(&gateway, (&headers, body), &notes, |item: &BundleItem| item.bytes).await?;
+    let (items, mut bundle) = Bundle::open(&gateway, &headers, body, &notes, |item: &BundleItem| item.bytes).await?;
     let keys = BTreeSet::from_iter(items.iter().map(|item| &item.key));
     if keys.len() < items.len() || keys.iter().any(|key| !key.is_ascii() || key.contains(char::is_control)) {
         return Err(Problem::bad("each item needs a key of its own, in printable ASCII"));
@@ -96,12 +96,20 @@ async fn send_several(
     let feed = async {
         for (index, item) in items.iter().enumerate() {
             // An earlier attempt may have brought the bytes whole, so this is no final answer.
-            let read = bundle.next(item.bytes, &item.checksum).await;
-            let Ok(image) = read.map_err(|problem| unread = Some(problem)) else { break };
+            let image = match bundle.next(item.bytes, &item.checksum).await {
+                Ok(image) => image,
+                Err(problem) => {
+                    unread = Some(problem);
+                    break;
+                }
+            };
             is_sealed |= image.begins_with(seal::MAGIC).await.unwrap_or(true);
-            let start = start(&caller, (&pooled.sender, &from), item, image).await;
+            let start = start(&caller, &pooled.sender, &from, item, image).await;
             // The key has lost its rights while the body arrived, and no image is under way.
-            if let (0, Err(problem @ Problem { status: StatusCode::FORBIDDEN, .. })) = (index, &start) {
+            if index == 0
+                && let Err(problem) = &start
+                && problem.status == StatusCode::FORBIDDEN
+            {
                 unread = Some(problem.clone());
             }
             if start.as_ref().is_err_and(|problem| !is_final(problem))
@@ -119,12 +127,16 @@ async fn send_several(
     if matches!(answers.get(items.len() - 1), Some(Answer::Accepted { .. })) && !is_sealed {
         caller.check_in(pooled);
     }
-    unread.filter(|_| answers.is_empty()).map_or(Ok(Json(Answers { answers })), Err)
+    match unread {
+        Some(problem) if answers.is_empty() => Err(problem),
+        _ => Ok(Json(Answers { answers })),
+    }
 }
 
 async fn start(
     caller: &Arc<Caller>,
-    (sender, from): (&AsyncSender, &str),
+    sender: &AsyncSender,
+    from: &str,
     item: &BundleItem,
     image: SpooledImage,
 ) -> Result<StartedImage, Problem> {

@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
@@ -72,7 +71,7 @@ async fn workers(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<PoolWorkers>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     let pool = client.pool_activity(&name).await?;
     Ok(Json(PoolWorkers {
         name,

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use heliograph::Rules;
 use proto::ids::InboxSeq;
 use proto::name::{check_prefix, check_receiver};
+use proto::time::WallTime;
 use serde::Deserialize;
 
 use super::fault::Fault;
@@ -30,8 +31,9 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
     let [prefix, mut after] =
         ["prefix", "continuation-token"].map(|name| request.parameter(name).unwrap_or_default().to_owned());
     check_prefix(&prefix).and(check_prefix(&after)).map_err(Fault::invalid)?;
-    let (count, mut names, mut has_more) =
-        (request.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX), Vec::new(), true);
+    let count = request.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX);
+    let mut names = Vec::new();
+    let mut has_more = true;
     // A node may not have applied yet what another has confirmed.
     request.caller.client()?.probe(&[]).await?;
     while has_more && names.len() <= count {
@@ -44,7 +46,7 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
     xml.add_some("Prefix", request.parameter("prefix")).add_client("Owner", request.sender()).group("Buckets", |xml| {
         names.iter().take(count).fold(xml, |xml, name| {
             xml.group("Bucket", |xml| {
-                xml.add("Name", name).add("CreationDate", format_time(0)).add("BucketRegion", REGION)
+                xml.add("Name", name).add("CreationDate", format_time(WallTime::ZERO)).add("BucketRegion", REGION)
             })
         })
     });

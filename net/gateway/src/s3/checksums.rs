@@ -86,7 +86,9 @@ mod tests {
         for (algorithm, expected) in [("crc32", "cbf43926"), ("crc32c", "e3069283"), ("crc64nvme", "ae8b14860a799888")]
         {
             let mut sum = begin(algorithm).unwrap();
-            ["1234", "56789"].iter().for_each(|piece| sum.update(piece.as_bytes()));
+            for piece in ["1234", "56789"] {
+                sum.update(piece.as_bytes());
+            }
             assert_eq!(hex::encode(sum.finish()), expected);
         }
     }

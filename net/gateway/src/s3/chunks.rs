@@ -42,9 +42,13 @@ impl Chunks {
         while !input.is_empty() {
             if let ChunkState::Bytes(left) = self.stage {
                 let piece = input.split_to(usize::try_from(left).unwrap_or(usize::MAX).min(input.len()));
-                self.chain.iter().for_each(|_| self.sum.update(&piece));
-                self.stage =
-                    Some(left - piece.len() as u64).filter(|left| *left > 0).map_or(ChunkState::End, ChunkState::Bytes);
+                if self.chain.is_some() {
+                    self.sum.update(&piece);
+                }
+                self.stage = match left - piece.len() as u64 {
+                    0 => ChunkState::End,
+                    left => ChunkState::Bytes(left),
+                };
                 return Ok(Some(piece));
             }
             self.line.extend_from_slice(&input.split_to(memchr::memchr(b'\n', input).map_or(input.len(), |at| at + 1)));
@@ -77,7 +81,9 @@ impl Chunks {
             .collect::<Option<Vec<_>>>()
             .ok_or_else(malformed)?;
         let signature = trailers.pop_if(|(name, _)| name == "x-amz-trailer-signature").unwrap_or_default().1;
-        if let Some(chain) = self.chain.as_mut().filter(|_| !trailers.is_empty()) {
+        if let Some(chain) = &mut self.chain
+            && !trailers.is_empty()
+        {
             chain.verify_trailers(&trailers, &signature)?;
         }
         Ok(trailers)
@@ -123,7 +129,8 @@ mod tests {
     const BODY: &[u8] = b"3;chunk-signature=00\r\n1\r\n\r\nA\r\n0\r\n4567890\r\n0\r\nX-Sum: a=\r\n\r\n";
 
     fn decode(body: &[u8], step: usize) -> Result<(Vec<u8>, usize), Fault> {
-        let (mut chunks, mut payload) = (Chunks::new(None), Vec::new());
+        let mut chunks = Chunks::new(None);
+        let mut payload = Vec::new();
         for mut input in body.chunks(step).map(Bytes::copy_from_slice) {
             while let Some(piece) = chunks.next(&mut input)? {
                 payload.extend(piece);

@@ -1,16 +1,19 @@
 //! CopyObject of a key onto itself with new metadata. So rclone sends a file whose bytes already wait under its key.
 
+use std::time::Duration;
+
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
 use proto::dedup::{DEDUP_WINDOW_MS, stable_details};
 use proto::inboxes::WaitingImage;
+use proto::time::WallTime;
 
 use super::checksums::{self, FULL_OBJECT, STORED};
 use super::fault::Fault;
 use super::object::{self, ObjectLookup};
 use super::put;
 use super::request::S3Request;
-use super::xml::{Xml, format_time, now_ms};
+use super::xml::{Xml, format_time, now};
 use crate::shared::inbox_view::InboxView;
 use crate::shared::reader::ImageReader;
 use crate::shared::spool::{Spool, SpooledImage};
@@ -25,17 +28,17 @@ pub async fn copy(mut request: S3Request) -> Result<Response, Fault> {
     let ObjectLookup { object, view, .. } = object::find(&request).await?;
     let (mut view, image_proof) = view.zip(object.image_proof).ok_or_else(|| request.no_such_key())?;
     let image = view.find(image_proof.place.0).await?.ok_or_else(|| request.no_such_key())?;
-    let mut accepted_ms = image.accepted_ms;
+    let mut accepted_at = WallTime::from_millis(image.accepted_ms);
     // The run that uploaded it may still delete it as failed. It cannot once the cluster has seen a repetition.
-    let is_fresh = now_ms().saturating_sub(accepted_ms) < DEDUP_WINDOW_MS / 2;
+    let is_fresh = now() - accepted_at < Duration::from_millis(DEDUP_WINDOW_MS / 2);
     if is_fresh || image.sender != request.sender() || stable_details(&image.details) != stable_details(&details) {
         put::send(&request, details, read(&request, view, image).await?, &object.etag).await?;
-        accepted_ms = now_ms();
+        accepted_at = now();
     }
     let mut xml = Xml::new("CopyObjectResult");
     xml.add(&checksums::element(STORED), checksums::text_of(&checksums::stored(object.fingerprint)))
         .add("ChecksumType", FULL_OBJECT);
-    Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", format_time(accepted_ms)).finish())
+    Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", format_time(accepted_at)).finish())
 }
 
 /// Whether the request is such a copy. PutObject refuses all others.
@@ -48,7 +51,7 @@ pub fn is_onto_itself(request: &S3Request) -> Result<bool, Fault> {
 
 async fn read(request: &S3Request, view: InboxView, image: WaitingImage) -> Result<SpooledImage, Fault> {
     let length = image.fingerprint.length;
-    let mut reader = ImageReader::new(view, image, (0, length));
+    let mut reader = ImageReader::whole(view, image);
     let mut spool = Spool::new(&request.s3.gateway.body_files, length);
     while let Some(piece) = reader.next().await.map_err(|problem| request.read_error(problem))? {
         spool.push(piece, length).await?;

@@ -21,7 +21,10 @@ pub fn decoded(value: &str) -> Option<String> {
 
 fn bytes_of(word: &str) -> Option<Vec<u8>> {
     let (charset, rest) = word.strip_prefix("=?")?.strip_suffix("?=")?.split_once('?')?;
-    match rest.split_once('?').filter(|_| charset.eq_ignore_ascii_case("utf-8"))? {
+    if !charset.eq_ignore_ascii_case("utf-8") {
+        return None;
+    }
+    match rest.split_once('?')? {
         ("B" | "b", text) => STANDARD.decode(text).ok(),
         ("Q" | "q", text) => {
             Some(percent_decode_str(&text.replace('%', "%25").replace('_', " ").replace('=', "%")).collect())

@@ -103,7 +103,8 @@ pub async fn problem_to_xml(response: Response) -> Response {
     if response.status().is_success() || kind.is_none_or(|kind| kind != "application/problem+json") {
         return response;
     }
-    let (status, bytes) = (response.status(), axum::body::to_bytes(response.into_body(), PROBLEM_BYTES_MAX).await);
+    let status = response.status();
+    let bytes = axum::body::to_bytes(response.into_body(), PROBLEM_BYTES_MAX).await;
     let problem: Value = bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     Fault::from_status(status, problem["detail"].as_str().unwrap_or_default()).into_response()
 }

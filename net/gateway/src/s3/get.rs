@@ -1,5 +1,7 @@
 //! GetObject and HeadObject.
 
+use std::ops::Range;
+
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +19,7 @@ use super::object::{self, ObjectInfo, ObjectLookup, format_mtime};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
 use super::request::{S3Request, etag_header};
-use super::xml::time_of;
+use super::xml::whole_seconds;
 use crate::shared::inbox_view::is_erased;
 use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
 
@@ -53,16 +55,16 @@ pub async fn get(request: S3Request) -> Result<Response, Fault> {
             _ => key_index.images().remove(place),
         }
     };
-    let (status, headers, range) = response_head(&request, &ObjectInfo::from_image(&image))?;
+    let ResponseHead { status, headers, range } = response_head(&request, &ObjectInfo::from_image(&image))?;
     if status == StatusCode::NOT_MODIFIED {
         return Ok((status, headers).into_response());
     }
     let activity = request.activity_id(&view.expected.inbox, &request.key);
-    let (_, pieces) = ImageReader::new(view, image.clone(), range)
+    let (_, pieces) = ImageReader::new(view, image.clone(), range.clone())
         .begin(chunk)
         .await
         .map_err(|problem| request.read_error(problem))?;
-    let mut end = range.0;
+    let mut end = range.start;
     let pieces = pieces.inspect(move |piece| {
         if let Ok(piece) = piece {
             end += piece.len() as u64;
@@ -75,7 +77,7 @@ pub async fn get(request: S3Request) -> Result<Response, Fault> {
 pub async fn head(request: S3Request) -> Result<Response, Fault> {
     request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
     let ObjectLookup { object, view, may_send } = object::find(&request).await?;
-    let (status, mut headers, _) = response_head(&request, &object)?;
+    let ResponseHead { status, mut headers, .. } = response_head(&request, &object)?;
     if let Some(view) = view
         && let Some(image) = object.image_proof
     {
@@ -87,9 +89,19 @@ pub async fn head(request: S3Request) -> Result<Response, Fault> {
     Ok((status, headers).into_response())
 }
 
-/// Status, headers, and the range of the bytes.
-fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode, HeaderMap, (u64, u64)), Fault> {
-    let (asked, time, length) = (&request.head.headers, time_of(object.accepted_ms), object.fingerprint.length);
+/// The head of the response to GET or HEAD.
+struct ResponseHead {
+    status: StatusCode,
+    headers: HeaderMap,
+    /// The bytes of the image that make the body.
+    range: Range<u64>,
+}
+
+/// Evaluates the request's conditions and its range.
+fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<ResponseHead, Fault> {
+    let asked = &request.head.headers;
+    let time = whole_seconds(object.accepted_at);
+    let length = object.fingerprint.length;
     let mut headers = HeaderMap::from_iter(etag_header(&object.etag));
     headers.typed_insert(LastModified::from(time));
     let since = asked.typed_get::<IfUnmodifiedSince>().map(|since| since.precondition_passes(time));
@@ -98,7 +110,7 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode
     }
     let since = asked.typed_get::<IfModifiedSince>().map(|since| !since.is_modified(time));
     if is_named(request, "if-none-match", &object.etag)?.or(since) == Some(true) {
-        return Ok((StatusCode::NOT_MODIFIED, headers, (0, 0)));
+        return Ok(ResponseHead { status: StatusCode::NOT_MODIFIED, headers, range: 0..0 });
     }
     let part = part_of(request, length)?;
     let range = requested_range(asked, &headers.typed_get::<ETag>().expect("it was just added"), length);
@@ -109,11 +121,11 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode
     {
         checksums::describe_object(&mut headers, object.fingerprint);
     }
-    let (status, (start, end)) = match part.or(range) {
-        None => (StatusCode::OK, (0, length)),
-        Some((start, end)) if start < end => {
-            headers.typed_insert(ContentRange::bytes(start..end, length).expect("it has an end"));
-            (StatusCode::PARTIAL_CONTENT, (start, end))
+    let (status, range) = match part.or(range) {
+        None => (StatusCode::OK, 0..length),
+        Some(range) if !range.is_empty() => {
+            headers.typed_insert(ContentRange::bytes(range.clone(), length).expect("it has an end"));
+            (StatusCode::PARTIAL_CONTENT, range)
         }
         Some(_) => {
             return Err(Fault::new(
@@ -124,7 +136,7 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode
         }
     };
     headers.typed_insert(AcceptRanges::bytes());
-    headers.typed_insert(ContentLength(end - start));
+    headers.typed_insert(ContentLength(range.end - range.start));
     describe(&object.details, &mut headers);
     for (parameter, text) in
         HEADER_OVERRIDES.into_iter().filter_map(|parameter| Some((parameter, request.parameter(parameter)?)))
@@ -133,18 +145,18 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode
             .map_err(|_| Fault::invalid(format!("{parameter} cannot be a header")))?;
         headers.insert(HeaderName::from_static(&parameter["response-".len()..]), value);
     }
-    Ok((status, headers, (start, end)))
+    Ok(ResponseHead { status, headers, range })
 }
 
 /// The range of the part that the request names. An image is one part, however it was uploaded.
-fn part_of(request: &S3Request, length: u64) -> Result<Option<(u64, u64)>, Fault> {
+fn part_of(request: &S3Request, length: u64) -> Result<Option<Range<u64>>, Fault> {
     match request.number(PART)? {
         None => Ok(None),
         Some(0) => Err(Fault::invalid("partNumber begins with 1")),
         Some(_) if request.head.headers.contains_key(header::RANGE) => {
             Err(Fault::bad("InvalidRequest", "give either Range or partNumber"))
         }
-        Some(1) => Ok(Some((0, length))),
+        Some(1) => Ok(Some(0..length)),
         Some(_) => Err(Fault::new(StatusCode::RANGE_NOT_SATISFIABLE, "InvalidPartNumber", "part 1 is the whole image")),
     }
 }

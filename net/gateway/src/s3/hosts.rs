@@ -27,7 +27,8 @@ pub async fn check(request: &S3Request) -> Result<(), Fault> {
         return Ok(());
     }
     for (dot, _) in host.match_indices('.').take(LABELS_MAX) {
-        let (name, domain) = (&host[..dot], &host[dot + 1..]);
+        let name = &host[..dot];
+        let domain = &host[dot + 1..];
         if name != request.bucket && check_name(name).is_ok() && is_bucket(request, name).await? {
             let text = format!(
                 "the host names the bucket {}, and the path {}, so nothing was done. If the host is right, add \
@@ -42,7 +43,7 @@ pub async fn check(request: &S3Request) -> Result<(), Fault> {
 }
 
 async fn is_bucket(request: &S3Request, name: &str) -> Result<bool, Fault> {
-    let id = session_key(&format!("{:?}", request.owner), name);
+    let id = session_key(&request.owner.hash_text(), name);
     if request.s3.non_buckets.contains(id) {
         return Ok(false);
     }

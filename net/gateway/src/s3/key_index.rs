@@ -74,7 +74,8 @@ pub struct IndexedImages {
 
 impl KeyIndexes {
     pub fn get(&self, token: Option<String>, bucket: &str) -> Arc<KeyIndex> {
-        let (mut all, owner) = (lock(&self.0), (token, bucket.to_owned()));
+        let mut all = lock(&self.0);
+        let owner = (token, bucket.to_owned());
         if all.len() >= INDEXES_MAX && !all.contains_key(&owner) {
             return Arc::default(); // For this request alone.
         }
@@ -106,7 +107,8 @@ impl KeyIndex {
         let since = Instant::now();
         let mut refreshes = self.lock_refresh().await?;
         if refreshes.at.is_none_or(|at| at <= since) {
-            let (at, last) = (Instant::now(), self.images().last);
+            let at = Instant::now();
+            let last = self.images().last;
             self.read_after(&mut view, last).await?;
             refreshes.at = Some(at);
         }
@@ -216,7 +218,7 @@ impl IndexedImages {
 
     /// Takes the page that follows `after`. Returns its last place if more follow.
     fn apply_page(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
-        let more = page.images.last().map(|last| last.seq).filter(|_| page.has_more());
+        let more = if page.has_more() { page.images.last().map(|last| last.seq) } else { None };
         page.images.retain(|image| !is_erased(image));
         if after.0 == 0 {
             self.dropped = page.inbox.dropped;
@@ -229,7 +231,10 @@ impl IndexedImages {
             .copied()
             .take_while(|place| page.inbox.images == 0 || page.inbox.pool.is_none() && *place <= page.inbox.acked);
         let gone = covered.filter(|place| page.images.binary_search_by_key(place, |image| image.seq).is_err());
-        gone.chain(received).collect::<Vec<_>>().into_iter().for_each(|place| self.remove(place));
+        let removed: Vec<InboxSeq> = gone.chain(received).collect();
+        for place in removed {
+            self.remove(place);
+        }
         for image in page.images.into_iter().filter(|image| image.seq > self.last).collect::<Vec<_>>() {
             if BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() {
                 let text = "more images wait than this server can find by their keys: receive them with `helio inbox`, or try again";
@@ -240,7 +245,8 @@ impl IndexedImages {
                 key => key.into(),
             };
             BYTES.fetch_add(bytes_of(&image), Ordering::Relaxed);
-            (self.last, self.bytes) = (image.seq, self.bytes + bytes_of(&image));
+            self.last = image.seq;
+            self.bytes += bytes_of(&image);
             self.by_sender.insert((session_key(&image.sender, &key), image.seq));
             self.by_key.insert((key.clone(), image.seq));
             self.by_place.insert(image.seq, (key, image));

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use proto::time::WallTime;
 use proto::timelines::ImageProof;
 
 use super::checksums::{FULL_OBJECT, STORED};
@@ -28,7 +29,8 @@ const KNOWN: [&str; 9] = [
 pub async fn list(request: S3Request) -> Result<Response, Fault> {
     request.check_parameters(&KNOWN)?;
     let text = |name| request.parameter(name).unwrap_or_default();
-    let (is_second, count) = (text("list-type") == "2", request.number("max-keys")?.unwrap_or(KEYS_MAX).min(KEYS_MAX));
+    let is_second = text("list-type") == "2";
+    let count = request.number("max-keys")?.unwrap_or(KEYS_MAX).min(KEYS_MAX);
     let after = match text("continuation-token") {
         "" => text(if is_second { "start-after" } else { "marker" }).to_owned(),
         token => {
@@ -44,10 +46,14 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
         refreshed => drop(refreshed?),
     }
     let shown = |key: &str| request.encode_key(key);
-    let (images, mut xml) = (key_index.images(), Xml::new("ListBucketResult"));
+    let images = key_index.images();
+    let mut xml = Xml::new("ListBucketResult");
     let mut entries = entries(&images, text("prefix"), text("delimiter"), &after);
     let page: Vec<(&str, bool)> = entries.by_ref().take(count).collect();
-    let next = page.last().map(|(key, _)| *key).filter(|_| entries.next().is_some());
+    let next = match page.last() {
+        Some((key, _)) if entries.next().is_some() => Some(*key),
+        _ => None,
+    };
     xml.add("Name", &request.bucket)
         .add("Prefix", shown(text("prefix")))
         .add("MaxKeys", count)
@@ -66,13 +72,13 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
     } else {
         xml.add("Marker", shown(text("marker")));
     }
-    next.into_iter().for_each(|key| {
-        _ = if is_second {
-            xml.add("NextContinuationToken", URL_SAFE_NO_PAD.encode(key))
+    if let Some(key) = next {
+        if is_second {
+            xml.add("NextContinuationToken", URL_SAFE_NO_PAD.encode(key));
         } else {
-            xml.add("NextMarker", shown(key))
+            xml.add("NextMarker", shown(key));
         }
-    });
+    }
     for (key, image) in page
         .iter()
         .filter(|(_, is_folder)| !is_folder)
@@ -81,7 +87,7 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
         request.s3.activities.on_shown(request.activity_id(&images.id, key), ImageProof::from_image(image));
         xml.group("Contents", |xml| {
             xml.add("Key", shown(key))
-                .add("LastModified", format_time(image.accepted_ms))
+                .add("LastModified", format_time(WallTime::from_millis(image.accepted_ms)))
                 .add("ETag", format!("\"{}\"", etag_of(image)));
             if !is_second || text("fetch-owner") == "true" {
                 xml.add_client("Owner", &image.sender);
@@ -106,10 +112,10 @@ fn entries<'a>(
     let mut from = prefix.max(after).to_owned();
     let next = move || {
         let key = images.first_from(&from).filter(|key| key.starts_with(prefix))?;
-        let end = key[prefix.len()..]
-            .find(delimiter)
-            .filter(|_| !delimiter.is_empty())
-            .map(|at| prefix.len() + at + delimiter.len());
+        let end = match key[prefix.len()..].find(delimiter) {
+            Some(at) if !delimiter.is_empty() => Some(prefix.len() + at + delimiter.len()),
+            _ => None,
+        };
         let entry = &key[..end.unwrap_or(key.len())];
         // Past all keys with that prefix, or just past this key.
         from = format!(

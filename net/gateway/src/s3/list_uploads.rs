@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use proto::time::WallTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -46,8 +47,11 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
         xml.group("Upload", |xml| {
             xml.add("Key", request.encode_key(&upload.key)).add("UploadId", &upload.id);
             xml.add_client("Initiator", request.sender()).add_client("Owner", request.sender());
-            xml.add("StorageClass", "STANDARD").add("Initiated", format_time(upload.begun_ms));
-            upload.checksum.iter().fold(xml, |xml, checksum| checksum.write(xml))
+            xml.add("StorageClass", "STANDARD").add("Initiated", format_time(WallTime::from_millis(upload.begun_ms)));
+            if let Some(checksum) = &upload.checksum {
+                checksum.write(xml);
+            }
+            xml
         });
     }
     for (folder, _) in entries.iter().filter(|(_, upload)| upload.is_none()) {

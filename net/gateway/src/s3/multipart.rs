@@ -22,7 +22,7 @@ use super::payload::{self, ChecksumScope};
 use super::put;
 use super::request::S3Request;
 use super::uploads::{CompletedUpload, MultipartUpload, UploadChecksum, UploadTarget, UploadedPart, no_such_upload};
-use super::xml::{Xml, format_time, now_ms};
+use super::xml::{Xml, format_time, now};
 use crate::shared::checksums::RunningChecksum;
 use crate::shared::offload::offload;
 use crate::shared::spool::{self, SpooledImage};
@@ -95,8 +95,10 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
     let (bytes, sums) = payload::spool(&request, body, bytes_max, wanted.as_deref()).await?;
     request.check_sending().await?;
     let mut headers = put::confirm(&request, &sums);
-    wanted.iter().for_each(|algorithm| checksums::add_header(&mut headers, algorithm, &sums[algorithm]));
-    let part = Arc::new(UploadedPart { bytes, sums, arrived_ms: now_ms(), _permit: permit });
+    if let Some(algorithm) = &wanted {
+        checksums::add_header(&mut headers, algorithm, &sums[algorithm]);
+    }
+    let part = Arc::new(UploadedPart { bytes, sums, arrived_at: now(), _permit: permit });
     uploads.with(id, &subject, |upload| {
         check(upload, part.bytes.fingerprint.length).map(|()| upload.parts.insert(number, part))
     })?;
@@ -105,22 +107,21 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
 
 pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, Fault> {
     request.check_parameters(&["uploadId", "max-parts", "part-number-marker"])?;
-    let (after, count) = (
-        request.number("part-number-marker")?.unwrap_or(0),
-        request.number("max-parts")?.unwrap_or(usize::MAX).min(1000),
-    );
+    let after = request.number("part-number-marker")?.unwrap_or(0);
+    let count = request.number("max-parts")?.unwrap_or(usize::MAX).min(1000);
     request.s3.uploads.with(id, &admitted_subject(request).await?, |upload| {
-        let (mut xml, mut parts) =
-            (Xml::new("ListPartsResult"), upload.parts.iter().filter(|(number, _)| usize::from(**number) > after));
+        let mut xml = Xml::new("ListPartsResult");
+        let mut parts = upload.parts.iter().filter(|(number, _)| usize::from(**number) > after);
         let mut last = after;
         for (&number, part) in parts.by_ref().take(count) {
-            let (etag, bytes) = (format!("\"{}\"", hex::encode(&part.sums["md5"])), part.bytes.fingerprint.length);
+            let etag = format!("\"{}\"", hex::encode(&part.sums["md5"]));
+            let bytes = part.bytes.fingerprint.length;
             xml.group("Part", |xml| {
                 if let Some(UploadChecksum { algorithm, .. }) = &upload.checksum {
                     xml.add(&checksums::element(algorithm), checksums::text_of(&part.sums[algorithm]));
                 }
                 xml.add("PartNumber", number)
-                    .add("LastModified", format_time(part.arrived_ms))
+                    .add("LastModified", format_time(part.arrived_at))
                     .add("ETag", etag)
                     .add("Size", bytes)
             });
@@ -129,7 +130,9 @@ pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, Fault
         xml.add("Bucket", &request.bucket).add("Key", &request.key).add("UploadId", id).add("MaxParts", count);
         xml.add_client("Initiator", request.sender()).add_client("Owner", request.sender());
         xml.add("StorageClass", "STANDARD").add("PartNumberMarker", after);
-        upload.checksum.iter().fold(&mut xml, |xml, checksum| checksum.write(xml));
+        if let Some(checksum) = &upload.checksum {
+            checksum.write(&mut xml);
+        }
         Ok(xml.add("NextPartNumberMarker", last).add("IsTruncated", parts.next().is_some()).finish())
     })
 }
@@ -193,11 +196,12 @@ pub async fn abort(request: &S3Request, id: &str) -> Result<Response, Fault> {
 /// What an upload is found by, if the key may still send it.
 async fn admitted_subject(request: &S3Request) -> Result<UploadTarget, Fault> {
     request.check_sending().await?;
-    Ok((request.owner.clone(), request.bucket.clone(), request.key.clone()))
+    Ok(UploadTarget { owner: request.owner.clone(), bucket: request.bucket.clone(), key: request.key.clone() })
 }
 
 fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Result<Vec<Arc<UploadedPart>>, Fault> {
-    let (mut chosen, mut last) = (Vec::new(), 0);
+    let mut chosen = Vec::new();
+    let mut last = 0;
     for fields in &listed.parts {
         let number = fields.get("PartNumber").and_then(|text| text.trim().parse::<u16>().ok());
         let number = number.ok_or_else(|| Fault::bad("MalformedXML", "a part has no number"))?;
@@ -256,11 +260,11 @@ impl JoinedParts {
     /// `None` if a part came without one.
     fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, Fault> {
         let mut sum = checksums::begin(algorithm)?;
-        Ok(self
-            .0
-            .iter()
-            .try_for_each(|part| part.sums.get(algorithm).map(|own| sum.update(own)))
-            .map(|()| sum.finish()))
+        for part in &self.0 {
+            let Some(own) = part.sums.get(algorithm) else { return Ok(None) };
+            sum.update(own);
+        }
+        Ok(Some(sum.finish()))
     }
 
     /// In base64.
@@ -275,7 +279,8 @@ impl JoinedParts {
 
     /// May block.
     fn sum(&self, mut sum: RunningChecksum) -> io::Result<Vec<u8>> {
-        let (mut buffer, length) = (vec![0; CHUNK_BYTES_MAX], self.length());
+        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let length = self.length();
         for offset in (0..length).step_by(CHUNK_BYTES_MAX) {
             let piece = &mut buffer[..CHUNK_BYTES_MAX.min((length - offset) as usize)];
             self.read_at(offset, piece)?;

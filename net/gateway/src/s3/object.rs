@@ -4,6 +4,7 @@ use heliograph::Details;
 use proto::dedup::DedupRecord;
 use proto::ids::Fingerprint;
 use proto::inboxes::WaitingImage;
+use proto::time::WallTime;
 use proto::timelines::ImageProof;
 
 use super::fault::Fault;
@@ -17,7 +18,7 @@ pub struct ObjectInfo {
     pub image_proof: Option<ImageProof>,
     pub etag: String,
     pub fingerprint: Fingerprint,
-    pub accepted_ms: u64,
+    pub accepted_at: WallTime,
     pub details: Details,
 }
 
@@ -98,19 +99,20 @@ impl ObjectInfo {
             image_proof: Some(ImageProof::from_image(image)),
             etag: etag_of(image),
             fingerprint: image.fingerprint,
-            accepted_ms: image.accepted_ms,
+            accepted_at: WallTime::from_millis(image.accepted_ms),
             details: image.details.clone(),
         }
     }
 
     fn from_dedup_record(dedup_record: DedupRecord) -> ObjectInfo {
         let DedupRecord { etag, fingerprint, accepted_ms, .. } = dedup_record;
-        ObjectInfo { image_proof: None, etag, fingerprint, accepted_ms, details: Details::default() }
+        let accepted_at = WallTime::from_millis(accepted_ms);
+        ObjectInfo { image_proof: None, etag, fingerprint, accepted_at, details: Details::default() }
     }
 
     /// In whole seconds, as `Last-Modified` has it.
     pub fn accepted_ns(&self) -> i64 {
-        (self.accepted_ms / 1000).cast_signed().saturating_mul(1_000_000_000)
+        (self.accepted_at.as_millis() / 1000).cast_signed().saturating_mul(1_000_000_000)
     }
 }
 

@@ -103,7 +103,8 @@ pub async fn optional_document<T: DeserializeOwned>(
     body: Body,
     checksums: ChecksumScope,
 ) -> Result<Option<T>, Fault> {
-    let (mut payload, mut bytes) = (S3Payload::open(request, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
+    let mut payload = S3Payload::open(request, body, DOCUMENT_BYTES_MAX, checksums)?;
+    let mut bytes = Vec::new();
     let mut permits = DOCUMENTS.permits.try_acquire_many(0).expect("it is never closed");
     while let Some(piece) = payload.next().await? {
         let permit = DOCUMENTS.permits.try_acquire_many(piece.len() as u32);
@@ -143,7 +144,11 @@ impl S3Payload {
             }
             Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => (Some(Chunks::new(None)), None),
             None | Some("UNSIGNED-PAYLOAD") => {
-                (list("content-encoding")?.any(|coding| coding == "aws-chunked").then(|| Chunks::new(None)), None)
+                if list("content-encoding")?.any(|coding| coding == "aws-chunked") {
+                    (Some(Chunks::new(None)), None)
+                } else {
+                    (None, None)
+                }
             }
             Some(sum) if sum.len() == 64 => (None, Some(sum.to_ascii_lowercase())),
             Some(_) => return Err(Fault::not_offered(&format!("that value of {PAYLOAD_HEADER}"))),
@@ -160,7 +165,8 @@ impl S3Payload {
         }
         let named = request.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),
-            name => checksums::named_by(name).filter(|_| checksums == ChecksumScope::Body).zip(Some(value)),
+            name if checksums == ChecksumScope::Body => Some((checksums::named_by(name)?, value)),
+            _ => None,
         });
         let claims: Vec<_> = named
             .map(|(algorithm, value)| (algorithm.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
@@ -193,7 +199,9 @@ impl S3Payload {
                 None => Some(std::mem::take(&mut self.input)).filter(|piece| !piece.is_empty()),
             };
             if let Some(piece) = piece {
-                self.sums.values_mut().for_each(|sum| sum.update(&piece));
+                for sum in self.sums.values_mut() {
+                    sum.update(&piece);
+                }
                 self.length += piece.len() as u64;
                 // Chunks of one byte must not keep the thread.
                 tokio::task::coop::consume_budget().await;

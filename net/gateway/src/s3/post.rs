@@ -128,11 +128,8 @@ impl PostForm {
             ));
         }
         check_not_encoded(headers)?;
-        let content = Content::open(
-            (headers, body),
-            (IMAGE_BYTES_MAX + WRAPPING_BYTES_MAX, spool::too_large),
-            &Notes::default(),
-        )?;
+        let content =
+            Content::open(headers, body, IMAGE_BYTES_MAX + WRAPPING_BYTES_MAX, spool::too_large, &Notes::default())?;
         let mut form =
             PostForm { parts: Parts::new(content, &kind.get("boundary")?.unwrap_or_default())?, text_bytes: 0 };
         form.read_text().await?; // The preamble.

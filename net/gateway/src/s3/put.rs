@@ -102,11 +102,9 @@ pub async fn send(request: &S3Request, details: Details, image: SpooledImage, et
     match submission.send_unless_repeated(image).await {
         Ok(Some(_)) => Ok(()),
         Ok(None) => {
-            request
-                .dedup_record()
-                .await?
-                .into_iter()
-                .for_each(|dedup_record| request.key_index().images().forget_deleted(dedup_record.place));
+            if let Some(dedup_record) = request.dedup_record().await? {
+                request.key_index().images().forget_deleted(dedup_record.place);
+            }
             Ok(())
         }
         Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(request)),
@@ -148,5 +146,8 @@ fn sealed(request: &S3Request) -> Fault {
 /// Of a text like 1798303722.25.
 fn parse_mtime(text: &str) -> Option<i64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    format!("{seconds}{:0<9.9}", fraction).parse().ok().filter(|_| !seconds.is_empty())
+    if seconds.is_empty() {
+        return None;
+    }
+    format!("{seconds}{fraction:0<9.9}").parse().ok()
 }

@@ -1,7 +1,7 @@
 //! One request, once it is known who makes it and what it is about.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::http::request::Parts;
@@ -11,7 +11,9 @@ use proto::checksum::session_key;
 use proto::dedup::DedupRecord;
 use proto::name::{check_name, check_receiver};
 
+use super::client::S3Client;
 use super::fault::Fault;
+use super::folder_markers::FolderMarkers;
 use super::key_activity::KeyActivities;
 use super::key_index::{KeyIndex, KeyIndexes};
 use super::non_buckets::NonBuckets;
@@ -38,8 +40,7 @@ pub struct S3State {
     /// If the cluster has keys.
     pub secret: Option<SecretFile>,
     pub domains: Domains,
-    /// The latest folder markers: a hash of client, bucket and key, and the time.
-    pub folders: Mutex<VecDeque<(u128, u64)>>,
+    pub folders: FolderMarkers,
     pub activities: KeyActivities,
     pub non_buckets: NonBuckets,
     pub key_indexes: KeyIndexes,
@@ -52,7 +53,7 @@ pub struct S3Request {
     pub head: Parts,
     pub caller: Arc<Caller>,
     /// Tells it from all other clients.
-    pub owner: (Option<String>, String),
+    pub owner: S3Client,
     /// Empty if the request names none.
     pub bucket: String,
     /// The same.
@@ -107,7 +108,7 @@ impl S3Request {
         };
         let (bucket, key) = s3.bucket_and_key(&head)?;
         let caller = s3.gateway.callers.get(token.clone())?;
-        Ok(S3Request { s3, head, caller, owner: (token, sender), bucket, key, chain, query, secret })
+        Ok(S3Request { s3, head, caller, owner: S3Client { token, sender }, bucket, key, chain, query, secret })
     }
 
     /// The upload that a form stands for. `head` has the form's fields as headers. Checks the signature of its policy.
@@ -123,17 +124,17 @@ impl S3Request {
             (Some(secret), Some(signature)) => {
                 let credentials = secret.open(&signature.access_key_id).ok_or_else(unknown_access_key)?;
                 signature.verify_policy(field("policy").ok_or_else(unsigned)?, &credentials.secret_key)?;
-                (Some(credentials.token), credentials.sender)
+                S3Client { token: Some(credentials.token), sender: credentials.sender }
             }
             (Some(_), None) => return Err(unsigned()),
             (None, signature) => {
                 let named =
                     signature.map(|signature| signature.access_key_id).or(field("awsaccesskeyid").map(str::to_owned));
-                (None, sender_without_keys(named))
+                S3Client { token: None, sender: sender_without_keys(named) }
             }
         };
         let (bucket, _) = s3.bucket_and_key(&head)?;
-        let caller = s3.gateway.callers.get(owner.0.clone())?;
+        let caller = s3.gateway.callers.get(owner.token.clone())?;
         Ok(S3Request { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new(), secret })
     }
 
@@ -181,7 +182,7 @@ impl S3Request {
 
     /// The name under which it sends.
     pub fn sender(&self) -> &str {
-        &self.owner.1
+        &self.owner.sender
     }
 
     pub fn parameter(&self, name: &str) -> Option<&str> {
@@ -224,7 +225,7 @@ impl S3Request {
     }
 
     pub fn key_index(&self) -> Arc<KeyIndex> {
-        self.s3.key_indexes.get(self.owner.0.clone(), &self.bucket)
+        self.s3.key_indexes.get(self.owner.token.clone(), &self.bucket)
     }
 
     /// Of its last image under its key. Fails unless it may send to the bucket.
@@ -238,7 +239,7 @@ impl S3Request {
 
     /// What its history under a key is found by. `inbox` is as `ExpectedInbox` names it.
     pub fn activity_id(&self, inbox: &Option<String>, key: &str) -> u128 {
-        session_key(&format!("{:?} {inbox:?}", self.owner), key)
+        session_key(&format!("{} {inbox:?}", self.owner.hash_text()), key)
     }
 
     /// Whether the bucket may still take this client's uploads after reading it has failed so: its key may only send, or the bucket

@@ -40,6 +40,14 @@ pub enum S3SecretError {
     Malformed,
 }
 
+/// The file of a secret that is in use cannot be read again.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {error}", path.display())]
+pub(super) struct ReloadError {
+    path: PathBuf,
+    error: S3SecretError,
+}
+
 /// What an access key id stands for.
 pub struct S3Credentials {
     pub sender: String,
@@ -66,7 +74,8 @@ impl S3Secret {
 
     /// An access key id and a secret key, with which a client acts as this token, and sends under that name.
     pub fn credentials(&self, sender: &str, token: &[u8; TOKEN_BYTES]) -> Result<(String, String), S3SecretError> {
-        let (nonce, mut sealed) = (random::<NONCE_LEN>()?, token.to_vec());
+        let nonce = random::<NONCE_LEN>()?;
+        let mut sealed = token.to_vec();
         let sealing =
             self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(sender), &mut sealed);
         sealing.expect("a token is short");
@@ -74,13 +83,13 @@ impl S3Secret {
     }
 
     /// The secret that its file has now, if that is another one. May block.
-    pub(super) fn successor(&self) -> Result<Option<S3Secret>, String> {
+    pub(super) fn successor(&self) -> Result<Option<S3Secret>, ReloadError> {
         // A pipe can be read only once.
         if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
             return Ok(None);
         }
-        let found = S3Secret::load(&self.path).map_err(|error| format!("{}: {error}", self.path.display()))?;
-        Ok((found.bytes != self.bytes).then_some(found))
+        let found = S3Secret::load(&self.path).map_err(|error| ReloadError { path: self.path.clone(), error })?;
+        Ok(if found.bytes == self.bytes { None } else { Some(found) })
     }
 
     pub(super) fn open(&self, access_key_id: &str) -> Option<S3Credentials> {

@@ -29,7 +29,7 @@ impl SecretFile {
             sleep(RELOAD_INTERVAL).await;
             let secret = self.in_use();
             let Ok(found) = offload(move || secret.successor()).await else { continue };
-            let fault = found.as_ref().err().cloned();
+            let fault = found.as_ref().err().map(ToString::to_string);
             if let Some(error) = &fault
                 && fault != reported
             {

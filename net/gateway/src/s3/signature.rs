@@ -105,9 +105,11 @@ impl SignatureV4 {
     /// Of a form, only the policy is signed.
     pub fn verify_policy(&self, policy: &str, secret_key: &str) -> Result<(), Fault> {
         let key = generate_signing_key(secret_key, self.time, &self.region, "s3");
-        let wrong =
-            || Fault::denied("SignatureDoesNotMatch", "the signature of the policy is wrong: check the secret key");
-        is_same(&calculate_signature(key, policy.as_bytes()), &self.signature).then_some(()).ok_or_else(wrong)
+        if !is_same(&calculate_signature(key, policy.as_bytes()), &self.signature) {
+            let text = "the signature of the policy is wrong: check the secret key";
+            return Err(Fault::denied("SignatureDoesNotMatch", text));
+        }
+        Ok(())
     }
 
     fn parse(
@@ -115,12 +117,16 @@ impl SignatureV4 {
         amz_date: Option<&str>,
         expires: Option<Duration>,
     ) -> Option<SignatureV4> {
-        let (amz_date, scope) = (amz_date?, credential?.rsplitn(5, '/').collect::<Vec<_>>());
+        let amz_date = amz_date?;
+        let scope = credential?.rsplitn(5, '/').collect::<Vec<_>>();
         let ["aws4_request", "s3", region, day, access_key_id] = scope[..] else { return None };
+        if amz_date.get(..8) != Some(day) {
+            return None;
+        }
         Some(SignatureV4 {
             access_key_id: access_key_id.to_owned(),
             region: region.to_owned(),
-            time: parse_amz_date(amz_date).filter(|_| amz_date.get(..8) == Some(day))?,
+            time: parse_amz_date(amz_date)?,
             amz_date: amz_date.to_owned(),
             expires,
             headers: headers?.split(';').map(str::to_owned).collect(),
@@ -148,7 +154,8 @@ impl SignatureV4 {
         if let Some(name) = needed.chain(["host"]).find(|name| !self.headers.iter().any(|signed| signed == name)) {
             return Err(Fault::denied("AccessDenied", format!("the header {name} is not signed")));
         }
-        let (sent, decoded) = (head.uri.path(), percent_decode_str(head.uri.path()).collect::<Vec<u8>>());
+        let sent = head.uri.path();
+        let decoded = percent_decode_str(head.uri.path()).collect::<Vec<u8>>();
         let is_signed =
             |path: &str| self.sign_again(head, path, secret_key).is_some_and(|own| is_same(&own, &self.signature));
         if !is_signed(&percent_encode(&decoded, ESCAPED).to_string()) && !is_signed(sent) {
@@ -167,7 +174,8 @@ impl SignatureV4 {
         let mut settings = SigningSettings::default();
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-        (settings.excluded_headers, settings.expires_in) = (None, self.expires);
+        settings.excluded_headers = None;
+        settings.expires_in = self.expires;
         let mut query: Vec<&str> = head.uri.query().unwrap_or_default().split('&').collect();
         let payload = if self.expires.is_some() {
             settings.signature_location = SignatureLocation::QueryParams;
@@ -188,8 +196,8 @@ impl SignatureV4 {
                 headers.push((name.as_str(), str::from_utf8(value.as_bytes()).ok()?));
             }
         }
-        let (address, body) =
-            (format!("http://door{path}?{}", query.join("&")), SignableBody::Precomputed(payload.to_owned()));
+        let address = format!("http://door{path}?{}", query.join("&"));
+        let body = SignableBody::Precomputed(payload.to_owned());
         let request = SignableRequest::new(head.method.as_str(), address, headers.into_iter(), body).ok()?;
         let identity = Credentials::new(&self.access_key_id, secret_key, None, None, "door").into();
         let signing = SigningParams::builder()
@@ -218,9 +226,11 @@ impl Chain {
             &self.key,
             format!("{ALGORITHM}-{kind}\n{}\n{}\n{sums}", self.date_and_scope, self.last).as_bytes(),
         );
-        let wrong =
-            || Fault::denied("SignatureDoesNotMatch", "the signature of a chunk is wrong, and nothing was stored");
-        is_same(&self.last, signature).then_some(()).ok_or_else(wrong)
+        if !is_same(&self.last, signature) {
+            let text = "the signature of a chunk is wrong, and nothing was stored";
+            return Err(Fault::denied("SignatureDoesNotMatch", text));
+        }
+        Ok(())
     }
 }
 

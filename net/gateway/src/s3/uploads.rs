@@ -8,12 +8,14 @@ use axum::http::StatusCode;
 use heliograph::Details;
 use proto::dedup::DEDUP_WINDOW_MS;
 use proto::ids::NodeId;
+use proto::time::WallTime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::checksums::{COMPOSITE, FULL_OBJECT, Sums};
+use super::client::S3Client;
 use super::fault::Fault;
-use super::xml::{Xml, now_ms};
+use super::xml::{Xml, now};
 use crate::shared::spool::SpooledImage;
 use crate::shared::uploads::{Expiring, UploadTable};
 
@@ -24,7 +26,12 @@ const UPLOADS_PER_CLIENT_MAX: usize = 256;
 const FINISHED_MAX: usize = 4096;
 
 /// Who has begun an upload, and for which bucket and key.
-pub type UploadTarget = ((Option<String>, String), String, String);
+#[derive(Clone, PartialEq, Eq)]
+pub struct UploadTarget {
+    pub owner: S3Client,
+    pub bucket: String,
+    pub key: String,
+}
 
 /// The unfinished multipart uploads of this gateway.
 pub struct MultipartUploads {
@@ -38,7 +45,7 @@ pub struct MultipartUpload {
     subject: UploadTarget,
     pub details: Details,
     pub checksum: Option<UploadChecksum>,
-    begun_ms: u64,
+    started_at: WallTime,
     pub parts: BTreeMap<u16, Arc<UploadedPart>>,
     /// Once it is accepted.
     pub finished: Option<CompletedUpload>,
@@ -88,7 +95,7 @@ pub struct ListedUpload {
 pub struct UploadedPart {
     pub bytes: SpooledImage,
     pub sums: Sums,
-    pub arrived_ms: u64,
+    pub arrived_at: WallTime,
     pub _permit: OwnedSemaphorePermit,
 }
 
@@ -111,14 +118,16 @@ impl MultipartUploads {
         let mut all = self.table.lock();
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
-            || unfinished().filter(|upload| upload.subject.0 == subject.0).count() >= UPLOADS_PER_CLIENT_MAX
+            || unfinished().filter(|upload| upload.subject.owner == subject.owner).count() >= UPLOADS_PER_CLIENT_MAX
         {
             return Err(too_many("uploads"));
         }
         if all.len() >= UPLOADS_MAX + FINISHED_MAX {
             let oldest =
                 all.iter().min_by_key(|(_, upload)| (upload.finished.is_none(), upload.used)).map(|(id, _)| id.clone());
-            oldest.iter().for_each(|id| drop(all.remove(id)));
+            if let Some(id) = &oldest {
+                all.remove(id);
+            }
         }
         let id = self.table.new_id("-")?;
         all.insert(
@@ -127,7 +136,7 @@ impl MultipartUploads {
                 subject,
                 details,
                 checksum,
-                begun_ms: now_ms(),
+                started_at: now(),
                 parts: BTreeMap::new(),
                 finished: None,
                 used: Instant::now(),
@@ -139,18 +148,19 @@ impl MultipartUploads {
     }
 
     /// Those of one client in one bucket.
-    pub fn unfinished(&self, owner: &(Option<String>, String), bucket: &str) -> Vec<ListedUpload> {
-        let listed = |(id, upload): (&String, &MultipartUpload)| {
-            let (own_owner, own_bucket, key) = &upload.subject;
-            let is_listed = upload.finished.is_none() && own_owner == owner && own_bucket == bucket;
-            is_listed.then(|| ListedUpload {
-                key: key.clone(),
-                id: id.clone(),
-                begun_ms: upload.begun_ms,
-                checksum: upload.checksum.clone(),
-            })
-        };
-        self.table.lock().iter().filter_map(listed).collect()
+    pub fn unfinished(&self, owner: &S3Client, bucket: &str) -> Vec<ListedUpload> {
+        let mut listed = Vec::new();
+        for (id, upload) in self.table.lock().iter() {
+            if upload.finished.is_none() && upload.subject.owner == *owner && upload.subject.bucket == bucket {
+                listed.push(ListedUpload {
+                    key: upload.subject.key.clone(),
+                    id: id.clone(),
+                    begun_ms: upload.started_at.as_millis(),
+                    checksum: upload.checksum.clone(),
+                });
+            }
+        }
+        listed
     }
 
     pub fn with<T>(

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
+use proto::time::WallTime;
 
 /// A document that is being written.
 pub struct Xml {
@@ -59,17 +60,18 @@ impl Xml {
     }
 }
 
-/// The time of an image. Headers have whole seconds, so documents have, too.
-pub fn time_of(accepted_ms: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_secs((accepted_ms / 1000).min(u32::MAX.into()))
+/// Rounds a time down to seconds. HTTP headers have no finer unit, and documents must agree with them.
+pub fn whole_seconds(time: WallTime) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs((time.as_millis() / 1000).min(u32::MAX.into()))
 }
 
-/// The same as text.
-pub fn format_time(accepted_ms: u64) -> String {
-    let time = Timestamp::try_from(time_of(accepted_ms)).expect("32 bits end in the year 2106");
+/// Formats a time for a document, by RFC 3339.
+pub fn format_time(time: WallTime) -> String {
+    let time = Timestamp::try_from(whole_seconds(time)).expect("32 bits end in the year 2106");
     format!("{time:.3}")
 }
 
-pub fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
+/// This machine's wall clock.
+pub fn now() -> WallTime {
+    WallTime::from_millis(UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64))
 }

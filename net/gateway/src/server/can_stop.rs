@@ -77,7 +77,8 @@ impl StopCheck {
                 Some((started, _)) => tokio::time::sleep(SURVEY_INTERVAL_MIN.saturating_sub(started.elapsed())).await,
                 None => {}
             }
-            let (started, report) = (Instant::now(), self.report.clone());
+            let started = Instant::now();
+            let report = self.report.clone();
             let report = offload(move || report()).await.unwrap_or_default();
             last.insert((started, report["health"]["can_stop"].clone())).1.clone()
         });

@@ -74,7 +74,8 @@ impl HttpConnection {
         self.waits().is_handling = false;
         if self.has_events.send_replace(has_events) != has_events {
             // Events are too few to block a write. Only the kernel notices that nobody acknowledges them.
-            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(has_events.then_some(self.idle_timeout));
+            let user_timeout = if has_events { Some(self.idle_timeout) } else { None };
+            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(user_timeout);
         }
     }
 
@@ -140,7 +141,10 @@ impl TimedSocket {
             let peeked = self.connection.stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
             self.watch(cx, Interest::READABLE, peeked)
         };
-        Ok((poll_fn(peek).await? > 0).then_some(byte[0]))
+        match poll_fn(peek).await? {
+            0 => Ok(None),
+            _ => Ok(Some(byte[0])),
+        }
     }
 
     /// Notes how a read or write went. Turns it into an error if it has waited too long.
@@ -150,14 +154,16 @@ impl TimedSocket {
         direction: Interest,
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        let (now, mut guard) = (Instant::now(), self.connection.waits());
+        let now = Instant::now();
+        let mut guard = self.connection.waits();
         let waits = &mut *guard;
         let (own, other) = match direction.is_readable() {
             true => (&mut waits.read, &mut waits.write),
             false => (&mut waits.write, &mut waits.read),
         };
         if polled.is_ready() {
-            (*own, *other) = (None, other.map(|_| now));
+            *own = None;
+            *other = other.map(|_| now);
             return polled;
         }
         own.get_or_insert(now);

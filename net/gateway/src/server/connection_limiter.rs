@@ -39,8 +39,10 @@ impl ConnectionLimiter {
         let is_surplus = !self.evict_if_full();
         if is_surplus {
             self.surplus.retain(|other| other.strong_count() > 0);
-            if self.surplus.len() >= SURPLUS_MAX {
-                self.surplus.pop_front().iter().for_each(evict);
+            if self.surplus.len() >= SURPLUS_MAX
+                && let Some(oldest) = self.surplus.pop_front()
+            {
+                evict(&oldest);
             }
             self.surplus.push_back(Arc::downgrade(connection));
         } else {
@@ -64,8 +66,13 @@ impl ConnectionLimiter {
             .iter()
             .enumerate()
             .filter_map(|(at, connection)| Some((connection.upgrade()?.evictable_at()?, at)));
-        let first = idle.min().filter(|(evictable_at, _)| *evictable_at <= Instant::now());
-        first.inspect(|(_, at)| evict(&self.served.swap_remove(*at))).is_some()
+        match idle.min() {
+            Some((evictable_at, at)) if evictable_at <= Instant::now() => {
+                evict(&self.served.swap_remove(at));
+                true
+            }
+            _ => false,
+        }
     }
 }
 

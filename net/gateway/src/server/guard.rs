@@ -230,7 +230,8 @@ mod tests {
             classify(Version::HTTP_10, false, &[&[("host", "127.0.0.1:7480"), ("origin", origin)], more].concat())
                 .is_ok()
         };
-        let (console, proxy) = (("x-requested-with", "console"), "http://10.0.0.5:8080");
+        let console = ("x-requested-with", "console");
+        let proxy = "http://10.0.0.5:8080";
         assert!(check("https://proxy.example", &[("sec-fetch-site", "same-origin")]));
         assert!(check(proxy, &[console]) && check(proxy, &[("tus-resumable", "1.0.0")]));
         assert!(!check(proxy, &[console, ("sec-fetch-site", "same-site")]));

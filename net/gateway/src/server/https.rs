@@ -104,7 +104,9 @@ impl Certificates {
                 all.own.as_ref().and_then(|own| own.reload().err())
             };
             let fault = offload(reload).await.unwrap_or(None);
-            if let Some(error) = fault.as_ref().filter(|_| fault != reported) {
+            if let Some(error) = &fault
+                && fault != reported
+            {
                 tracing::warn!(%error, "the certificate for HTTPS needs attention; the one that was read last stays in use");
             }
             reported = fault;
@@ -207,7 +209,8 @@ impl CertificateSource {
 
     fn check_time(&self, certified: &CertifiedKey) -> Result<(), CertificateError> {
         let (_, parsed) = x509_parser::parse_x509_certificate(&certified.cert[0]).map_err(|error| self.fault(error))?;
-        let (validity, now) = (parsed.validity(), ASN1Time::now());
+        let validity = parsed.validity();
+        let now = ASN1Time::now();
         if now > validity.not_after {
             return Err(self.fault(format!("it expired on {}: copy a new one over it", validity.not_after)));
         }

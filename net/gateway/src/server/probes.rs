@@ -133,7 +133,7 @@ async fn is_ready(
 impl Readiness {
     /// With `has_node`, `options` name the node beside this gateway.
     pub fn new(options: Options, report: ReportSource, has_node: bool) -> Arc<Readiness> {
-        let voters = (!has_node).then(Mutex::default);
+        let voters = if has_node { None } else { Some(Mutex::default()) };
         let cluster =
             if options.cluster == ClusterId::UNKNOWN { OnceLock::new() } else { OnceLock::from(options.cluster) };
         let has_caught_up = AtomicBool::new(false);

@@ -79,10 +79,13 @@ pub async fn handle(
         None => routes.oneshot(request).await?,
     };
     purpose.on_response(&response);
-    if let Some(idle_timeout) = connection.timed_out().filter(|_| !response.status().is_success()) {
+    if let Some(idle_timeout) = connection.timed_out()
+        && !response.status().is_success()
+    {
         let text = format!("no byte of the body came for {} s; send it again", idle_timeout.as_secs());
         let (head, body) = Problem::new(StatusCode::REQUEST_TIMEOUT, text).into_response().into_parts();
-        (*response.status_mut(), *response.body_mut()) = (head.status, body);
+        *response.status_mut() = head.status;
+        *response.body_mut() = body;
         response.headers_mut().remove(header::CONTENT_LENGTH);
         response.headers_mut().extend(head.headers);
     }
@@ -114,8 +117,11 @@ impl ConnectionInfo {
         if self.needs_tls {
             return Some(Problem::bad("this port speaks HTTPS: begin the address with https:// instead of http://"));
         }
-        let text = "this server has too many connections; try again, or another node";
-        self.is_surplus.then(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        if self.is_surplus {
+            let text = "this server has too many connections; try again, or another node";
+            return Some(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        }
+        None
     }
 }
 

@@ -85,8 +85,8 @@ impl BodyFiles {
     pub fn file(self: &Arc<BodyFiles>, bytes: u64) -> io::Result<BodyFile> {
         let beside_log = self.first.open(Some(self.clone()));
         let available = beside_log.as_ref().map_or(0, BodyFile::available_bytes);
-        let emptier =
-            (available < bytes.saturating_add(PLENTY_BYTES)).then(|| self.on_drive_with_more_than(available)).flatten();
+        let is_short = available < bytes.saturating_add(PLENTY_BYTES);
+        let emptier = if is_short { self.on_drive_with_more_than(available) } else { None };
         let file = emptier.map_or(beside_log, Ok)?;
         if file.available_bytes() < bytes { Err(io::ErrorKind::StorageFull.into()) } else { Ok(file) }
     }
@@ -167,7 +167,9 @@ impl Drop for BodyFile {
     /// Returns what it has borrowed, before anybody else takes it.
     fn drop(&mut self) {
         let borrowed = *self.borrowed.get_mut();
-        if let Some(body_files) = self.lender.as_ref().filter(|_| borrowed > 0) {
+        if let Some(body_files) = &self.lender
+            && borrowed > 0
+        {
             let mut reserve = body_files.reserve();
             reserve.lent -= borrowed;
             let length = reserve.length + borrowed;

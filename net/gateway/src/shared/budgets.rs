@@ -91,7 +91,9 @@ mod tests {
     fn largest_size_counts_and_permits_in_use_stay_counted() {
         let budget = ProcessBudget::new(4);
         let _held = budget.permits.try_acquire_many(3);
-        [10, 6, 10].into_iter().for_each(|size| budget.grow_to(size));
+        for size in [10, 6, 10] {
+            budget.grow_to(size);
+        }
         assert_eq!(budget.permits.available_permits(), 7);
     }
 }

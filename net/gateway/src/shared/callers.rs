@@ -290,7 +290,7 @@ impl Caller {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
         let _asking = timeout(CLUSTER_TIMEOUT, self.admission.lock()).await.map_err(silent)?;
         let is_admitted = self.admitted_at().is_some_and(|at| at.elapsed() < LIMIT_TTL);
-        if let Some((fetched_at, bytes_max)) = lock(&self.context.limit).as_mut().filter(|_| is_admitted) {
+        if is_admitted && let Some((fetched_at, bytes_max)) = lock(&self.context.limit).as_mut() {
             if fetched_at.elapsed() < LIMIT_TTL {
                 return Ok(*bytes_max);
             }
@@ -340,8 +340,11 @@ impl Caller {
         let key = self.key();
         drop_stale(&self.overflow, &key);
         let mut sessions = vec![first];
-        let same_name = |pooled: &PooledSender| (pooled.name == name).then(|| pooled.sender.clone());
-        sessions.extend(lock(&self.overflow).items().iter().filter_map(same_name));
+        for pooled in lock(&self.overflow).items() {
+            if pooled.name == name {
+                sessions.push(pooled.sender.clone());
+            }
+        }
         let count = sessions.len();
         let best = sessions.into_iter().min_by_key(Arc::strong_count).expect("the first is among them");
         if count >= sessions_max || !is_busy(&best) {
@@ -400,7 +403,10 @@ impl Caller {
 fn drop_stale(senders: &Mutex<IdlePool<PooledSender>>, key: &Option<KeySource>) {
     let now = Instant::now();
     let take = || lock(senders).take(|pooled| now > pooled.used + SENDER_IDLE || pooled.key != *key);
-    std::iter::from_fn(take).for_each(drop);
+    // Each one is dropped outside the lock.
+    while let Some(stale) = take() {
+        drop(stale);
+    }
 }
 
 /// The token with which the request is made: `Authorization: Bearer TOKEN`.
@@ -441,10 +447,14 @@ mod tests {
             caller
         };
         let cameras: Vec<Arc<Caller>> = (0..1000).map(admit).collect();
-        (1000..1200).for_each(|number| drop(of(number)));
+        for number in 1000..1200 {
+            drop(of(number));
+        }
         assert!(cameras.iter().enumerate().all(|(number, camera)| Arc::ptr_eq(camera, &of(number))));
         assert_eq!(lock(&callers.entries).len(), CALLERS_MAX);
-        (2000..2000 + CALLERS_MAX - 999).for_each(|number| drop(admit(number)));
+        for number in 2000..2000 + CALLERS_MAX - 999 {
+            drop(admit(number));
+        }
         assert!(
             Arc::ptr_eq(&cameras[1], &of(1)) && !Arc::ptr_eq(&cameras[0], &of(0)),
             "the one unused for the longest goes"

@@ -49,7 +49,8 @@ impl ExplicitDetails {
 
     /// Adds one parameter or field.
     pub fn add(&mut self, key: &str, value: &[u8], notes: &Notes) -> Result<(), Problem> {
-        let (known, text) = (&self.0, String::from_utf8_lossy(value));
+        let known = &self.0;
+        let text = String::from_utf8_lossy(value);
         let (was_given, details) = match key {
             "path" => {
                 note_replaced(&text, notes);
@@ -95,10 +96,14 @@ impl ExplicitDetails {
                 Err(error) => ignore("path", path, error, notes),
             }
         }
-        if let Some(ns) = file.modified_ns.filter(|_| details.modified_ns().is_none()) {
+        if let Some(ns) = file.modified_ns
+            && details.modified_ns().is_none()
+        {
             details = details.with_modified_ns(ns);
         }
-        if let Some(text) = file.content_type.as_deref().filter(|_| details.content_type().is_none()) {
+        if let Some(text) = &file.content_type
+            && details.content_type().is_none()
+        {
             match details.clone().with_content_type(text) {
                 Ok(with_type) => details = with_type,
                 Err(error) => ignore("content type", text, error, notes),
@@ -186,7 +191,7 @@ impl ResolvedDescription {
             ("time", details.modified_ns().is_some()),
             ("content type", details.content_type().is_some()),
         ];
-        let lost: Vec<&str> = given.into_iter().filter_map(|(what, is_given)| is_given.then_some(what)).collect();
+        let lost: Vec<&str> = given.into_iter().filter(|(_, is_given)| *is_given).map(|(what, _)| what).collect();
         notes.add(format!("the image is sent without its {}: {why}", lost.join(" and ")));
         self.description = Description::named(self.description.name());
     }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use axum::http::HeaderMap;
 use heliograph::{ClientError, Options};
 use proto::ids::NodeId;
 use serde_json::Value;
 
 use crate::shared::body_files::BodyFiles;
-use crate::shared::callers::Callers;
+use crate::shared::callers::{self, Caller, Callers};
+use crate::shared::problem::Problem;
 use crate::shared::wait_budget::WaitBudget;
 
 /// Says how the cluster is, as JSON; it may block.
@@ -30,3 +32,10 @@ pub struct Gateway {
 
 /// How a handler gets it.
 pub type GatewayState = State<Arc<Gateway>>;
+
+impl Gateway {
+    /// Finds the caller by the request's bearer token. Only its form is checked here: the cluster judges the key.
+    pub fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<Caller>, Problem> {
+        self.callers.get(callers::token(headers)?)
+    }
+}

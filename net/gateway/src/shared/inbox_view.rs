@@ -13,7 +13,7 @@ use proto::pools::{self, PoolStage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::Caller;
 use crate::shared::description::Shown;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
@@ -137,7 +137,7 @@ impl InboxView {
         name: String,
         expected: ExpectedInbox,
     ) -> Result<InboxView, Problem> {
-        let caller = gateway.callers.get(callers::token(headers)?)?;
+        let caller = gateway.authenticate(headers)?;
         check_internal_name(&name).map_err(|error| Problem::bad(format!("{}: {error}", quoted(&name))))?;
         Ok(InboxView { caller, name, expected })
     }
@@ -166,7 +166,9 @@ impl InboxView {
 
     /// At most `limit` images after a place that have the `wanted` labels. The search is bounded, so it may end before it finds any.
     pub async fn list(&mut self, mut after: InboxSeq, wanted: &Details, limit: usize) -> Result<ImagePage, Problem> {
-        let (mut images, mut bytes, mut pages) = (Vec::new(), 0, 0);
+        let mut images = Vec::new();
+        let mut bytes = 0;
+        let mut pages = 0;
         loop {
             let page = self.page(after, true).await?;
             pages += 1;

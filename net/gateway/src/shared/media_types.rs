@@ -21,7 +21,7 @@ pub fn safe_image_type(content_type: &str) -> Option<String> {
     let subtype = kind.strip_prefix("image/")?;
     // That leaves out `+xml`, and lists of types, of which a browser takes the last.
     let is_plain = subtype.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
-    (is_plain && !subtype.contains("svg")).then_some(kind)
+    if is_plain && !subtype.contains("svg") { Some(kind) } else { None }
 }
 
 #[cfg(test)]

@@ -188,9 +188,14 @@ fn widen_integers(value: &mut Value) {
         schema.remove("format");
         schema.entry("maximum").or_insert(u64::MAX.into());
     }
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(widen_integers),
-        other => members(other).for_each(widen_integers),
+    if let Value::Array(items) = value {
+        for item in items {
+            widen_integers(item);
+        }
+    } else {
+        for member in members(value) {
+            widen_integers(member);
+        }
     }
 }
 

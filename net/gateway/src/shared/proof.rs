@@ -87,7 +87,10 @@ pub struct AckCoverage {
 impl AckCoverage {
     /// For a client that has seen nothing yet. `None` for a pool, whose images leave one by one.
     pub fn new(inbox: &InboxStatus) -> Option<AckCoverage> {
-        inbox.pool.is_none().then_some(AckCoverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
+        if inbox.pool.is_some() {
+            return None;
+        }
+        Some(AckCoverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
     }
 
     /// The client has proved that it got this far in an earlier answer.

@@ -3,7 +3,7 @@
 //! Pieces are asked for by name and place, and a name may get another inbox meanwhile. So a whole image ends only if its checksum is right,
 //! and each piece must be of the same inbox.
 
-use std::ops::Bound;
+use std::ops::{self, Bound};
 
 use crate::shared::cluster_identity::ClusterIdentity;
 use axum::body::Bytes;
@@ -118,10 +118,17 @@ async fn peek(
 }
 
 impl ImageReader {
-    /// Of the bytes from `start` to `end`.
-    pub fn new(view: InboxView, image: WaitingImage, (start, end): (u64, u64)) -> ImageReader {
-        let checksum = (end - start == image.fingerprint.length).then_some(CRC64_EMPTY);
-        ImageReader { view, image, scope: ReadScope::Waiting, at: start, end, checksum }
+    /// Reads these bytes of an image. If they are all of it, its checksum is verified at the end.
+    pub fn new(view: InboxView, image: WaitingImage, range: ops::Range<u64>) -> ImageReader {
+        let is_whole = range.end - range.start == image.fingerprint.length;
+        let checksum = if is_whole { Some(CRC64_EMPTY) } else { None };
+        ImageReader { view, image, scope: ReadScope::Waiting, at: range.start, end: range.end, checksum }
+    }
+
+    /// Reads all of an image.
+    pub fn whole(view: InboxView, image: WaitingImage) -> ImageReader {
+        let length = image.fingerprint.length;
+        ImageReader::new(view, image, 0..length)
     }
 
     /// The image may be a retained one.
@@ -179,7 +186,8 @@ impl ImageReader {
         if chunk.len() as u64 != (self.image.fingerprint.length - offset).min(CHUNK_BYTES_MAX as u64) {
             return Err(replaced());
         }
-        let (start, end) = ((self.at - offset) as usize, (self.end - offset).min(chunk.len() as u64) as usize);
+        let start = (self.at - offset) as usize;
+        let end = (self.end - offset).min(chunk.len() as u64) as usize;
         let piece = match InMemory::try_from_vec(chunk) {
             Ok(chunk) => Bytes::from_owner(chunk).slice(start..end),
             Err(chunk) => Bytes::copy_from_slice(&chunk[start..end.min(start + SCARCE_BYTES)]),
@@ -191,9 +199,9 @@ impl ImageReader {
     }
 }
 
-/// The start and the end of the bytes that a request asks for; if there are no such bytes, the start is not before the end. `None` for the
-/// whole image, which is also the answer to several ranges.
-pub fn requested_range(headers: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
+/// The bytes that a `Range` header asks for; an empty range if the image has none of them. `None` means the whole
+/// image, which is also the answer to several ranges.
+pub fn requested_range(headers: &HeaderMap, tag: &ETag, length: u64) -> Option<ops::Range<u64>> {
     // A range of another image would not fit. Neither may one under a condition that cannot be read.
     if headers.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
         return None;
@@ -205,9 +213,9 @@ pub fn requested_range(headers: &HeaderMap, tag: &ETag, length: u64) -> Option<(
     let first = range.satisfiable_ranges(length).next();
     match first {
         // `headers` leaves out a suffix that is longer than the image.
-        None => Some((0, length)),
-        Some((Bound::Included(start), Bound::Included(last))) => Some((start, last.saturating_add(1).min(length))),
-        Some((Bound::Included(start), _)) => Some((start, length)),
+        None => Some(0..length),
+        Some((Bound::Included(start), Bound::Included(last))) => Some(start..last.saturating_add(1).min(length)),
+        Some((Bound::Included(start), _)) => Some(start..length),
         Some(_) => None,
     }
 }

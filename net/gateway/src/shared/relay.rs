@@ -226,7 +226,7 @@ impl HttpBody for MonitoredBody {
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
         let mut progress = lock(&self.progress);
-        progress.awaits_node_since = polled.is_ready().then(Instant::now);
+        progress.awaits_node_since = if polled.is_ready() { Some(Instant::now()) } else { None };
         let Some(frame) = std::task::ready!(polled) else { return Poll::Ready(None) };
         let frame = frame.map_err(|error| Problem::bad(format!("the rest did not arrive: {error}")));
         // Trailers that were not announced are not passed on, so they are judged here.

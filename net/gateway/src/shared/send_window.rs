@@ -110,11 +110,14 @@ mod tests {
 
     #[test]
     fn window_follows_the_time_to_acceptance() {
-        let (mut in_flight, mut now) = (InFlightImages::new(256), Instant::now());
+        let mut in_flight = InFlightImages::new(256);
+        let mut now = Instant::now();
         let sizes = [5, 5, 5, 5, 1500, 5, 5, 5, 5].map(|took_ms| {
             let started = fill(&mut in_flight, now);
             now += Duration::from_millis(took_ms);
-            started.iter().for_each(|flight| in_flight.on_accepted(*flight, now));
+            for flight in &started {
+                in_flight.on_accepted(*flight, now);
+            }
             in_flight.counted.clear();
             started.len()
         });
@@ -124,7 +127,8 @@ mod tests {
 
     #[test]
     fn images_that_are_stuck_hold_up_others_only_for_a_while() {
-        let (mut in_flight, now) = (InFlightImages::new(256), Instant::now());
+        let mut in_flight = InFlightImages::new(256);
+        let now = Instant::now();
         fill(&mut in_flight, now);
         assert_eq!(in_flight.begin(now + WINDOW_SLOT_TIMEOUT / 2), Err(now + WINDOW_SLOT_TIMEOUT));
         assert_eq!(fill(&mut in_flight, now + WINDOW_SLOT_TIMEOUT).len() as u64, WINDOW_INITIAL);

@@ -51,7 +51,8 @@ impl SpooledImage {
         if let Some(bytes) = self.source.in_memory() {
             return Ok(bytes.starts_with(magic));
         }
-        let (source, mut start) = (self.source.clone(), vec![0; magic.len().min(self.fingerprint.length as usize)]);
+        let source = self.source.clone();
+        let mut start = vec![0; magic.len().min(self.fingerprint.length as usize)];
         offload(move || source.read_at(0, &mut start).map(|()| start == magic)).await?.map_err(no_space)
     }
 }
@@ -69,7 +70,8 @@ pub struct Spool {
 impl Spool {
     /// `expected` bytes are probably coming.
     pub fn new(body_files: &Arc<BodyFiles>, expected: u64) -> Spool {
-        let (body_files, memory) = (body_files.clone(), InMemory::default());
+        let body_files = body_files.clone();
+        let memory = InMemory::default();
         Spool { body_files, expected, disk: None, memory, images: Vec::new(), image: EMPTY }
     }
 
@@ -96,8 +98,11 @@ impl Spool {
     /// Ends the present image, and tells whether it has any bytes. One without is not kept.
     pub fn end_image(&mut self) -> bool {
         let image = std::mem::replace(&mut self.image, EMPTY);
-        self.images.extend((image.length > 0).then_some(image));
-        image.length > 0
+        if image.length == 0 {
+            return false;
+        }
+        self.images.push(image);
+        true
     }
 
     /// The images that have ended. Their room is free again when the last of them is dropped.
@@ -118,8 +123,10 @@ impl Spool {
     /// Moves what is in memory, and then `piece`, into the file.
     async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
         let _permit = WRITES.permits.acquire().await;
-        let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
-        let (body_files, expected) = (self.body_files.clone(), self.expected);
+        let memory = std::mem::take(&mut self.memory);
+        let disk = self.disk.take();
+        let body_files = self.body_files.clone();
+        let expected = self.expected;
         let written = offload(move || {
             let mut disk = match disk {
                 Some(disk) => disk,

@@ -47,7 +47,9 @@ pub struct Submission {
 impl Submission {
     /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
     pub async fn open(caller: Arc<Caller>, envelope: Envelope, key: Option<String>) -> Result<Submission, Problem> {
-        key.as_deref().map(check_key).transpose()?;
+        if let Some(key) = &key {
+            check_key(key)?;
+        }
         let Envelope { from, to, described } = envelope;
         check_from(&from)?;
         let receivers = parse_receivers(&to)?;
@@ -143,7 +145,8 @@ impl Submission {
     /// As `send`, for a worker's output. `None` if the same one was accepted before.
     pub async fn send_output(
         self,
-        (input, number): (PoolPlace, NonZeroU32),
+        input: PoolPlace,
+        number: NonZeroU32,
         image: SpooledImage,
     ) -> Result<Option<Receipt>, Problem> {
         let submission = Submission { output: Some(number), ..self.for_result(input) };
@@ -174,7 +177,10 @@ impl Submission {
 
     /// What `pass_on` sends.
     pub fn passed_image(&self, input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        let image = self.image_proof.into_iter().fold(Image::passed_on(input, fingerprint), Image::input_seen);
+        let mut image = Image::passed_on(input, fingerprint);
+        if let Some(proof) = self.image_proof {
+            image = image.input_seen(proof);
+        }
         image.to(&self.receivers).description(self.described.description.clone())
     }
 
@@ -249,7 +255,10 @@ impl Submission {
                 None => image.result_of(input),
             };
         }
-        sender.start(self.image_proof.into_iter().fold(image, Image::input_seen)).await
+        if let Some(proof) = self.image_proof {
+            image = image.input_seen(proof);
+        }
+        sender.start(image).await
     }
 }
 

@@ -60,7 +60,8 @@ impl TusUploads {
     /// `None` if no gateway makes such names.
     pub(super) fn locate(&self, name: &str) -> Option<UploadLocation> {
         let mut parts = name.splitn(3, '.');
-        let (node, port) = (parts.next()?.parse::<u64>().ok()?, parts.next()?.parse::<u16>().ok()?);
+        let node = parts.next()?.parse::<u64>().ok()?;
+        let port = parts.next()?.parse::<u16>().ok()?;
         Some(match node {
             0 if self.table.node != 0 || port != self.port => UploadLocation::OtherStandalone,
             _ => self.table.other_node_of(name).map_or(UploadLocation::Here, UploadLocation::Node),
@@ -119,18 +120,24 @@ fn unfinished(open: &UploadMap) -> impl Iterator<Item = &OwnedUpload> {
 /// Ends one upload to make room for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
 fn evict(open: &mut UploadMap, new: &OwnedUpload, cost: impl Fn(&OwnedUpload) -> u64) -> bool {
     let mut held: HashMap<&str, u64> = HashMap::new();
-    open.values().for_each(|entry| *held.entry(&entry.client).or_default() += cost(entry));
+    for entry in open.values() {
+        *held.entry(&entry.client).or_default() += cost(entry);
+    }
     let own = held.get(&*new.client).copied().unwrap_or(0);
     let may_go = |entry: &OwnedUpload| {
-        let (upload, theirs) = (&entry.upload, held[&*entry.client]);
+        let upload = &entry.upload;
+        let theirs = held[&*entry.client];
         let is_unused = upload.idle() >= STALE || upload.arrived() == 0 && entry.client == new.client;
         let has_more = theirs > cost(entry) && theirs > own + cost(new);
         cost(entry) > 0 && (upload.is_accepted() || is_unused && theirs >= own || has_more)
     };
     let rank = |entry: &OwnedUpload| (entry.upload.is_accepted(), held[&*entry.client], entry.upload.idle());
     let chosen = open.iter().filter(|(_, entry)| may_go(entry)).max_by_key(|(_, entry)| rank(entry));
-    let name = chosen.map(|(name, _)| name.clone());
-    name.and_then(|name| open.remove(&name)).map(|entry| entry.upload.interrupt()).is_some()
+    let Some(name) = chosen.map(|(name, _)| name.clone()) else { return false };
+    if let Some(entry) = open.remove(&name) {
+        entry.upload.interrupt();
+    }
+    true
 }
 
 fn full() -> Problem {
@@ -173,7 +180,9 @@ mod tests {
         let table = TusUploads::new(1, 7480);
         let modest = add(&table, "modest", 100).unwrap();
         let greedy = [300; 3].map(|length| add(&table, "greedy", length).unwrap());
-        greedy.iter().for_each(|name| begin(&table, name));
+        for name in &greedy {
+            begin(&table, name);
+        }
         assert_eq!(add(&table, "greedy", 300), Err(StatusCode::SERVICE_UNAVAILABLE));
         add(&table, "third", 200).unwrap();
         assert_eq!(greedy.map(|name| table.find(&name).is_some()), [false, true, true]);

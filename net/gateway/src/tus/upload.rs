@@ -57,7 +57,8 @@ impl TusUpload {
     pub fn new(token: Option<String>, spec: UploadSpec, file: BodyFile) -> TusUpload {
         let kept = Fingerprint { length: 0, checksum: CRC64_EMPTY };
         let progress = UploadProgress { file: Some(Arc::new(file)), kept, receipt: None };
-        let (used, progress) = (Mutex::new(Instant::now()), Arc::new(tokio::sync::Mutex::new(progress)));
+        let used = Mutex::new(Instant::now());
+        let progress = Arc::new(tokio::sync::Mutex::new(progress));
         TusUpload { token, spec, used, offset: AtomicU64::new(0), newest: watch::Sender::new(0), progress }
     }
 
@@ -128,7 +129,8 @@ impl UploadGuard {
         mut sum: Option<PatchChecksum>,
     ) -> Result<Option<SpooledImage>, Problem> {
         let length = self.upload.spec.length;
-        let (mut kept, mut whole) = (self.progress.kept, None);
+        let mut kept = self.progress.kept;
+        let mut whole = None;
         let mut bytes_left = length - self.offset();
         let outcome = loop {
             let frame = match or(self.until_taken_over(), async { Ok(body.frame().await) }).await {
@@ -137,7 +139,9 @@ impl UploadGuard {
                 Ok(None) => break Ok(()),
                 Err(problem) => break Err(problem),
             };
-            frame.trailers_ref().map_or(Ok(()), check_plain_trailers)?;
+            if let Some(trailers) = frame.trailers_ref() {
+                check_plain_trailers(trailers)?;
+            }
             let Some(piece) = frame.into_data().ok().filter(|piece| !piece.is_empty()) else { continue };
             bytes_left = bytes_left.checked_sub(piece.len() as u64).ok_or_else(|| too_long(length))?;
             if let Err(problem) = self.write(piece.clone(), kept.length).await {
@@ -148,7 +152,7 @@ impl UploadGuard {
             }
             let (head, last) = piece.split_at(piece.len() - usize::from(bytes_left == 0));
             kept = extended(kept, head);
-            whole = (bytes_left == 0).then(|| extended(kept, last));
+            whole = if bytes_left == 0 { Some(extended(kept, last)) } else { None };
             self.upload.offset.store(kept.length, Ordering::Relaxed);
             self.upload.touch();
         };
@@ -164,7 +168,8 @@ impl UploadGuard {
 
     /// The cluster has accepted the image.
     pub fn on_accepted(&mut self, receipt: Receipt) {
-        (self.progress.file, self.progress.receipt) = (None, Some(receipt));
+        self.progress.file = None;
+        self.progress.receipt = Some(receipt);
         self.upload.offset.store(self.upload.spec.length, Ordering::Relaxed);
     }
 

@@ -63,12 +63,15 @@ impl UploadSpec {
         let described = describe(&mut pairs, explicit, notes)?;
         let from = either("from", take(&mut pairs, "from")?, query.from)?;
         let to = either("to", take(&mut pairs, "to")?, query.to)?;
-        let (key, in_header) = (take(&mut pairs, "key")?, single(headers, "idempotency-key")?);
+        let key = take(&mut pairs, "key")?;
+        let in_header = single(headers, "idempotency-key")?;
         if key.as_deref().zip(in_header).is_some_and(|(key, in_header)| key != in_header) {
             notes.add("Idempotency-Key was ignored: the metadata has a key");
         }
         let checksum = take_any(&mut pairs, &["checksum"]).and_then(|text| checksum(&text, notes));
-        pairs.keys().for_each(|key| notes.add(format!("the metadata {} was ignored", quoted(key))));
+        for key in pairs.keys() {
+            notes.add(format!("the metadata {} was ignored", quoted(key)));
+        }
         if headers.contains_key(CONTENT_DISPOSITION) {
             notes.add("Content-Disposition was ignored: the name is \"filename\" in the metadata");
         }
@@ -176,8 +179,9 @@ fn checksum(text: &str, notes: &Notes) -> Option<u64> {
     let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_hex {
         notes.add("the metadata \"checksum\" was ignored: only a CRC-64/NVME in 16 hex digits is checked");
+        return None;
     }
-    u64::from_str_radix(text, 16).ok().filter(|_| is_hex)
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// What stands in the metadata, in the query, or in both.

@@ -68,7 +68,9 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
     if picture.width().max(picture.height()) > side {
         picture = picture.thumbnail(side, side);
     }
-    orientation.into_iter().for_each(|orientation| picture.apply_orientation(orientation));
+    if let Some(orientation) = orientation {
+        picture.apply_orientation(orientation);
+    }
     Ok(picture.into_rgb8())
 }
 
@@ -80,7 +82,8 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     }
     if format == ImageFormat::Tiff {
         let mut tiff = Tiff::open(file)?;
-        check_size(tiff.dimensions(), tiff.decoded_bytes())?;
+        let (width, height) = tiff.dimensions();
+        check_size(width, height, tiff.decoded_bytes())?;
         let orientation = tiff.orientation();
         return Ok((tiff.read()?, orientation));
     }
@@ -89,7 +92,8 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     limits.max_alloc = Some(2 * DECODED_BYTES_MAX);
     reader.limits(limits);
     let mut decoder = reader.into_decoder()?;
-    check_size(decoder.dimensions(), decoder.total_bytes())?;
+    let (width, height) = decoder.dimensions();
+    check_size(width, height, decoder.total_bytes())?;
     // The decoder would fill the rest with grey.
     if format == ImageFormat::Jpeg && !has_end(file) {
         return Err(PictureError::Cut);
@@ -100,7 +104,7 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
-fn check_size((width, height): (u32, u32), bytes: u64) -> Result<(), PictureError> {
+fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), PictureError> {
     let fits = u64::from(width) * u64::from(height) <= PIXELS_MAX && bytes <= DECODED_BYTES_MAX;
     if fits { Ok(()) } else { Err(PictureError::Large(width, height)) }
 }
@@ -218,9 +222,11 @@ mod tests {
     #[test]
     fn tiffs_of_scanners_and_microscopes_are_shown() {
         let mut palette = [0_u16; 768];
-        (palette[1], palette[512 + 255]) = (0xffff, 0x8080);
+        palette[1] = 0xffff;
+        palette[512 + 255] = 0x8080;
         let indexed = [(Tag::PhotometricInterpretation, &[3][..]), (Tag::ColorMap, &palette)];
-        let (red_and_blue, greys) = ([0, 0, 128, 255, 0, 0].to_vec(), [255, 51, 0, 0].map(|grey| [grey; 3]).concat());
+        let red_and_blue = [0, 0, 128, 255, 0, 0].to_vec();
+        let greys = [255, 51, 0, 0].map(|grey| [grey; 3]).concat();
         let cases = [
             (tiff_of::<Gray8, TiffKindStandard>(&[1, 255], &indexed), &red_and_blue),
             (tiff_of::<Gray8, TiffKindBig>(&[1, 255], &indexed), &red_and_blue),
@@ -248,7 +254,9 @@ mod tests {
         let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len() as u32).collect();
         page.write_tag(places[0], &offsets[..]).unwrap();
         page.write_tag(places[1], &lengths[..]).unwrap();
-        tags.iter().for_each(|(tag, value)| page.write_tag(*tag, *value).unwrap());
+        for (tag, value) in tags {
+            page.write_tag(*tag, *value).unwrap();
+        }
         page.finish().unwrap();
         file.into_inner()
     }

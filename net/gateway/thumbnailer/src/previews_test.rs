@@ -56,7 +56,9 @@ where
     {
         page.write_tag(tag, value as u16).unwrap();
     }
-    tags.iter().for_each(|(tag, values)| page.write_tag::<&[u16]>(*tag, values).unwrap());
+    for (tag, values) in tags {
+        page.write_tag::<&[u16]>(*tag, values).unwrap();
+    }
     page.finish().unwrap();
     file.into_inner()
 }

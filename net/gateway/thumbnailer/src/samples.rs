@@ -135,7 +135,9 @@ impl SampleLayout {
                 }
                 // What nobody sees does not count.
                 if alpha != [0.0] {
-                    colours.iter().zip(left).for_each(|(value, left)| survey.add(*value, *left));
+                    for (value, left) in colours.iter().zip(left) {
+                        survey.add(*value, *left);
+                    }
                 }
             }
         }
@@ -165,7 +167,9 @@ pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
     };
     layout.render(&|y, row| {
         let samples = &deep.samples[y * row.len()..];
-        row.iter_mut().zip(samples).for_each(|(value, sample)| *value = f64::from(*sample));
+        for (value, sample) in row.iter_mut().zip(samples) {
+            *value = f64::from(*sample);
+        }
     })
 }
 
@@ -173,7 +177,9 @@ pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
 fn make_opaque<const CHANNELS: usize>(samples: &mut [u8]) {
     for pixel in samples.as_chunks_mut::<CHANNELS>().0 {
         let alpha = std::mem::replace(&mut pixel[CHANNELS - 1], u8::MAX);
-        pixel[..CHANNELS - 1].iter_mut().for_each(|part| *part = blend(*part, BACKGROUND, alpha));
+        for part in &mut pixel[..CHANNELS - 1] {
+            *part = blend(*part, BACKGROUND, alpha);
+        }
     }
 }
 

@@ -146,7 +146,9 @@ impl Tiff {
         chunks.dedup();
         for (start, length) in chunks {
             let chunk = self.head.inner().get_mut().iter_mut().skip(start as usize).take(length as usize);
-            chunk.for_each(|byte| *byte = byte.reverse_bits());
+            for byte in chunk {
+                *byte = byte.reverse_bits();
+            }
         }
         Ok(())
     }

@@ -130,7 +130,9 @@ mod tests {
 
     #[test]
     fn masks_keep_their_classes_and_photographs_their_tones() {
-        (1..6).for_each(|last| check(0..=last, &[0.0; 5000], 0.0, last.into()));
+        for last in 1..6 {
+            check(0..=last, &[0.0; 5000], 0.0, last.into());
+        }
         check(9000..=50000, &[], 0.0, 65535.0);
         check(0..=0, &[], 0.0, 65535.0);
         check(2000..=2000, &[], 0.0, 4095.0);

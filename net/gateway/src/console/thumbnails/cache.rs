@@ -58,8 +58,11 @@ mod tests {
 
     #[test]
     fn oldest_entries_are_evicted() {
-        let (cache, key) = (ThumbnailCache::new(2 * (ENTRY_BYTES + 100)), |side| (ImageId::default(), 0, side));
-        [1, 2, 2, 3].into_iter().for_each(|side| cache.put(key(side), Ok(vec![0; 100].into())));
+        let cache = ThumbnailCache::new(2 * (ENTRY_BYTES + 100));
+        let key = |side| (ImageId::default(), 0, side);
+        for side in [1, 2, 2, 3] {
+            cache.put(key(side), Ok(vec![0; 100].into()));
+        }
         assert_eq!([1, 2, 3].map(|side| cache.get(&key(side)).is_some()), [false, true, true]);
     }
 }

@@ -74,7 +74,8 @@ async fn feed(mut reader: ImageReader, mut input: ChildStdin) -> Result<(), Prob
 
 /// A process that writes too much finds its output closed, and fails.
 async fn collect(child: &mut Child) -> Result<(ExitStatus, Vec<u8>), Problem> {
-    let (pipe, mut output) = (child.stdout.take().expect("it is piped"), Vec::new());
+    let pipe = child.stdout.take().expect("it is piped");
+    let mut output = Vec::new();
     let ended: io::Result<ExitStatus> = async {
         pipe.take(THUMBNAIL_BYTES_MAX).read_to_end(&mut output).await?;
         child.wait().await

@@ -41,7 +41,8 @@ impl Thumbnails {
             return Err(Problem::new(StatusCode::NOT_FOUND, "this gateway makes no thumbnails: read the image itself"));
         };
         // Not by the checksum alone: a sender can choose that.
-        let (key, length) = ((image.image, image.fingerprint.checksum, side), image.fingerprint.length);
+        let key = (image.image, image.fingerprint.checksum, side);
+
         if let Some(known) = self.cache.get(&key) {
             return Ok(known);
         }
@@ -51,7 +52,7 @@ impl Thumbnails {
         if let Some(known) = self.cache.get(&key) {
             return Ok(known);
         }
-        let decoded = decoder.run(ImageReader::new(view, image, (0, length)).with_history(), side).await?;
+        let decoded = decoder.run(ImageReader::whole(view, image).with_history(), side).await?;
         self.cache.put(key, decoded.clone());
         Ok(decoded)
     }

@@ -17,7 +17,6 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::ignored_input::NoIgnoredInput;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -84,7 +83,8 @@ async fn delete_waiting(
     State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(params), Query(end)): (Query<InboxParams>, Query<UptoParams>),
+    Query(params): Query<InboxParams>,
+    Query(end): Query<UptoParams>,
     Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
     _: NoIgnoredInput,
@@ -111,7 +111,8 @@ async fn delete_retained(
     State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(params), Query(end)): (Query<InboxParams>, Query<UptoParams>),
+    Query(params): Query<InboxParams>,
+    Query(end): Query<UptoParams>,
     Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
     _: NoIgnoredInput,
@@ -201,7 +202,7 @@ async fn erase(
     headers: HeaderMap,
     _: NoIgnoredInput,
 ) -> Result<Json<Erased>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     let id: ImageId = id.parse().map_err(Problem::bad)?;
     let found = client.find_first(&heliograph::Query::everywhere().at(record), 1).await?;
     let Some(image) = found.first() else {

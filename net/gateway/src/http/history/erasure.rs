@@ -18,7 +18,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::selection::SelectionParams;
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::ignored_input::NoIgnoredInput;
 use crate::shared::limits::{ERASURE_MATCHES_MAX, SEARCH_STEPS_MAX};
@@ -101,12 +100,13 @@ struct KeptPlace {
 )]
 async fn erase_all(
     State(gateway): GatewayState,
-    (Query(selection), Query(params)): (Query<SelectionParams>, Query<ErasureParams>),
+    Query(selection): Query<SelectionParams>,
+    Query(params): Query<ErasureParams>,
     uri: Uri,
     headers: HeaderMap,
     _: NoIgnoredInput,
 ) -> Result<Json<ErasureStep>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     if let Some(name) = params.name.as_deref().filter(|name| proto::name::check_name(name).is_err()) {
         return Err(Problem::bad(format!("{} is not the name of an inbox", quoted(name))));
     }
@@ -181,7 +181,9 @@ async fn all_matches(
         && let Some(rest) = query.after(&all)
     {
         let mut page = client.find_to_erase(&rest).await?;
-        page.images.iter_mut().for_each(|image| image.description = Description::default());
+        for image in &mut page.images {
+            image.description = Description::default();
+        }
         all.images.append(&mut page.images);
         all.next = page.next;
     }

@@ -114,11 +114,9 @@ pub struct Lineage {
 async fn find(
     State(gateway): GatewayState,
     Path(name): Path<String>,
-    (Query(selection), Query(paging), Query(expected)): (
-        Query<SelectionParams>,
-        Query<PlacePaging>,
-        Query<ExpectedInbox>,
-    ),
+    Query(selection): Query<SelectionParams>,
+    Query(paging): Query<PlacePaging>,
+    Query(expected): Query<ExpectedInbox>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,

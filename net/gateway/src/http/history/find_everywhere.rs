@@ -16,7 +16,6 @@ use utoipa_axum::routes;
 use super::locate::Located;
 use super::selection::SelectionParams;
 use crate::http::search::{Order, checked_limit};
-use crate::shared::callers;
 use crate::shared::cluster_identity::ClusterIdentity;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::SEARCH_STEPS_MAX;
@@ -70,12 +69,13 @@ struct FoundEverywhere {
 )]
 async fn find_everywhere(
     State(gateway): GatewayState,
-    (Query(selection), Query(paging)): (Query<SelectionParams>, Query<RecordPaging>),
+    Query(selection): Query<SelectionParams>,
+    Query(paging): Query<RecordPaging>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<FoundEverywhere>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     let mut query = selection.into_query("", &uri)?;
     query.is_backwards = paging.order == Order::Newest;
     query.limit = checked_limit(paging.limit)?;
@@ -89,9 +89,9 @@ async fn find_everywhere(
     loop {
         let page = client.find_in_all(&query).await?;
         steps += 1;
-        match query.after(&page).filter(|_| page.images.is_empty() && steps < SEARCH_STEPS_MAX) {
-            Some(rest) => query = rest,
-            None => {
+        match query.after(&page) {
+            Some(rest) if page.images.is_empty() && steps < SEARCH_STEPS_MAX => query = rest,
+            _ => {
                 return Ok(Json(FoundEverywhere {
                     images: page
                         .images

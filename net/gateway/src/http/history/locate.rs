@@ -18,7 +18,6 @@ use utoipa_axum::routes;
 
 use super::find::Lineage;
 use super::selection::checked_path;
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, Facts, InboxView, history_href, to_waiting_image};
 use crate::shared::limits::SEARCH_STEPS_MAX;
@@ -125,7 +124,7 @@ async fn locate(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Locations>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     let mut query = params.into_query(&gateway, &headers, expected).await?;
     let mut images = Vec::new();
     let mut steps = 0;
@@ -142,9 +141,9 @@ async fn locate(
                 related,
             });
         }
-        match query.after(&page).filter(|_| steps < SEARCH_STEPS_MAX) {
-            Some(rest) => query = rest,
-            None => {
+        match query.after(&page) {
+            Some(rest) if steps < SEARCH_STEPS_MAX => query = rest,
+            _ => {
                 let next_past = page.next.map(|record| record + 1);
                 return Ok(Json(Locations { images, next_past, seen: page.applied.0, notes: notes.texts() }));
             }

@@ -118,11 +118,9 @@ async fn replay(
     State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(target), Query(selection), Query(expected)): (
-        Query<ReplayParams>,
-        Query<SelectionParams>,
-        Query<ExpectedInbox>,
-    ),
+    Query(target): Query<ReplayParams>,
+    Query(selection): Query<SelectionParams>,
+    Query(expected): Query<ExpectedInbox>,
     uri: Uri,
     headers: HeaderMap,
     body: Body,
@@ -134,9 +132,15 @@ async fn replay(
     if let Some(route) = &target.before_route {
         query = missed_by(&view, query, route, &receivers).await?;
     }
-    let key = idempotency_key(&headers)?.or(target.dry_run.then(String::new)).ok_or_else(|| {
-        Problem::bad("a replay needs the header Idempotency-Key: a new one, or an earlier one to continue that replay")
-    })?;
+    let key = match idempotency_key(&headers)? {
+        Some(key) => key,
+        None if target.dry_run => String::new(),
+        None => {
+            let text =
+                "a replay needs the header Idempotency-Key: a new one, or an earlier one to continue that replay";
+            return Err(Problem::bad(text));
+        }
+    };
     let source = view.status().await?;
     // It stays charged until the answer, which bounds the memory of all plans.
     let text = read_body(&headers, body, &notes).await?;
@@ -178,11 +182,11 @@ async fn replay(
         inbox: view.expected.inbox.expect("its status was read"),
         stage,
         found: cursor.found(),
-        bytes: places.is_none().then_some(cursor.plan.bytes),
+        bytes: if places.is_none() { Some(cursor.plan.bytes) } else { None },
         replayed: if target.dry_run { 0 } else { cursor.plan.passed },
         missed: cursor.missed(),
         missing: cursor.plan.missing.iter().map(|place| place.0).collect(),
-        next: (stage != "done").then(|| cursor.encode(&request)),
+        next: if stage == "done" { None } else { Some(cursor.encode(&request)) },
         notes: notes.texts(),
     }))
 }
@@ -319,14 +323,16 @@ fn cursor_for_places(places: &BTreeSet<u64>) -> Result<ReplayCursor, Problem> {
         return Err(Problem::bad(format!("no image can have the place {place}: take the places from a list")));
     }
     let mut cursor = ReplayCursor::default();
-    places.iter().for_each(|place| cursor.plan.left.push(*place, *place));
+    for place in places {
+        cursor.plan.left.push(*place, *place);
+    }
     Ok(cursor)
 }
 
 async fn read_body(headers: &HeaderMap, body: Body, notes: &Notes) -> Result<InMemory, Problem> {
     let too_large =
         |bytes_max| Problem::bad(format!("the body has over {bytes_max} bytes: replay fewer places at a time"));
-    let mut content = Content::open((headers, body), (REPLAY_BODY_BYTES_MAX as u64, too_large), notes)?;
+    let mut content = Content::open(headers, body, REPLAY_BODY_BYTES_MAX as u64, too_large, notes)?;
     let mut text = InMemory::default();
     while let Some(piece) = content.next().await? {
         if !text.add(&piece, REPLAY_BODY_BYTES_MAX) {

@@ -15,7 +15,6 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::ignored_input::NoIgnoredInput;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -118,7 +117,7 @@ async fn cluster_retention(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<ClusterRetention>, Problem> {
-    cluster_response(gateway.callers.get(callers::token(&headers)?)?.client()?, &notes).await
+    cluster_response(gateway.authenticate(&headers)?.client()?, &notes).await
 }
 
 /// Set the cluster's default, as an administrator; older images are deleted at once
@@ -133,7 +132,7 @@ async fn retain_by_default(
     headers: HeaderMap,
     _: NoIgnoredInput,
 ) -> Result<Json<ClusterRetention>, Problem> {
-    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.authenticate(&headers)?.client()?;
     client.retain_by_default(Duration::from_millis(for_ms)).await?;
     // A read barrier: this node may not have applied the change yet.
     client.find(&heliograph::Query::everywhere().at(0)).await?;

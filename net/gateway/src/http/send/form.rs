@@ -157,7 +157,8 @@ impl ImageForm<'_> {
     /// Refuses what may be a picture: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the first
     /// byte that is not blank.
     async fn read_text(&mut self, headers: &HeaderMap, what: &str, is_kept: bool) -> Result<Vec<u8>, Problem> {
-        let (mut checks, mut text) = (BodyChecks::from_headers(headers, self.notes)?, Vec::new());
+        let mut checks = BodyChecks::from_headers(headers, self.notes)?;
+        let mut text = Vec::new();
         while let Some(piece) = self.parts.next_piece().await? {
             checks.update(&piece);
             if checks.length() > TEXT_BYTES_MAX || piece.iter().any(|byte| *byte < b'\t') {

@@ -54,10 +54,12 @@ impl Decompressor {
             let stream = self.stream.get_or_insert_with(begin);
             let before = (stream.total_in(), stream.total_out());
             let status = stream.decompress(&self.input, &mut output, FlushDecompress::None);
-            let (taken, made) = (stream.total_in() - before.0, stream.total_out() - before.1);
+            let taken = stream.total_in() - before.0;
+            let made = stream.total_out() - before.1;
             self.input = self.input.slice(taken as usize..);
             if status.map_err(|error| self.malformed(&error.to_string()))? == Status::StreamEnd {
-                (self.stream, self.has_ended) = (None, true);
+                self.stream = None;
+                self.has_ended = true;
             }
             if made > 0 {
                 output.truncate(made as usize);

@@ -28,12 +28,15 @@ pub struct Content {
 impl Content {
     /// Refuses what cannot be honoured, and a body that announces more than `bytes_max`.
     pub fn open(
-        (headers, body): (&HeaderMap, Body),
-        (bytes_max, too_large): (u64, fn(u64) -> Problem),
+        headers: &HeaderMap,
+        body: Body,
+        bytes_max: u64,
+        too_large: fn(u64) -> Problem,
         notes: &Notes,
     ) -> Result<Content, Problem> {
         head::check_request(headers)?;
-        let (decompressor, checks) = (Decompressor::from_headers(headers)?, BodyChecks::from_headers(headers, notes)?);
+        let decompressor = Decompressor::from_headers(headers)?;
+        let checks = BodyChecks::from_headers(headers, notes)?;
         let content = Content { body, checks, decompressor, notes: notes.clone(), length: 0, bytes_max, too_large };
         content.check_sent(content.checks.announced().unwrap_or(0))?;
         Ok(content)
@@ -41,7 +44,7 @@ impl Content {
 
     /// How many bytes are coming; 0 if that is not known.
     pub fn expected(&self) -> u64 {
-        self.checks.announced().filter(|_| self.decompressor.is_none()).unwrap_or(0)
+        if self.decompressor.is_some() { 0 } else { self.checks.announced().unwrap_or(0) }
     }
 
     /// The next bytes; `None` after the last ones, if all was as the request says.

@@ -198,7 +198,8 @@ fn decode_digest(value: &str, length: usize) -> Option<Vec<u8>> {
 fn whole_length(headers: &HeaderMap) -> Option<u64> {
     let range = headers.typed_get::<ContentRange>()?;
     let length = range.bytes_len()?;
-    (range.bytes_range()? == (0, length.checked_sub(1)?)).then_some(length)
+    let is_whole = range.bytes_range()? == (0, length.checked_sub(1)?);
+    is_whole.then_some(length)
 }
 
 /// A field with that value says that the bytes are a part of something.

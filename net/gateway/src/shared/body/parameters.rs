@@ -30,7 +30,8 @@ impl Parameters {
 
     /// The value of a parameter. `wanted` is in lower case.
     pub fn get(&self, wanted: &str) -> Result<Option<String>, Problem> {
-        let (mut rest, mut found) = (self.rest.as_str(), None);
+        let mut rest = self.rest.as_str();
+        let mut found = None;
         loop {
             rest = rest.trim_start_matches([';', ',', ' ', '\t']);
             let Some(at) = rest.find([';', '=']) else { return Ok(found) };
@@ -55,7 +56,8 @@ impl Parameters {
         }
         let Some(extended) = self.get("filename*")? else { return self.get("filename") };
         let mut pieces = extended.splitn(3, '\'');
-        let (charset, name) = (pieces.next().map(str::to_lowercase), pieces.nth(1).map(percent_decode_str));
+        let charset = pieces.next().map(str::to_lowercase);
+        let name = pieces.nth(1).map(percent_decode_str);
         match (charset.as_deref(), name) {
             (Some("utf-8"), Some(name)) => Ok(Some(name.decode_utf8_lossy().into_owned())),
             (Some("iso-8859-1"), Some(name)) => Ok(Some(name.map(char::from).collect())),
@@ -82,7 +84,10 @@ fn split_value(text: &str) -> Option<(String, &str)> {
         match (characters.next()?, characters.as_str()) {
             ('"', after) => {
                 let after = after.trim_start();
-                return (after.is_empty() || after.starts_with(';')).then_some((value, after));
+                if !after.is_empty() && !after.starts_with(';') {
+                    return None;
+                }
+                return Some((value, after));
             }
             ('\\', after) if after.starts_with(['"', '\\']) && after[1..].contains('"') => {
                 value.extend(characters.next())

@@ -83,7 +83,8 @@ impl Parts {
 
     /// Reads to the end of the body, which also checks its digests.
     async fn check_end(&mut self) -> Result<(), Problem> {
-        let (mut rest, mut length) = (Some(std::mem::take(&mut self.buffer)), 0);
+        let mut rest = Some(std::mem::take(&mut self.buffer));
+        let mut length = 0;
         while let Some(piece) = rest {
             length += piece.len();
             if length > HEAD_BYTES_MAX || !piece.trim_ascii().is_empty() {
@@ -134,9 +135,9 @@ fn without_controls(lines: &[u8]) -> Vec<u8> {
     for &byte in lines {
         // DEL takes the place of NUL, which no name has.
         let is_replaced = byte.is_ascii_control() && !b"\0\t\r\n".contains(&byte);
-        match char::from_u32(STAND_INS + u32::from(byte % 0x7f)).filter(|_| is_replaced) {
-            Some(stand_in) => changed.extend(stand_in.encode_utf8(&mut [0; 4]).bytes()),
-            None => changed.push(byte),
+        match char::from_u32(STAND_INS + u32::from(byte % 0x7f)) {
+            Some(stand_in) if is_replaced => changed.extend(stand_in.encode_utf8(&mut [0; 4]).bytes()),
+            _ => changed.push(byte),
         }
     }
     changed

@@ -26,7 +26,7 @@ impl<T> IdlePool<T> {
         if self.items.len() <= self.items_max && self.items.len() > 1 {
             self.permits.extend(self.spare.clone().try_acquire_owned());
         }
-        (self.items.len() > self.permits.len() + 1).then(|| self.items.remove(0))
+        if self.items.len() > self.permits.len() + 1 { Some(self.items.remove(0)) } else { None }
     }
 
     /// All of them, the oldest first.

@@ -33,8 +33,10 @@ impl QueryConnections {
             self.connections.iter().map(|(connection, _)| connection).min_by_key(|connection| connection.clients());
         let wants_more =
             best.is_some_and(|best| best.clients() >= self.load) && self.connections.len() < self.connections_max;
-        let permit = wants_more.then(|| self.spare.clone().try_acquire_owned().ok()).flatten();
-        if let (Some(best), None) = (best, &permit) {
+        let permit = if wants_more { self.spare.clone().try_acquire_owned().ok() } else { None };
+        if let Some(best) = best
+            && permit.is_none()
+        {
             return Ok(best.client());
         }
         let connection = SharedConnection::new(options(&self.key))?;

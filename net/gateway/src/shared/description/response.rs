@@ -38,7 +38,8 @@ pub struct Shown {
 
 impl Shown {
     pub fn from_details(details: &Details) -> Shown {
-        let (path, content_type) = (details.path().map(str::to_owned), details.content_type().map(str::to_owned));
+        let path = details.path().map(str::to_owned);
+        let content_type = details.content_type().map(str::to_owned);
         Shown {
             path,
             modified: modified_of(details),
@@ -63,7 +64,7 @@ pub fn write_headers(details: &Details, headers: &mut HeaderMap, notes: &Notes) 
         ("heliograph-content-type", details.content_type().map(str::to_owned)),
         ("heliograph-origin", details.origin().map(str::to_owned)),
         ("heliograph-path", details.path().map(escaped)),
-        ("heliograph-labels", (!labels.is_empty()).then(|| labels.join("&"))),
+        ("heliograph-labels", if labels.is_empty() { None } else { Some(labels.join("&")) }),
     ];
     let mut bytes_left = HEAD_BYTES_MAX;
     for (name, value) in lines {

@@ -33,7 +33,8 @@ struct NoteList {
 impl Notes {
     /// Adds a note, unless it is there already.
     pub fn add(&self, text: impl Into<String>) {
-        let (mut written, text) = (self.lock(), text.into());
+        let mut written = self.lock();
+        let text = text.into();
         if written.texts.contains(&text) {
             return;
         }
@@ -48,7 +49,8 @@ impl Notes {
     pub fn file_name(&self, given: &str) -> String {
         let name = file_hint(std::path::Path::new(given));
         if name != given {
-            let (given, name) = (quoted(given), quoted(&name));
+            let given = quoted(given);
+            let name = quoted(&name);
             self.add(format!(
                 "the name {given} was changed to {name}: a name has no folders and at most {FILE_NAME_BYTES_MAX} bytes"
             ));
@@ -109,7 +111,10 @@ pub fn quoted(text: &str) -> String {
 }
 
 fn more(count: usize) -> Option<String> {
-    (count > 0).then(|| format!("{count} further changes or ignored parts are not listed"))
+    if count == 0 {
+        return None;
+    }
+    Some(format!("{count} further changes or ignored parts are not listed"))
 }
 
 fn ascii(text: &str) -> String {

@@ -97,7 +97,9 @@ mod tests {
     #[test]
     fn largest_plan_fits_into_a_request_and_comes_back_whole() {
         let mut cursor = ReplayCursor::default();
-        (1..=REPLAY_RUNS_MAX as u64).for_each(|number| cursor.plan.left.push(number * 10_000, number * 10_000));
+        for number in 1..=REPLAY_RUNS_MAX as u64 {
+            cursor.plan.left.push(number * 10_000, number * 10_000);
+        }
         let text = cursor.encode("request");
         assert!(text.len() < REPLAY_BODY_BYTES_MAX - 100);
         assert_eq!(ReplayCursor::decode(&text, "request", Query::default()).as_ref(), Some(&cursor));
