@@ -135,9 +135,10 @@ impl Archive {
     pub fn write_each(&self, mut images: Vec<(IndexRow, Bytes)>, outcomes: &mut WriteOutcomes) -> Result<(), Error> {
         self.check()?;
         images.sort_by_key(|(row, _)| row.object);
-        images
-            .chunk_by(|(one, _), (other, _)| one.object.day() == other.object.day())
-            .try_for_each(|day| self.writer.write_day(self.store(), day, outcomes))
+        for day in images.chunk_by(|(one, _), (other, _)| one.object.day() == other.object.day()) {
+            self.writer.write_day(self.store(), day, outcomes)?;
+        }
+        Ok(())
     }
 
     /// Whether an upload of this image has failed lately. Only other images can show whether that was its own fault, so
@@ -194,7 +195,8 @@ impl Archive {
     pub fn recently_erased_days(&self) -> Result<BTreeSet<Day>, Error> {
         let since = SystemTime::now() - RECENT;
         let recent = in_parallel(&self.store.days(ERASED)?, |day| {
-            Ok(erasure_list::list(self.store(), *day)?.iter().any(|list| list.modified >= since).then_some(*day))
+            let is_recent = erasure_list::list(self.store(), *day)?.iter().any(|list| list.modified >= since);
+            Ok(if is_recent { Some(*day) } else { None })
         });
         Ok(recent?.into_iter().flatten().collect())
     }

@@ -96,7 +96,10 @@ pub fn day_of_marker(marker: &str) -> Option<Day> {
 }
 
 pub fn delete_objects(store: &dyn ArchiveStore, names: &[ObjectName]) -> Result<(), Error> {
-    names.chunks(NAMES_MAX).try_for_each(|some| store.delete(&Vec::from_iter(some.iter().map(ObjectName::to_string))))
+    for some in names.chunks(NAMES_MAX) {
+        store.delete(&Vec::from_iter(some.iter().map(ObjectName::to_string)))?;
+    }
+    Ok(())
 }
 
 fn file_name(bytes: &[u8]) -> String {

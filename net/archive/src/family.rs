@@ -112,7 +112,9 @@ impl<'a> Family<'a> {
         while let keys = self.end_round()
             && !keys.is_empty()
         {
-            (0..self.archives.len()).try_for_each(|archive| self.gather(archive, keys.clone()))?;
+            for archive in 0..self.archives.len() {
+                self.gather(archive, keys.clone())?;
+            }
             self.judge()?;
         }
         Ok(())
@@ -175,7 +177,9 @@ impl<'a> Family<'a> {
             }
         }
         let lists = reached.rounds.iter_mut().chain([&mut reached.results, &mut reached.suspects]);
-        lists.for_each(|names| names.sort_unstable());
+        for names in lists {
+            names.sort_unstable();
+        }
         reached
     }
 

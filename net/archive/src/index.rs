@@ -207,7 +207,7 @@ impl IndexFile {
         if spans.len() != metadata.num_row_groups() || !spans.iter().all(is_of_day) {
             return Err(damaged("its rows are not of this day"));
         }
-        let whole = (entry.bytes <= TAIL_BYTES).then_some(tail);
+        let whole = if entry.bytes <= TAIL_BYTES { Some(tail) } else { None };
         Ok(IndexFile { name: name.clone(), generation: parsed.generation, whole, metadata, summary, spans })
     }
 

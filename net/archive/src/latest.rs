@@ -61,11 +61,16 @@ impl LatestStages {
                     needs_earlier |= row.original.is_none() && row.input().is_some();
                     let unseen: &mut Vec<_> = unseen.get_or_insert_with(|| labels.to_vec());
                     unseen.retain(|key| row.description.details().label(key).is_none());
-                    rule.candidates(&row).try_for_each(|candidate| parts.add(candidate)).map_err(no_temporary_space)?;
+                    for candidate in rule.candidates(&row) {
+                        parts.add(candidate).map_err(no_temporary_space)?;
+                    }
                 }
             }
             damage.extend(search.damage().clone());
-            let Some(since_ms) = times.since_ms.take().filter(|_| needs_earlier) else { break };
+            if !needs_earlier {
+                break;
+            }
+            let Some(since_ms) = times.since_ms.take() else { break };
             times.until_ms = Some(since_ms - since_ms.rem_euclid(1000));
         }
         let unseen = unseen.unwrap_or_default();

@@ -47,7 +47,7 @@ impl Day {
     /// The inverse of `Display`.
     pub fn parse(text: &str) -> Option<Day> {
         let date: Date = text.parse().ok()?;
-        (date.year() >= 0 && date.to_string() == text).then_some(Day(date))
+        if date.year() >= 0 && date.to_string() == text { Some(Day(date)) } else { None }
     }
 }
 
@@ -95,7 +95,7 @@ impl ObjectName {
         let image = parts.next()?.parse().ok()?;
         let checksum = u64::from_str_radix(parts.next()?.get(..16)?, 16).ok()?;
         let name = ObjectName::new(cluster, image, u64::try_from(accepted_s).ok()? * 1000, checksum, text);
-        (name.to_string() == text).then_some(name)
+        if name.to_string() == text { Some(name) } else { None }
     }
 
     /// When the image was accepted, in seconds since 1970.

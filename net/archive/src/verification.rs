@@ -53,7 +53,9 @@ pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(VerifyFin
     }
     if !run.doubtful.is_empty() {
         thread::sleep(DOUBT_PAUSE);
-        read_all(archive, run.doubtful.make_contiguous())?.into_iter().for_each(run.report);
+        for finding in read_all(archive, run.doubtful.make_contiguous())? {
+            (run.report)(finding);
+        }
     }
     Ok(run.damage)
 }
@@ -80,7 +82,10 @@ impl Verification<'_> {
                 Err(error) => error.note_in(&mut self.damage)?,
             }
         }
-        (0..24).try_for_each(|hour| self.check_hour(day, hour))
+        for hour in 0..24 {
+            self.check_hour(day, hour)?;
+        }
+        Ok(())
     }
 
     fn check_hour(&mut self, day: Day, hour: i64) -> Result<(), Error> {

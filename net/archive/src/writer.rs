@@ -116,7 +116,9 @@ impl BatchWriter {
             for (name, error) in failures {
                 if !failed_before.insert(name) {
                     outcomes.insert(name, WriteOutcome::Refused(format!("{error}. The store takes other images")));
-                    lock(&self.canary).iter_mut().for_each(|canary| canary.refusals += 1);
+                    if let Some(canary) = lock(&self.canary).as_mut() {
+                        canary.refusals += 1;
+                    }
                 }
             }
         }
@@ -220,7 +222,9 @@ fn remember(names: &Mutex<BTreeSet<ObjectName>>, name: ObjectName) {
 
 fn index_of<'a>(rows: impl Iterator<Item = &'a IndexRow>, erased: u64, generation: u64) -> Option<NewObject> {
     let mut writer = IndexWriter::new(erased);
-    rows.for_each(|row| writer.push(row.clone()));
+    for row in rows {
+        writer.push(row.clone());
+    }
     writer.finish(generation)
 }
 

@@ -172,5 +172,5 @@ fn may_have(line: &[u8], hash: u64) -> impl Fn(&usize) -> bool {
 
 fn blocks_of(line: &[u8]) -> Option<&[u8]> {
     let (blocks, checksum) = line.split_last_chunk()?;
-    (crc64(blocks) == u64::from_le_bytes(*checksum)).then_some(blocks)
+    if crc64(blocks) == u64::from_le_bytes(*checksum) { Some(blocks) } else { None }
 }

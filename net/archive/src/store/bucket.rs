@@ -268,7 +268,7 @@ impl Bucket {
         let shared = before.bytes().zip(names[names.len() - 1].bytes()).take_while(|(one, other)| one == other).count();
         let start = &before[..before.floor_char_boundary(shared)];
         let options = PaginatedListOptions {
-            offset: (before != start).then(|| format!("{}{before}", self.prefix)),
+            offset: if before == start { None } else { Some(format!("{}{before}", self.prefix)) },
             max_keys: Some(ENTRIES_MAX.min(names.len() * ENTRIES_PER_NAME)),
             ..Default::default()
         };

@@ -75,7 +75,10 @@ impl From<object_store::Error> for FailedResponse {
     /// The library passes status and code on only as parts of its text.
     fn from(error: object_store::Error) -> FailedResponse {
         let text = error.to_string();
-        let status = word_after(&text, "status code: ").or(text.contains("redirect without").then_some("3xx"));
+        let status = match word_after(&text, "status code: ") {
+            None if text.contains("redirect without") => Some("3xx"),
+            status => status,
+        };
         let code = word_after(&text, "<Code>").or_else(|| word_after(&text, "(code: "));
         FailedResponse {
             status: status.unwrap_or_default().to_owned(),

@@ -86,8 +86,13 @@ impl FolderStore {
             files.push(file);
         }
         sync_all(&files)?;
-        paths.iter().zip(objects).try_for_each(|(path, object)| fs::rename(path, self.root.join(&object.name)))?;
-        folders.iter().rev().try_for_each(|folder| sync_folder(&self.root.join(folder)))
+        for (path, object) in paths.iter().zip(objects) {
+            fs::rename(path, self.root.join(&object.name))?;
+        }
+        for folder in folders.iter().rev() {
+            sync_folder(&self.root.join(folder))?;
+        }
+        Ok(())
     }
 
     /// Its lock shows that its writer lives.
@@ -194,17 +199,20 @@ impl ArchiveStore for FolderStore {
     fn delete(&self, names: &[String]) -> Result<(), Error> {
         let Some(first) = names.first() else { return Ok(()) };
         self.guarded("delete", first, || {
-            let held = first.starts_with(INDEX).then(|| self.lock(self.open_lock()?, File::try_lock)).transpose()?;
+            let held =
+                if first.starts_with(INDEX) { Some(self.lock(self.open_lock()?, File::try_lock)?) } else { None };
             for name in names {
                 if_present(fs::remove_file(self.root.join(name)))?;
             }
             drop(held);
             // Also for files that were missing: a killed process may have removed them without a sync.
             let folders = BTreeSet::from_iter(names.iter().filter_map(|name| Path::new(name).parent()));
-            folders.iter().try_for_each(|folder| match if_present(sync_folder(&self.root.join(folder)))? {
-                Some(()) => Ok(()),
-                None => self.check_links(folder),
-            })
+            for folder in folders {
+                if if_present(sync_folder(&self.root.join(folder)))?.is_none() {
+                    self.check_links(folder)?;
+                }
+            }
+            Ok(())
         })
     }
 

@@ -50,7 +50,11 @@ pub trait ArchiveStore: Send + Sync {
         objects: &[NewObject],
         on_answer: &mut dyn FnMut(usize, Result<(), Error>),
     ) -> Result<(), Error> {
-        self.put(objects).map(|()| (0..objects.len()).for_each(|at| on_answer(at, Ok(()))))
+        self.put(objects)?;
+        for at in 0..objects.len() {
+            on_answer(at, Ok(()));
+        }
+        Ok(())
     }
 
     /// These bytes of an object, or fewer if it ends earlier.
