@@ -230,7 +230,8 @@ mod tests {
     #[test]
     fn sizes_and_durations_take_units() {
         let parsed = |line: &str| format!("{:?}", Arguments::try_parse_from(line.split(' ')).expect(line));
-        let (size, seconds) = (["--size 1K", "--size 1024"], ["--seconds 1.5m", "--seconds 90"]);
+        let size = ["--size 1K", "--size 1024"];
+        let seconds = ["--seconds 1.5m", "--seconds 90"];
         let sizes = ["commit", "images", "failover", "links", "http", "backlog"].map(|command| (command, size));
         let times = ["disk", "commit", "images", "links", "http", "backlog"].map(|command| (command, seconds));
         let delay = ("links", ["--round-trip-ms 0.2s", "--round-trip-ms 200"]);

@@ -106,7 +106,9 @@ fn kill_orphans(inherited: &[Pid]) {
         if orphans.is_empty() {
             return;
         }
-        orphans.into_iter().for_each(|orphan| _ = kill_process(orphan, Signal::KILL));
+        for orphan in orphans {
+            _ = kill_process(orphan, Signal::KILL);
+        }
         thread::sleep(Duration::from_millis(10));
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
     }

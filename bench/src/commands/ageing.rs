@@ -153,7 +153,8 @@ impl AgeingRun<'_> {
     fn run(&mut self, count: u64) -> Result<Vec<Turnover>, String> {
         let token = &keys::grant_cameras(&self.store.testbed.options, 1, "ageing-*")?[0];
         let gateways = &self.store.testbed.gateways.clone();
-        let (traffic, is_sent) = (self.traffic, &AtomicBool::new(false));
+        let traffic = self.traffic;
+        let is_sent = &AtomicBool::new(false);
         // Whoever ends first ends the run.
         let end = |outcome: Result<(), String>| {
             traffic.is_over.store(true, Ordering::Relaxed);
@@ -175,8 +176,9 @@ impl AgeingRun<'_> {
 
     fn turn_over(&mut self, number: u64, count: u64) -> Result<Turnover, String> {
         progress::stage(format!("turnover {number} of {count}"));
-        let (begun, sent_before, written_before) =
-            (Instant::now(), self.traffic.counts().bytes, self.store.written_bytes());
+        let begun = Instant::now();
+        let sent_before = self.traffic.counts().bytes;
+        let written_before = self.store.written_bytes();
         let fault = match number.checked_sub(count / 3 + 1) {
             Some(0) => self.inject_fault(1, false).map(|()| "restart")?,
             Some(later) if later == count.div_ceil(5) => self.inject_fault(2, true).map(|()| "lost node")?,
@@ -194,7 +196,7 @@ impl AgeingRun<'_> {
             Some(sent / 1e6 / begun.elapsed().as_secs_f64()),
             measured_us(&counts.latencies, 99.0).map(|us| us / 1e3),
             // Writes to memory are not counted.
-            (written > sent).then(|| 100.0 * written / sent / COPIES as f64),
+            if written > sent { Some(100.0 * written / sent / COPIES as f64) } else { None },
             Some(self.store.memory_bytes() as f64 / 1e6),
             Some(look.capacities.iter().sum::<u64>() as f64 / 1e6),
             Some(100.0 * look.stored_bytes as f64 / self.capacity_bytes as f64),
@@ -220,7 +222,8 @@ impl AgeingRun<'_> {
         match &look.issue {
             None => self.recovery_polls = self.recovery_polls.saturating_sub(1),
             Some(_) if self.recovery_polls > 0 => self.recovery_polls = RECOVERED_POLLS,
-            Some(issue) => self.alarms.extend((self.alarms.len() < 10).then(|| issue.clone())),
+            Some(issue) if self.alarms.len() < 10 => self.alarms.push(issue.clone()),
+            Some(_) => {}
         }
         Ok(look)
     }

@@ -185,7 +185,8 @@ fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
     };
     parallel::map(0..lanes, |lane| names.iter().skip(lane).step_by(lanes).try_for_each(empty))?;
     drop(progress);
-    let (received, seconds) = (count.load(Ordering::Relaxed), started.elapsed().as_secs_f64());
+    let received = count.load(Ordering::Relaxed);
+    let seconds = started.elapsed().as_secs_f64();
     say!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
     if received != all { Err(format!("{received} of {all} images were received")) } else { Ok(()) }
 }
@@ -193,11 +194,13 @@ fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
 /// Memory and files of every node. Returns the segments of the longest log.
 fn describe(testbed: &mut Testbed) -> Result<u64, String> {
     let head = ["node", "undelivered", "memory MB", "log segments", "log MB", "snapshots", "snapshots MB"];
-    let (mut rows, mut segments) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut segments = 0;
     for number in testbed.cluster.running() {
         let status = testbed.status(number)?;
         let folder = testbed.cluster.data_path(number);
-        let (log, snapshots) = (files(&folder.join("log"), "seg"), files(&folder.join("snapshots"), "snap"));
+        let log = files(&folder.join("log"), "seg");
+        let snapshots = files(&folder.join("snapshots"), "snap");
         segments = log.0.max(segments);
         let memory_kib = load::memory_kib(testbed.cluster.process(number).id());
         let figures = [
@@ -241,12 +244,14 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
     let own = load::own_and(&testbed.process_ids());
-    let (before, started) = (CpuSnapshot::now(&own), begin.elapsed());
+    let before = CpuSnapshot::now(&own);
+    let started = begin.elapsed();
     let mut samples = Vec::new();
     let commit = || probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text);
     let (looks, report) = parallel::beside(look, commit)?;
     let machine = before.until(CpuSnapshot::now(&own));
-    let (mut quiet, mut busy) = (histogram(), histogram());
+    let mut quiet = histogram();
+    let mut busy = histogram();
     for (at, latency) in samples {
         let next = looks.partition_point(|(look, _)| *look < at);
         let around = &looks[next.saturating_sub(1)..looks.len().min(next + 1)];
@@ -274,7 +279,8 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
         say!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
         return Ok(());
     }
-    let (with, without) = (at_us(&busy, 99.0), at_us(&quiet, 99.0));
+    let with = at_us(&busy, 99.0);
+    let without = at_us(&quiet, 99.0);
     say!("p99 during a snapshot is {:.2} times that without one", with / without);
     Ok(())
 }

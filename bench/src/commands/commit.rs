@@ -220,7 +220,9 @@ fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<Com
         let address = address_for(arguments, &subject.options, &before)?;
         let mut probes = ProbeClient::connect(&address, &subject.options, arguments.size)?;
         let cluster = measure(&mut probes, plan, &subject.processes).map_err(failed(&address));
-        probes.refusals.iter().for_each(|(reason, count)| incidents::on_refusals(*count, reason));
+        for (reason, count) in &probes.refusals {
+            incidents::on_refusals(*count, reason);
+        }
         let cluster = cluster?;
         let elections = status(&subject.options)?.term.0.saturating_sub(before.term.0);
         let route = RequestPath { node: probes.node, leader: before.leader, elections };

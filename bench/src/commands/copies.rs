@@ -170,7 +170,8 @@ impl NodeLoss {
 
     /// Bytes a second until all is copied.
     fn copy(&self, arguments: &CopiesArguments) -> Result<f64, String> {
-        let (before, begin) = (self.stored()?, Instant::now());
+        let before = self.stored()?;
+        let begin = Instant::now();
         self.wait_for_more_than(arguments.stored as f64 - 1.0)?;
         Ok((self.stored()? - before) / begin.elapsed().as_secs_f64())
     }
@@ -226,7 +227,8 @@ fn send(
     let duration = Duration::from_secs_f64(seconds.clamp(0.01, 3600.0));
     let plan =
         StreamPlan { rate, ..StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], in_flight, duration) };
-    let (before, begin) = (loss.stored()?, Instant::now());
+    let before = loss.stored()?;
+    let begin = Instant::now();
     let outcome = stream::run(&loss.testbed.options, &plan)?;
     Ok(SenderSample {
         images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),

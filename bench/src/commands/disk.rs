@@ -91,7 +91,8 @@ fn checksum(name: &'static str, bytes: usize, time: Duration) -> (&'static str, 
     let bytes: Vec<u8> = (0..bytes).map(|at| (at * 31) as u8).collect();
     let rate = |sum: &dyn Fn(&[u8]) -> u64| {
         let start = Instant::now();
-        let (mut count, mut found) = (0u64, 0u64);
+        let mut count = 0u64;
+        let mut found = 0u64;
         while count == 0 || start.elapsed() < time {
             found ^= sum(std::hint::black_box(&bytes));
             count += 1;

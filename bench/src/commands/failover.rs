@@ -89,7 +89,8 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     crate::report::incidents::plan_faults();
     if !arguments.slow.is_empty() {
         let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
-        let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
+        let slow = arguments.slow.clone();
+        let dir = arguments.dir.clone();
         return slow::run(&slow::SlowArguments { slow, rate, seconds, size, in_flight, dir, cores, json });
     }
     let mut testbed = TestbedLayout { timeout: TIMEOUT, ..layout(arguments)? }.start()?;
@@ -205,7 +206,8 @@ fn print(
     shape::print(shape);
     say!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
     for series in series.iter().chain(python) {
-        let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
+        let found = median(series);
+        let most = series.gaps[series.gaps.len() - 1];
         say!(
             "{} {}: median {}, maximum {} of {} failures",
             if arguments.silent { "silent" } else { "killed" },

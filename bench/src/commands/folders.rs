@@ -70,7 +70,8 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     turns.stream(&large)?; // Files, connections and caches are ready after this.
     let [received, copied, sent, streamed, keyed, ordered, pooled] = rounds::measure(arguments.rounds, |round| {
         turns.send(RECEIVER, &small, &[])?;
-        let (received, copied) = (turns.receive(RECEIVER, &small)?, turns.copy(&small)?);
+        let received = turns.receive(RECEIVER, &small)?;
+        let copied = turns.copy(&small)?;
         let sent = turns.send(RECEIVER, &large, &[])?;
         turns.receive(RECEIVER, &large)?;
         let keyed = turns.send(RECEIVER, &large, &["--idempotency-key", &format!("round-{round}")])?;
@@ -87,7 +88,9 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     ];
     if arguments.json {
         let mut objects = routes.map(|route| route.json("route"));
-        objects.iter_mut().zip(GOALS).for_each(|(object, bar)| object["bar"] = bar.into());
+        for (object, bar) in objects.iter_mut().zip(GOALS) {
+            object["bar"] = bar.into();
+        }
         shape::print_json(turns.testbed.shape, json!({ "routes": objects }));
     } else {
         shape::print(turns.testbed.shape);

@@ -109,7 +109,8 @@ struct HttpResult {
 
 /// Measures and prints.
 pub fn run(arguments: &HttpArguments) -> Result<(), String> {
-    let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut omitted = Vec::new();
     let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
     let mut waited = None;
     let load = Workload {
@@ -141,7 +142,8 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     }
     if arguments.json {
         let send = rows.iter().find(|row| row.route == HttpCase::Send);
-        let (own, http) = (send.map(|row| row.beside), send.map(|row| row.found));
+        let own = send.map(|row| row.beside);
+        let http = send.map(|row| row.found);
         let routes: Vec<Value> = rows.iter().map(HttpResult::json).collect();
         let all = json!({
             "image_bytes": arguments.size, "client": own, "http": http, "bar": GOAL, "routes": routes, "not_run": omitted,
@@ -159,8 +161,12 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             let head = ["", "found", "beside", "", "result", "lost", "duplicates", "out of order"];
             print_table(&head, rows.iter().map(HttpResult::cells));
         }
-        waited.iter().for_each(|waited| say!("{}", waited.text()));
-        omitted.iter().for_each(|why| say!("not run: {why}"));
+        if let Some(waited) = &waited {
+            say!("{}", waited.text());
+        }
+        for why in &omitted {
+            say!("not run: {why}");
+        }
     }
     rows.iter().try_for_each(|row| row.audit.check().map_err(failed(&row.what)))
 }
@@ -177,7 +183,9 @@ fn measure(
         let mut run = |number| {
             progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));
             let turns = turns().map_err(failed(&what))?;
-            turns.iter().for_each(|(_, faults)| audit.add(*faults));
+            for (_, faults) in &turns {
+                audit.add(*faults);
+            }
             Ok(turns.map(|(figure, _)| figure))
         };
         run(0)?;

@@ -185,7 +185,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     };
     let processes = load::own_and(&started.as_ref().map(Testbed::process_ids).unwrap_or_default());
     if arguments.pool {
-        pool::compare(&options, &names, shape, &contents, (arguments.workers, arguments.seconds), arguments.json)?;
+        pool::compare(&options, &names, shape, &contents, arguments.workers, arguments.seconds, arguments.json)?;
     } else {
         measure(arguments, &options, &names, shape, &contents, &processes)?;
     }
@@ -204,12 +204,13 @@ fn measure(
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
     let mut client = Client::new(options.clone()).map_err(text)?;
     let receivers = leader::receivers(&mut client, names, arguments.receivers.max(1), arguments.leader)?;
-    let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
+    let keys = if arguments.sealed { Some(Arc::new(Keys::generate())) } else { None };
     let public = keys.as_ref().map(|keys| keys.public());
     for name in &receivers {
         names.register(name, public.as_deref().map_or(InboxKind::Ordered, InboxKind::Sealed))?;
     }
-    let backlog_max = (!arguments.nodes.is_empty()).then(|| BACKLOG_IMAGES_MAX.min(BACKLOG_BYTES_MAX / mean.max(1)));
+    let backlog_max =
+        if arguments.nodes.is_empty() { None } else { Some(BACKLOG_IMAGES_MAX.min(BACKLOG_BYTES_MAX / mean.max(1))) };
     let plan_of =
         |in_flight| StreamPlan { keys: keys.clone(), backlog_max, ..plan(arguments, contents, &receivers, in_flight) };
     if let Some(rules) = arguments.rules {
@@ -223,8 +224,9 @@ fn measure(
         stream::warm_up(options, &plan)?;
         let leader = LeaderCounters::now(options);
         let threads = ThreadTimes::now(&processes[1..]);
-        let (before, counts, begin) =
-            (CpuSnapshot::now(processes), KernelCounters::now(&processes[1..], &arguments.dir), Instant::now());
+        let before = CpuSnapshot::now(processes);
+        let counts = KernelCounters::now(&processes[1..], &arguments.dir);
+        let begin = Instant::now();
         let outcome = stream::run(options, &plan)?;
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
         let spent = KernelCounters::now(&processes[1..], &arguments.dir).since(counts);
@@ -237,11 +239,12 @@ fn measure(
             Some((calls, outcome)) => Some(round(calls as f64 / outcome?.times.len().max(1) as f64)),
             None => None,
         };
-        let (window, time) = (plan.in_flight.saturating_mul(plan.senders), plan.duration.min(CEILING_TIME));
+        let window = plan.in_flight.saturating_mul(plan.senders);
+        let time = plan.duration.min(CEILING_TIME);
         let ceiling_on =
             |blocks| ceiling::rate(&arguments.dir, blocks, mean, window, time).map_err(failed("the ceiling"));
         let ceiling = ceiling_on(Blocks::Written)?;
-        let fresh_ceiling = shape.has_history.then(|| ceiling_on(Blocks::Fresh)).transpose()?;
+        let fresh_ceiling = if shape.has_history { Some(ceiling_on(Blocks::Fresh)?) } else { None };
         steps.push(ImagesStep {
             in_flight: plan.in_flight,
             outcome,
@@ -441,7 +444,9 @@ impl ImagesReport<'_> {
         print_table(&head, rows);
         for step in &self.steps {
             step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
-            step.leader.into_iter().for_each(leader::LeaderCost::print);
+            if let Some(cost) = step.leader {
+                cost.print();
+            }
         }
         let PhysicalCosts { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
         say!(

@@ -118,7 +118,8 @@ fn report(arguments: &LinksArguments, steps: &[LinkStep]) {
     let rows = steps.iter().map(|step| {
         let mb = rate(step) * arguments.size as f64 / 1e6;
         let audit = step.outcome.audit.cell();
-        let (senders, share) = (step.senders.to_string(), format!("{:.0} %", local(step) * 100.0));
+        let senders = step.senders.to_string();
+        let share = format!("{:.0} %", local(step) * 100.0);
         vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
     });
     let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];

@@ -14,6 +14,7 @@ use proto::cluster_change::SeatChange;
 use proto::ids::{ClusterId, CoreId, InboxSeq, Incarnation, LogIndex, NodeId};
 use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
+use proto::time::{Timestamp, WallTime};
 use proto::versions::Version;
 
 use crate::harness::shard::{self, ADDRESS, CORES};
@@ -44,7 +45,9 @@ pub fn run(arguments: &PlacementArguments) -> Result<(), String> {
     for (what, weight_max) in [("equal nodes", 1), ("weights 1 to 4", 4)] {
         let ring = ring(nodes, weight_max);
         let without = ring.with(ring.epoch(), Member { up: false, ..member(LOST.0, weight_max) });
-        let (mut counts, mut moved, mut wrong) = (vec![0u64; nodes as usize + 1], 0u64, 0u64);
+        let mut counts = vec![0u64; nodes as usize + 1];
+        let mut moved = 0u64;
+        let mut wrong = 0u64;
         for number in 0..arguments.clients {
             let name = client(number);
             let home = ring.home(&name).ok_or("a ring without a home")?.node;
@@ -100,9 +103,9 @@ fn look_up_nanos(ring: &Ring) -> f64 {
     let names: Vec<String> = (0..SAMPLE).map(client).collect();
     let round = |_| {
         let start = Instant::now();
-        names.iter().for_each(|name| {
+        for name in &names {
             black_box(ring.home(black_box(name)));
-        });
+        }
         start.elapsed()
     };
     let best = (0..200).map(round).min().unwrap_or_default();
@@ -128,10 +131,12 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
         is_new: false,
     });
     let mut core = PlacementCore::new(&view, receivers)?;
-    let (mut applied, mut looked) = (histogram(), histogram());
+    let mut applied = histogram();
+    let mut looked = histogram();
     for round in 0..200u64 {
         let node = NodeId(2 + round / 4 % (nodes - 1));
-        let (client_address, peer_address) = (String::new(), String::new());
+        let client_address = String::new();
+        let peer_address = String::new();
         let up = round % 4 == 1;
         let body = match round % 4 {
             0 | 1 => RecordBody::RingChange {
@@ -172,7 +177,8 @@ impl PlacementCore {
         core.step(Input::Core { from: CoreId(0), note: CoreNote::View(Arc::clone(view)) });
         let at_home = |name: &String| view.ring.home(name).is_some_and(|home| home.core_for(name) == ADDRESS);
         for (name, conn) in (0..).map(client).filter(at_home).zip(1..=receivers) {
-            let (conn, target) = (ConnId(conn), CoreSelector::Client(name.clone()));
+            let conn = ConnId(conn);
+            let target = CoreSelector::Client(name.clone());
             let hello = ClientRequest::Hello {
                 version_min: Version::BASE.0,
                 version_max: Version::CURRENT.0,
@@ -200,9 +206,9 @@ impl PlacementCore {
         while let Some(note) = next {
             record(steps, self.step(Input::Core { from: CoreId(0), note }));
             let has_more = |effect: &Effect| matches!(effect, Effect::Notify { note: CoreNote::RecheckHomes, .. });
-            next = self.effects.iter().any(has_more).then_some(CoreNote::RecheckHomes);
+            next = if self.effects.iter().any(has_more) { Some(CoreNote::RecheckHomes) } else { None };
         }
     }
 }
 
-const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
+const NOW: Now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };

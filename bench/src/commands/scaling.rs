@@ -195,7 +195,8 @@ fn measure<Run: Clone>(
     run_once: impl Fn(ScalingCase, &Path) -> Result<Run, String>,
 ) -> (Vec<Point<Run>>, Result<(), String>) {
     let cases = cases(arguments);
-    let (builds, rounds) = (programs.len(), usize::from(arguments.rounds));
+    let builds = programs.len();
+    let rounds = usize::from(arguments.rounds);
     let runs = cases.len() * rounds * builds;
     let mut points = Vec::new();
     let mut run = 0;

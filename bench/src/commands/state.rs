@@ -179,7 +179,7 @@ fn accept(
 
 fn row(what: &str, count: u64, bytes: u64, start: Instant) -> Vec<String> {
     // A few rows fit into memory that is resident already.
-    let each = (bytes > 0).then(|| bytes as f64 / count as f64);
+    let each = if bytes > 0 { Some(bytes as f64 / count as f64) } else { None };
     vec![
         what.into(),
         count.to_string(),

@@ -52,7 +52,8 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     let testbeds: Vec<Testbed> =
         programs.iter().map(|program| start(program, &arguments.dir)).collect::<Result<_, _>>()?;
-    let (mut rows, mut results) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut results = Vec::new();
     for &size in &arguments.size {
         let image = cluster::ledger::bytes_of(1, size);
         let mut turns = vec![Vec::new(); testbeds.len()];

@@ -177,7 +177,8 @@ impl WatchTrials {
 
     /// Adds files to those that stay, and observes a watcher that starts when all are sent.
     fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, String> {
-        let (source, count) = (self.write("staying", numbers.clone(), 64)?, numbers.end);
+        let source = self.write("staying", numbers.clone(), 64)?;
+        let count = numbers.end;
         let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
         let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
         // An inbox holds only so many, and the watcher would wait for room.

@@ -49,7 +49,8 @@ pub fn put_before_nodes(cluster: &Cluster, by: Duration) -> Result<(), String> {
 /// Passes on what one end says, each byte after `by`. Two threads, until either end closes.
 fn pass(from: &TcpStream, to: &TcpStream, by: Duration) -> std::io::Result<()> {
     from.set_nodelay(true)?;
-    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+    let mut from = from.try_clone()?;
+    let mut to = to.try_clone()?;
     let (sender, pieces): (_, Receiver<(Instant, Vec<u8>)>) = sync_channel(PIECES_MAX);
     thread::spawn(move || {
         let mut buffer = vec![0; PIECE_BYTES];

@@ -52,7 +52,8 @@ pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<St
         let mut token = [0; heliograph::connecting::credentials::TOKEN_BYTES];
         getrandom::fill(&mut token).map_err(failed("random numbers"))?;
         let name = format!("camera-{number}");
-        let (send_as, send_to) = (vec![name.clone()], vec![to.to_owned()]);
+        let send_as = vec![name.clone()];
+        let send_to = vec![to.to_owned()];
         let grant = Grant { key: key_id(&token), name, send_as, send_to, ..Grant::default() };
         administrator.change_cluster(ClusterChange::Grant(grant)).map_err(failed("make a key"))?;
         Ok(hex::encode(token))

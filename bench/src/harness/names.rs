@@ -99,7 +99,11 @@ impl RunNames {
     /// Makes a route under a name that `name_for` gave.
     pub fn add_route(&self, name: &str, rules: &[RouteRule]) -> Result<(), ClientError> {
         let mut made = lock(&self.made);
-        let changed = made.client.change_route(name, |route| rules.iter().for_each(|rule| _ = route.add(rule)));
+        let changed = made.client.change_route(name, |route| {
+            for rule in rules {
+                route.add(rule);
+            }
+        });
         // Removing it would be refused, too.
         let is_forbidden = matches!(changed, Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }));
         if self.is_temporary && !is_forbidden {

@@ -107,7 +107,7 @@ impl TestbedLayout {
     /// Starts the nodes, and waits until they are ready.
     pub fn start(self) -> Result<Testbed, String> {
         let TestbedLayout { mut setup, has_keys, gateways: served, mut flags, delay, timeout } = self;
-        let keys = has_keys.then(|| keys::make(setup.nodes)).transpose()?;
+        let keys = if has_keys { Some(keys::make(setup.nodes)?) } else { None };
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned()).or(setup.keys);
         let mut cluster = Cluster::prepare(setup.clone()).map_err(text)?;
         if !delay.is_zero() {

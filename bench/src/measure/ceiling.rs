@@ -51,7 +51,9 @@ pub fn rate(dir: &Path, blocks: Blocks, image_bytes: usize, in_flight: usize, ti
     let (to_receiver, mut receiver) = pair()?;
     let sockets = [&sender, &from_sender, &to_second, &from_first, &to_receiver];
     let end = |outcome: io::Result<()>| {
-        sockets.iter().for_each(|socket| _ = socket.shutdown(Shutdown::Both));
+        for socket in sockets {
+            _ = socket.shutdown(Shutdown::Both);
+        }
         outcome
     };
     let mut bytes_per_second = 0.0;
@@ -119,18 +121,23 @@ impl CeilingHolder {
         let (free, empty) = channel();
         let (fill, arrived) = channel();
         let (finish, durable) = channel();
-        aligned(&mut self.memory).chunks_exact_mut(self.buffer_bytes).for_each(|buffer| _ = free.send(buffer));
+        for buffer in aligned(&mut self.memory).chunks_exact_mut(self.buffer_bytes) {
+            _ = free.send(buffer);
+        }
         let piece = self.piece;
-        let file = (&self.file, self.blocks);
+        let file = &self.file;
+        let blocks = self.blocks;
         thread::scope(|scope| {
             scope.spawn(move || end(take(source, onward.map(|[second, _]| second), piece, &empty, &fill)));
             if let Some([second, receiver]) = onward {
                 scope.spawn(move || end(deliver(durable, &free, [source, second, receiver])));
-                return end(store(file, arrived, move |buffers, _| _ = finish.send(buffers)));
+                return end(store(file, blocks, arrived, move |buffers, _| _ = finish.send(buffers)));
             }
-            end(store(file, arrived, move |buffers, stored| {
+            end(store(file, blocks, arrived, move |buffers, stored| {
                 _ = write_count(source, stored);
-                buffers.into_iter().for_each(|(buffer, _)| _ = free.send(buffer));
+                for (buffer, _) in buffers {
+                    _ = free.send(buffer);
+                }
             }))
         })
     }
@@ -157,7 +164,8 @@ fn take<'a>(
 }
 
 fn store<'a>(
-    (file, blocks): (&File, Blocks),
+    file: &File,
+    blocks: Blocks,
     arrived: Receiver<Filled<'a>>,
     on_durable: impl Fn(Vec<Filled<'a>>, usize),
 ) -> io::Result<()> {
@@ -211,7 +219,9 @@ fn deliver<'a>(
             let count = receiver.write_vectored(rest)?;
             IoSlice::advance_slices(&mut rest, count);
         }
-        buffers.into_iter().for_each(|(buffer, _)| _ = free.send(buffer));
+        for (buffer, _) in buffers {
+            _ = free.send(buffer);
+        }
     }
     Ok(())
 }

@@ -74,9 +74,13 @@ impl LeaderCounters {
 
     /// `None` if another node leads by now.
     pub fn since(self, before: LeaderCounters, threads: &ThreadTimes, images: f64) -> Option<LeaderCost> {
-        let frames = (self.frames > before.frames).then(|| (self.frames - before.frames) as f64 / images);
+        if !self.is_still(before) {
+            return None;
+        }
+        let frames =
+            if self.frames > before.frames { Some((self.frames - before.frames) as f64 / images) } else { None };
         let cpu_us = threads.us_of(&format!("node-{}-core-0", self.node.0)).map(|us| us / images);
-        self.is_still(before).then_some(LeaderCost { node: self.node, frames, cpu_us })
+        Some(LeaderCost { node: self.node, frames, cpu_us })
     }
 }
 

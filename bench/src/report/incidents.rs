@@ -178,7 +178,9 @@ impl WatchedCluster {
                 // A load balancer may lead to another node each time.
                 (Ok(now), Some(before)) if now.node == before.node => {
                     let has_restarted = work_of(now) < work_of(before);
-                    failed.extend(has_restarted.then(|| (now.node, "has restarted".to_owned())));
+                    if has_restarted {
+                        failed.insert(now.node, "has restarted".to_owned());
+                    }
                     for &(refusal, count) in &now.counts.refused {
                         let earlier =
                             before.counts.refused.iter().find(|(other, _)| *other == refusal && !has_restarted);

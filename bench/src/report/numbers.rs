@@ -33,7 +33,7 @@ pub fn at_us(histogram: &Histogram<u64>, percentile: f64) -> f64 {
 
 /// The same, or `None` if nothing was recorded.
 pub fn measured_us(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
-    (!histogram.is_empty()).then(|| at_us(histogram, percentile))
+    if histogram.is_empty() { None } else { Some(at_us(histogram, percentile)) }
 }
 
 /// A figure in a table: `-` if it was not measured, and zero only if it is zero.

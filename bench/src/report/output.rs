@@ -41,7 +41,9 @@ pub fn say_json(mut result: Value) {
 /// Prints what the result has left out: the incidents, and for JSON why there is no result.
 pub fn finish(error: Option<&String>, is_json: bool) {
     if !is_json {
-        incidents::lines().iter().for_each(|line| say!("{line}"));
+        for line in incidents::lines() {
+            say!("{line}");
+        }
     } else if error.is_some() && !HAS_JSON.load(Ordering::Relaxed) {
         say_json(json!({ "error": error }));
     }

@@ -38,7 +38,9 @@ impl BulkFill {
             let submit = |image: u64| -> Result<_, String> {
                 // Equal checksums would pack better than real ones.
                 let mut bytes = vec![number as u8; self.size.max(1)];
-                bytes.iter_mut().zip(image.to_le_bytes()).for_each(|(byte, other)| *byte ^= other);
+                for (byte, other) in bytes.iter_mut().zip(image.to_le_bytes()) {
+                    *byte ^= other;
+                }
                 let description = description_of(number, image, self.has_details).map_err(text)?;
                 let name = &names[((number + image) % names.len() as u64) as usize];
                 let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);

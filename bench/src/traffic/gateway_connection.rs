@@ -47,7 +47,8 @@ impl GatewayConnection {
         let head = format!("{first_line}\r\n{}Content-Length: {}\r\n\r\n", self.headers, body.len());
         let stream = self.stream.get_mut();
         stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body)).map_err(failed("send"))?;
-        let (mut status, mut length) = (String::new(), 0);
+        let mut status = String::new();
+        let mut length = 0;
         self.stream.read_line(&mut status).map_err(failed("receive"))?;
         loop {
             let mut line = String::new();

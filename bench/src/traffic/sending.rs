@@ -95,7 +95,8 @@ pub fn post_to(
         senders.iter().map(|(_, token)| GatewayConnection::open(address, *token)).collect::<Result<_, _>>()?;
     let start = Instant::now();
     let send = |(number, mut connection): (usize, GatewayConnection)| {
-        let (from, mut count) = (&senders[number].0, 0);
+        let from = &senders[number].0;
+        let mut count = 0;
         while start.elapsed() < duration {
             connection.request(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
             count += 1;

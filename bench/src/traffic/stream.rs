@@ -261,7 +261,11 @@ impl StreamState<'_> {
             // Images are accepted in their order, so one thread can wait for all of them: for one, while the others are
             // in the channel or on their way into it.
             let (teller, outcomes) = sync_channel::<InFlightImage>(plan.in_flight - 2);
-            scope.spawn(|| outcomes.into_iter().for_each(|flying| self.settle(flying, &mut sent)));
+            scope.spawn(|| {
+                for flying in outcomes {
+                    self.settle(flying, &mut sent);
+                }
+            });
             submissions.try_for_each(|flying| teller.send(flying?).map_err(text))
         })?;
         Ok(sent)
@@ -278,7 +282,7 @@ impl StreamState<'_> {
             thread::sleep(planned.saturating_sub(due));
             due = planned;
         }
-        (due < self.plan.duration).then_some(due)
+        if due < self.plan.duration { Some(due) } else { None }
     }
 
     fn settle(&self, (turn, receiver, due, pending): InFlightImage, sent: &mut SenderResult) {

@@ -112,7 +112,7 @@ impl ClusterSample {
         let all = || reports.iter().map(|report| &report.status);
         let up = all().filter(|own| all().all(|any| any.ring.member(own.node).is_some_and(|member| member.up)));
         ClusterSample {
-            issue: (health.state != HealthState::Healthy).then(|| format!("{:?}", health.troubles)),
+            issue: if health.state == HealthState::Healthy { None } else { Some(format!("{:?}", health.troubles)) },
             capacities: up.filter_map(|status| Some(status.cores.first()?.free_bytes)).collect(),
             stored_bytes: all().flat_map(|status| &status.cores).map(|core| core.image_bytes).sum(),
         }

@@ -41,7 +41,7 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
         })?;
         let read = crate::measure::load::figure(cluster.process(number).id(), "io", "read_bytes:");
         // A file system without a device counts no reads.
-        let share = shown((read > 0).then(|| read as f64 * 100.0 / closed as f64), 2);
+        let share = shown(if read > 0 { Some(read as f64 * 100.0 / closed as f64) } else { None }, 2);
         rows.push(vec![number.to_string(), answers, serves, (closed >> 20).to_string(), share]);
     }
     let head = ["after kill -9, node", "answers, s", "has all images, s", "closed files, MB", "read of them, %"];

@@ -14,8 +14,8 @@ use super::intervals::{Latencies, Recorder};
 use crate::report::numbers::{histogram, record};
 
 /// A run fails if requests wait for so long, and none is committed.
-const STALL_MAX: Duration = Duration::from_micros(proto::time::micros(PROBE_ANSWER_MAX));
-const REFUSED_PAUSE: Duration = Duration::from_micros(proto::time::micros(PROBE_REFUSED_WAIT));
+const STALL_MAX: Duration = PROBE_ANSWER_MAX;
+const REFUSED_PAUSE: Duration = PROBE_REFUSED_WAIT;
 /// Overdue requests are still sent for as long again as the run took, and at least for this time.
 const OVERTIME_MIN: Duration = Duration::from_secs(1);
 
@@ -62,7 +62,8 @@ impl CommitPlan {
     /// When request `number` is due, if the window has room `now`. `None` if the run sends no more.
     fn due(&self, number: u64, now: Duration) -> Option<Duration> {
         let due = self.rate.map_or(now, |rate| Duration::from_secs(number) / rate);
-        (due < self.duration && now < self.duration + self.duration.max(OVERTIME_MIN)).then_some(due)
+        let overtime_end = self.duration + self.duration.max(OVERTIME_MIN);
+        if due < self.duration && now < overtime_end { Some(due) } else { None }
     }
 
     fn unsent(&self, sent: u64) -> u64 {
@@ -99,7 +100,9 @@ pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<Comm
     while let Some(wake) = run.queue_due(service, now)? {
         service.exchange(wake.saturating_sub(service.now() - started), &mut answers)?;
         now = service.now() - started;
-        answers.drain(..).for_each(|answer| run.on_answer(answer, now));
+        for answer in answers.drain(..) {
+            run.on_answer(answer, now);
+        }
     }
     let sent = run.send_delays.len();
     Ok(CommitOutcome {

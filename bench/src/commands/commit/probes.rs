@@ -25,7 +25,7 @@ pub struct ProbeClient {
 
 impl ProbeClient {
     pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, String> {
-        let timeout = Duration::from_micros(proto::time::micros(CONNECT_MAX));
+        let timeout = CONNECT_MAX;
         match Connection::open(address, options.key.as_ref(), CoreSelector::Any, options.cluster, timeout) {
             Ok((connection, welcome)) => {
                 Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })

@@ -157,7 +157,8 @@ impl CommitReport {
     /// That of all requests, if they had the same.
     fn common_route(&self) -> Option<RequestPath> {
         let first = self.steps.first()?.route;
-        (first.elections == 0 && self.steps.iter().all(|step| step.route == first)).then_some(first)
+        let is_common = first.elections == 0 && self.steps.iter().all(|step| step.route == first);
+        is_common.then_some(first)
     }
 
     fn title(&self) -> String {

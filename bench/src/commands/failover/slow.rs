@@ -92,7 +92,9 @@ pub fn run(arguments: &SlowArguments) -> Result<(), String> {
     let series: Vec<SlowSeries> =
         cases.map(|(slowdown, leads)| measure(arguments, slowdown, leads)).collect::<Result<_, _>>()?;
     let mut audit = DeliveryAudit::default();
-    series.iter().flat_map(|series| [&series.healthy, &series.slowed]).for_each(|phase| audit.add(phase.audit));
+    for phase in series.iter().flat_map(|series| [&series.healthy, &series.slowed]) {
+        audit.add(phase.audit);
+    }
     print(arguments, &series, audit);
     audit.check()
 }
@@ -108,10 +110,12 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
         .map_err(failed("--dir"))?;
     let mut layout = TestbedLayout { timeout: TIMEOUT, ..TestbedLayout::new(folder.path(), arguments.cores)? };
     let mut volumes = Vec::new();
-    for number in (1..=layout.setup.nodes).filter(|_| slowdown == Slowdown::Disk) {
-        let (volume, place) = drive(folder.path(), number).map_err(text)?;
-        volumes.push(volume);
-        layout.setup.places.push(place);
+    if slowdown == Slowdown::Disk {
+        for number in 1..=layout.setup.nodes {
+            let (volume, place) = drive(folder.path(), number).map_err(text)?;
+            volumes.push(volume);
+            layout.setup.places.push(place);
+        }
     }
     let mut testbed = layout.start()?;
     let options = testbed.options.clone();
@@ -136,7 +140,9 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
         parallel::join(load)
     })?;
     let is_marked = testbed.status(observer)?.slow.iter().map(|node| node.0).eq([victim]);
-    volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
+    for volume in &volumes {
+        volume.drive().delay_flushes(Duration::ZERO);
+    }
     testbed.cluster.kill_together(&testbed.cluster.running()).map_err(text)?;
     volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
     Ok(SlowSeries {
@@ -194,7 +200,8 @@ fn flow(
 impl SlowSeries {
     /// p99 of acceptance and of delivery in microseconds, each healthy and slowed.
     fn p99s_us(&self) -> [(f64, f64); 2] {
-        let (healthy, slowed) = (&self.healthy, &self.slowed);
+        let healthy = &self.healthy;
+        let slowed = &self.slowed;
         [(&healthy.accepted, &slowed.accepted), (&healthy.delivered, &slowed.delivered)]
             .map(|(healthy, slowed)| (at_us(healthy, 99.0), at_us(slowed, 99.0)))
     }

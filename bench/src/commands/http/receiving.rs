@@ -25,8 +25,10 @@ const RATE: f64 = 100.0;
 
 /// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
 pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, String> {
-    let (sent, mut connection) = (fill(testbed, load)?, GatewayConnection::open(testbed.gateways[0], None)?);
-    let (start, mut tally) = (Instant::now(), ArrivalTally::default());
+    let sent = fill(testbed, load)?;
+    let mut connection = GatewayConnection::open(testbed.gateways[0], None)?;
+    let start = Instant::now();
+    let mut tally = ArrivalTally::default();
     loop {
         let list = connection.request(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
         let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
@@ -49,7 +51,8 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Tria
         GatewayConnection::open(testbed.gateways[0], None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
     let inbox = Inbox::open(testbed.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
     let sender = Sender::connect(testbed.options.clone(), "bench").map_err(failed("connect"))?;
-    let (count, start) = ((load.duration.as_secs_f64() * RATE) as u64, Instant::now());
+    let count = (load.duration.as_secs_f64() * RATE) as u64;
+    let start = Instant::now();
     let due = |number: u64| start + Duration::from_secs_f64(number as f64 / RATE);
     let submit = |number: u64| {
         thread::sleep(due(number).saturating_duration_since(Instant::now()));
@@ -87,7 +90,9 @@ fn receive(
     due: impl Fn(u64) -> Instant,
     announced: mpsc::Receiver<InboxSeq>,
 ) -> Result<TrialResult, ClientError> {
-    let (mut times, mut received, mut announced_upto) = (ArrivalTimes::new(due), VecDeque::new(), InboxSeq(0));
+    let mut times = ArrivalTimes::new(due);
+    let mut received = VecDeque::new();
+    let mut announced_upto = InboxSeq(0);
     for _ in 0..count {
         let Some(delivery) = inbox.receive(TIMEOUT)? else { break };
         times.note(&delivery.head.name, delivery.bytes == *load.image);
@@ -97,7 +102,7 @@ fn receive(
             inbox.acknowledge(seq)?;
         }
     }
-    announced.into_iter().for_each(drop);
+    while announced.recv().is_ok() {}
     received.into_iter().try_for_each(|seq| inbox.acknowledge(seq))?;
     inbox.flush(TIMEOUT).map(|_| times.turn(count))
 }

@@ -72,7 +72,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
                 let (light, receivers) =
                     build.receivers[turn % build.receivers.len()].split_last().expect("two or more");
                 let plan = plan(arguments, contents, receivers, in_flight);
-                let light = arguments.light_sender.then(|| light_plan(&plan, light));
+                let light = if arguments.light_sender { Some(light_plan(&plan, light)) } else { None };
                 turns[at].push(build.measure(&plan, light.as_ref(), &arguments.dir)?);
             }
         }
@@ -84,7 +84,9 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     } else {
         shape::print(builds[0].testbed.shape);
         say!("medians of {} turns, and their range", arguments.turns);
-        steps.iter().for_each(|step| step.print(&builds));
+        for step in &steps {
+            step.print(&builds);
+        }
     }
     Ok(())
 }
@@ -113,11 +115,12 @@ impl Build {
             let light = light.map(|light| scope.spawn(|| self.stream(light)));
             (self.stream(plan), light.map(parallel::join))
         });
-        let (heavy, light) = (heavy?, light.transpose()?);
+        let heavy = heavy?;
+        let light = light.transpose()?;
         let images = heavy.times.len() as f64;
         let [cpu, _, writes, flushes, _] =
             KernelCounters::now(&self.testbed.process_ids(), dir).since(before).each(images);
-        let counted = |each: f64| (each > 0.0 && each.is_finite()).then_some(each);
+        let counted = |each: f64| if each > 0.0 && each.is_finite() { Some(each) } else { None };
         let light_us = |percentile| measured_us(&light.as_ref()?.accepted, percentile);
         Ok([
             heavy.rate(),
@@ -144,7 +147,10 @@ impl BuildsStep {
 
     /// The first build's figure, divided by that of another one.
     fn ratios(&self, other: usize, figure: usize) -> Option<FigureSpread> {
-        let pairs = self.turns[0].iter().zip(&self.turns[other]).filter(|_| other > 0);
+        if other == 0 {
+            return None;
+        }
+        let pairs = self.turns[0].iter().zip(&self.turns[other]);
         FigureSpread::new(pairs.filter_map(|(this, other)| Some(this[figure]? / other[figure]?)))
     }
 
@@ -193,7 +199,8 @@ impl FigureSpread {
     fn new(values: impl Iterator<Item = f64>) -> Option<FigureSpread> {
         let mut values = Vec::from_iter(values);
         values.sort_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
+        let min = *values.first()?;
+        let max = *values.last()?;
         Some(FigureSpread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
     }
 

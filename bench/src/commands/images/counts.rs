@@ -19,7 +19,8 @@ pub(super) struct KernelCounters {
 impl KernelCounters {
     pub(super) fn now(nodes: &[u32], dir: &Path) -> KernelCounters {
         let device = fs::metadata(dir).map_or(0, |found| found.st_dev());
-        let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
+        let major = (device >> 8) & 0xfff;
+        let minor = (device & 0xff) | ((device >> 12) & 0xfff00);
         let numbers = |path: String| -> Vec<u64> {
             let text = fs::read_to_string(path).unwrap_or_default();
             text.split_whitespace().filter_map(|word| word.parse().ok()).collect()

@@ -36,7 +36,8 @@ pub fn compare(
     names: &RunNames,
     shape: Shape,
     contents: &[Arc<Vec<u8>>],
-    (workers, seconds): (u16, f64),
+    workers: u16,
+    seconds: f64,
     is_json: bool,
 ) -> Result<(), String> {
     let inboxes = [names.name_for("ordered"), names.name_for("pool")];
@@ -93,11 +94,15 @@ impl PoolTrial<'_> {
 
     fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<TakenArrival>) -> Result<Vec<f64>, String> {
         let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("sender"))?;
-        let (receivers, from) = ([self.name.to_owned()], Instant::now() + time / 4);
-        let (mut sent, mut open, mut times) = (Vec::new(), 0, Vec::new());
+        let receivers = [self.name.to_owned()];
+        let from = Instant::now() + time / 4;
+        let mut sent = Vec::new();
+        let mut open = 0;
+        let mut times = Vec::new();
         loop {
             while open < in_flight && Instant::now() < from + time {
-                let (number, content) = (sent.len(), self.contents[sent.len() % self.contents.len()].clone());
+                let number = sent.len();
+                let content = self.contents[sent.len() % self.contents.len()].clone();
                 sent.push(Some(Instant::now()));
                 sender
                     .start(Image::new(Arc::new(MemorySource(content))).named(&number.to_string()).to(&receivers))
@@ -114,7 +119,9 @@ impl PoolTrial<'_> {
             let (number, at) = came.ok_or("an image has wrong bytes")?;
             let sent_at = sent.get_mut(number).and_then(Option::take).ok_or("an image came twice")?;
             open -= 1;
-            times.extend((from..from + time).contains(&at).then(|| (at - sent_at).as_secs_f64() * 1000.0));
+            if (from..from + time).contains(&at) {
+                times.push((at - sent_at).as_secs_f64() * 1000.0);
+            }
             if in_flight == 1 {
                 thread::sleep(PAUSE);
             }
@@ -123,14 +130,14 @@ impl PoolTrial<'_> {
 
     fn take(&self, number: u16, teller: &mpsc::Sender<TakenArrival>, is_over: &AtomicBool) -> Result<(), String> {
         let tell = |name: &str, bytes: &[u8]| {
-            let (at, is_right) =
-                (Instant::now(), |number: &usize| *self.contents[number % self.contents.len()] == bytes);
+            let at = Instant::now();
+            let is_right = |number: &usize| *self.contents[number % self.contents.len()] == bytes;
             teller.send(name.parse().ok().filter(is_right).map(|number| (number, at))).expect("the turn outlives this");
         };
         // As on several machines: each has its own name, and they begin at different nodes.
         let mut options = self.options.clone();
         options.nodes.rotate_left(usize::from(number) % self.options.nodes.len());
-        let worker = (self.workers > 0).then(|| format!("bench-{number}"));
+        let worker = if self.workers > 0 { Some(format!("bench-{number}")) } else { None };
         take_until(&options, self.name, worker.as_deref(), POLL_INTERVAL, is_over, tell)
     }
 }

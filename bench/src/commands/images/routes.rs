@@ -70,8 +70,10 @@ fn measure(
         };
         let outcome =
             stream::run_addressed(options, &StreamPlan { duration, ..plan.clone() }, Duration::ZERO, &address)?;
-        let rate = outcome.rate().filter(|_| outcome.audit.is_good());
-        rate.ok_or_else(|| format!("{} images to {to}: {}", outcome.times.len(), outcome.audit))
+        match outcome.rate() {
+            Some(rate) if outcome.audit.is_good() => Ok(rate),
+            _ => Err(format!("{} images to {to}: {}", outcome.times.len(), outcome.audit)),
+        }
     };
     rate_of(&ways[0].1, plan.duration)?; // warms up
     let mut rates = vec![Vec::new(); ways.len()];

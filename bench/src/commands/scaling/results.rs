@@ -22,7 +22,7 @@ impl<Run> Point<Run> {
     /// Over the runs of one build that have this figure.
     pub fn median(&self, build: usize, of: impl Fn(&Run) -> Option<f64>) -> Option<f64> {
         let values = Vec::from_iter(self.builds.get(build)?.iter().filter_map(of));
-        (!values.is_empty()).then(|| median(values))
+        if values.is_empty() { None } else { Some(median(values)) }
     }
 
     /// A row of the table, which begins with the case and the build.

@@ -32,7 +32,7 @@ impl BandwidthMeasurement {
     }
 
     fn times(&self, bytes: u64) -> Option<f64> {
-        (bytes > 0 && self.accepted_bytes > 0).then(|| bytes as f64 / self.accepted_bytes as f64)
+        if bytes > 0 && self.accepted_bytes > 0 { Some(bytes as f64 / self.accepted_bytes as f64) } else { None }
     }
 }
 

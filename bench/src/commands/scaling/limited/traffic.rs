@@ -89,7 +89,7 @@ impl<'a> BandwidthTraffic<'a> {
     /// Images flow while `measure` runs. Fails if one is lost, repeated, changed or out of order.
     pub fn run_beside<T>(&self, measure: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         let is_python = self.case.from == Language::Python;
-        let python = is_python.then(|| PythonCameras::start(self.load, &self.gateways, &self.keys)).transpose()?;
+        let python = if is_python { Some(PythonCameras::start(self.load, &self.gateways, &self.keys)?) } else { None };
         let python = python.as_ref();
         let readers = match self.case.to {
             Destination::Inboxes => self.queues.len(),
@@ -121,10 +121,12 @@ impl<'a> BandwidthTraffic<'a> {
     fn check(&self, counts: &[u64]) -> Result<(), String> {
         if !self.has_readers() {
             let mut client = Client::new(self.options.clone()).map_err(failed("client"))?;
-            let (accepted, waiting) = (self.accepted(), client.inbox(POOL).map_err(failed(POOL))?.images);
-            return (waiting == accepted)
-                .then_some(())
-                .ok_or(format!("{accepted} images were accepted, but {waiting} wait"));
+            let accepted = self.accepted();
+            let waiting = client.inbox(POOL).map_err(failed(POOL))?.images;
+            if waiting != accepted {
+                return Err(format!("{accepted} images were accepted, but {waiting} wait"));
+            }
+            return Ok(());
         }
         let mut audit: DeliveryAudit = self.tally.lock().unwrap_or_else(PoisonError::into_inner).judge(counts);
         // Workers and the threads of a Python camera keep no order.
@@ -188,7 +190,7 @@ impl<'a> BandwidthTraffic<'a> {
             self.received.fetch_add(1, Relaxed);
             _ = queue.backlog.fetch_update(Relaxed, Relaxed, |backlog| backlog.checked_sub(1));
         };
-        let worker = (self.case.to == Destination::Workers).then(|| format!("worker-{number}"));
+        let worker = if self.case.to == Destination::Workers { Some(format!("worker-{number}")) } else { None };
         take_until(&self.options, &queue.name, worker.as_deref(), READER_POLL_INTERVAL, &self.stops_reading, note)
     }
 }
