@@ -1,4 +1,4 @@
-//! An open archive.
+//! `Archive`, the entry point for writing, searching, reading and erasing.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -39,7 +39,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// See `Location::connect`.
+    /// See `ArchiveLocation::connect`.
     pub fn open(location: &ArchiveLocation, mode: OpenMode, timeout: Duration) -> Result<Archive, Error> {
         Archive::from_store(location.connect(mode, timeout)?, &location.to_string(), mode)
     }
@@ -201,8 +201,8 @@ impl Archive {
         Ok(recent?.into_iter().flatten().collect())
     }
 
-    /// Asks for one of these objects from each minute, for `Store::has_versions`: versioning may have been on only for
-    /// a while. The names ascend.
+    /// Asks for one of these objects from each minute, for `ArchiveStore::has_versions`: versioning may have been on
+    /// only for a while. The names ascend.
     pub fn look_for_versions(&self, names: &[ObjectName]) -> Result<(), Error> {
         let minutes = Vec::from_iter(names.chunk_by(|one, other| one.accepted_s() / 60 == other.accepted_s() / 60));
         in_parallel(&minutes, |minute| self.store.size(&minute[0].to_string())).map(drop)

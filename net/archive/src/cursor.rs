@@ -1,5 +1,5 @@
-//! The rows of several index files, in order and each once. A row group is read only when its first row is due, so
-//! memory depends on how much the files overlap, and not on their number.
+//! A k-way merge of the rows of several index files, without duplicates. A row group is read only when its first row is
+//! due, so memory depends on how much the files overlap, and not on their number.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The permanent lists of erased objects.
+//! The permanent lists of erased objects: tombstones, so that no writer brings one back.
 //!
 //! ```text
 //! erased/DAY/CRC64.txt             an object's name on each line; the checksum is that of the file

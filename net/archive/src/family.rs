@@ -1,7 +1,7 @@
-//! What an erasure reaches in the index: other stages of the same pictures, and on request their results.
+//! Finds all that an erasure reaches in the index: the other stages of the same pictures, and on request their results.
 //!
-//! Each round looks up the rows that name an image of the round before, or that it names. It takes those whose
-//! relation is proven.
+//! This is a breadth-first search. Each round looks up the rows that name an image of the round before, or that it
+//! names, and takes those whose relation is proven.
 
 mod members;
 
@@ -22,7 +22,7 @@ use crate::stages::{PictureStage, digest};
 /// As in the cluster.
 const TAKEN_MAX: usize = 1_000_000;
 const MEMBERS_MAX: usize = 4 * TAKEN_MAX;
-/// A still scene has any number.
+/// A fixed camera can produce endless identical frames, so the list is capped.
 const LOOKALIKES_MAX: usize = 10_000;
 
 /// The images of one erasure and their relatives. Its archives count as one index.
@@ -31,7 +31,7 @@ pub struct Family<'a> {
     takes_results: bool,
     labels: Details,
     members: Vec<FamilyMember>,
-    positions: HashMap<u64, usize>, // by `Stage::name`
+    positions: HashMap<u64, usize>, // by `PictureStage::name`
     rows: Vec<HashSet<u64>>,        // the members that each archive has
     offered: HashSet<u64>,          // the same for the cluster, as far as it was asked
     lookalikes: Vec<BTreeSet<ObjectName>>,
@@ -41,7 +41,7 @@ pub struct Family<'a> {
     taken: usize,
 }
 
-/// Of the taken members.
+/// The ids, checksums and records of the taken members, by which their relatives are recognised.
 #[derive(Default)]
 struct TakenKeys {
     contents: HashSet<u64>,
@@ -53,7 +53,7 @@ struct TakenKeys {
     forwarded: HashSet<u64>, // the inputs of forwards: mostly stages, which need not be archived
 }
 
-/// An image that goes.
+/// An image that is to be erased.
 pub struct TakenImage {
     /// Its name in any archive.
     pub object: ObjectName,

@@ -1,4 +1,4 @@
-//! A file of the index: Parquet, with rows that ascend by object.
+//! Writes and reads one file of the index: Parquet, with rows that ascend by object.
 //!
 //! ```text
 //! index/DAY/GENERATION-ROWS-CRC64.parquet      PAR1 | row groups | label filter | footer | its length | PAR1
@@ -40,7 +40,7 @@ const SUMMARY_KEY: &str = "heliograph";
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct FooterSummary {
     nonce: u64,  // so that no two writers choose the same name
-    erased: u64, // the `Erased::digest` of lists that name none of its rows
+    erased: u64, // the `ErasedSet::digest` of lists that name none of its rows
     has_sealed: bool,
     groups: Vec<GroupSummary>,
     filter: LabelFilter,

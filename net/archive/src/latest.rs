@@ -1,4 +1,4 @@
-//! Finds the rows that fit a query and are the stage that counts for their picture.
+//! `--latest`: finds the rows that fit a query and are the deciding stage of their picture.
 //!
 //! The stages of a picture have one checksum, and may lie years apart. So they are sorted into parts by checksum, on
 //! disk if they are many, and each part is judged alone.
@@ -23,7 +23,7 @@ use crate::stages::PictureStage;
 /// Selects each picture's stage that counts for a query, by partitioning the rows. It takes eight bytes for each row that it has found.
 pub struct LatestStages {
     checksums: Option<HashSet<u64>>, // of all that were found, if they are few
-    parts: Vec<Box<[u64]>>,          // of `Stage::name`, ascending
+    parts: Vec<Box<[u64]>>,          // of `PictureStage::name`, ascending
     unseen: Vec<String>,
     damage: Damage,
 }

@@ -1,6 +1,6 @@
-//! Replaces index files of one day: many small ones by one, or one by the same without its erased rows.
+//! Compacts the index of one day: merges many small files into one, or rewrites a file without its erased rows.
 //!
-//! An input is deleted only once the output is durable, so rival merges cause nothing worse than duplicates.
+//! An input is deleted only once the output is durable, so concurrent merges cause nothing worse than duplicates.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -69,7 +69,7 @@ impl<'a> Merger<'a> {
     /// The same without the lists that are finished by now. No file that it may copy has their rows.
     pub fn finish_lists(mut self) -> Result<Damage, Error> {
         let store = self.store;
-        // In this order, since a mark is written before its list.
+        // In this order, since a marker is written before its list.
         let lists = erasure_list::list(store, self.day)?.into_iter().map(|entry| entry.name);
         let markers = erasure_list::unfinished_markers(store)?;
         let (unfinished, finished): (BTreeSet<_>, _) =

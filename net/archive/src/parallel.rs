@@ -1,4 +1,4 @@
-//! Many requests at once, since each waits for a round trip.
+//! A parallel map over a few threads, for requests that each wait for a round trip.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;

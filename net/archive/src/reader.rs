@@ -1,8 +1,8 @@
 //! Reads images, and checks their bytes.
 //!
 //! No status tells a bad object from an outage: a store that finds corrupt bytes just cuts its answer off. So after a
-//! failure, other images are read as controls. An image is unreadable only if it fails, a control passes, it fails
-//! again, and a control passes again.
+//! failure, other images are read as canaries. An image is unreadable only if it fails, a canary passes, it fails
+//! again, and a canary passes again.
 
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,7 @@ use crate::store::ArchiveStore;
 
 /// An image is read in pieces of this size.
 const PIECE_BYTES: u64 = 8 << 20;
-/// Until an image has been read, so many of the newest serve as controls.
+/// Until an image has been read, so many of the newest serve as canaries.
 const CANARIES_MAX: usize = 16;
 
 /// What the reads of a process share.
@@ -68,7 +68,7 @@ impl ObjectReader {
         }
     }
 
-    /// Whether the store answers for another image now. If there is none, the index has served as the control.
+    /// Whether the store answers for another image now. If there is none, the index has served as the canary.
     fn canary_passes(&self, store: &dyn ArchiveStore, suspect: ObjectName) -> bool {
         let last_read = *self.last_read();
         let canaries = match last_read {

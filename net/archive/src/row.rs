@@ -1,4 +1,4 @@
-//! What the index knows of an image, and whether that fits a query.
+//! A row of the index, and the test whether it fits a query.
 
 pub(crate) mod records;
 

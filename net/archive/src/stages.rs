@@ -1,4 +1,5 @@
-//! Which rows are stages of one picture. A worker that passes an image on makes a new row with the same bytes.
+//! Groups rows into pictures, by union-find. A worker that passes an image on makes a new row with the same bytes:
+//! another *stage* of the same *picture*.
 //!
 //! Equal bytes prove nothing, since a still scene repeats them. Neither does an equal id, since a restored cluster uses
 //! ids again.

@@ -1,4 +1,4 @@
-//! Where an archive is: a bucket or a folder.
+//! The storage behind an archive: an S3 bucket or a local folder.
 
 mod bucket;
 mod connector;

@@ -1,8 +1,8 @@
 //! Writes batches of images: rows first, so that an erasure finds every object.
 //!
 //! No status tells a bad object from an outage: a firewall answers 403 for one image, and a store for all. So after a
-//! failure, an image that was stored a moment ago is written again, as a control. An image is refused only if it fails,
-//! the control passes, it fails again, and the control passes again.
+//! failure, an image that was stored a moment ago is written again, as a canary. An image is refused only if it fails,
+//! the canary passes, it fails again, and the canary passes again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -21,12 +21,12 @@ use crate::store::{ArchiveStore, NewObject};
 
 /// More than all jobs of an archiver hold at once.
 const REMEMBERED_MAX: usize = 4096;
-/// An older control might have expired, and must not come back.
+/// An older canary might have expired, and must not come back.
 const CANARY_AGE_MAX: Duration = Duration::from_secs(3600);
-/// If more images in a row fail, that is an outage, even though the store still overwrites the control.
+/// If more images in a row fail, that is an outage, even though the store still overwrites the canary.
 const REFUSALS_MAX: usize = 128;
 
-/// What has become of an image for good. One without a fate is to be written again.
+/// What has become of an image for good. One without an outcome is to be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
     /// Its row and its object are durable.
@@ -58,7 +58,7 @@ struct Canary {
 }
 
 impl BatchWriter {
-    /// The images ascend, and are of one day. Some may have a fate even after an error.
+    /// The images ascend, and are of one day. Some may have an outcome even after an error.
     pub fn write_day(
         &self,
         store: &dyn ArchiveStore,
@@ -124,7 +124,7 @@ impl BatchWriter {
         }
     }
 
-    /// Returns the failures that may be an outage. If there are none, each image has a fate.
+    /// Returns the failures that may be an outage. If there are none, each image has an outcome.
     fn upload_once(
         &self,
         store: &dyn ArchiveStore,
@@ -151,7 +151,8 @@ impl BatchWriter {
         Ok(failures)
     }
 
-    /// Whether the store takes an image now. The control goes through all steps of a batch, so that it undoes no erasure.
+    /// Whether the store takes an image now. The canary goes through all steps of a batch, so that it undoes no
+    /// erasure.
     fn canary_passes(&self, store: &dyn ArchiveStore) -> bool {
         let Some(Canary { image, stored_at, refusals }) = lock(&self.canary).clone() else { return false };
         let write = || {

@@ -1,13 +1,13 @@
-//! The door for programs that speak HTTP: they send, look at and acknowledge images without our client.
+//! The HTTP gateway: programs send, read and acknowledge images over HTTP, tus or S3, without the client library.
 //!
 //! ```text
-//! server: TLS, bounds, whose page asks? --> http | tus | s3 | console --> shared: keys, bodies, uploads --> any node
+//! server: TLS, limits, origin check --> http | tus | s3 | console --> shared: keys, bodies, uploads --> any node
 //! ```
-//! The gateway knows nothing that other clients do not. Each key has its own connections to the nodes, which judge what it may do. The
-//! server runs on threads of its own, with the async client.
+//! The gateway is an ordinary client of the cluster. Each key has its own connections to the nodes, which decide what
+//! it may do. The server runs on a tokio runtime of its own.
 //!
-//! Bounds: clients and the time that they may stay silent (`server`), memory for bodies (`spool`), keys (`callers`). `sizes`
-//! says how they grow with the machine.
+//! `server` limits connections and their idle time, `spool` the memory for bodies, and `callers` the keys in use.
+//! `sizes` says how these limits grow with the machine.
 
 #![warn(missing_docs)]
 
@@ -89,9 +89,9 @@ pub struct GatewaySettings {
     pub waiting_max: usize,
     /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
     pub idle_timeout: Duration,
-    /// The S3 door, if there is to be one.
+    /// The S3 endpoint, if there is to be one.
     pub s3: Option<S3Endpoint>,
-    /// Host names of the S3 door before which clients may put a bucket, beside `localhost`.
+    /// Host names of the S3 endpoint before which clients may put a bucket, beside `localhost`.
     pub s3_domains: Vec<String>,
     /// Makes thumbnails. Without it there are none.
     pub decoder: Option<ThumbnailDecoder>,
@@ -101,7 +101,7 @@ pub struct GatewaySettings {
 
 /// A second port, which speaks S3. It has the same certificates and bounds.
 pub struct S3Endpoint {
-    /// Where.
+    /// The port on which it serves.
     pub listener: TcpListener,
     /// If the cluster has keys. Without it, requests are not verified, and such a cluster admits none.
     pub secret: Option<S3Secret>,
@@ -149,7 +149,7 @@ impl GatewaySettings {
     }
 
     /// `GatewayConfig::spool` is the data directory of a node with these further drives and this reserve. The gateway then
-    /// keeps room for bodies that images cannot take.
+    /// reserves disk space for bodies, which stored images cannot take.
     #[must_use]
     pub fn beside_node(self, drives: Vec<PathBuf>, reserve_bytes: u64) -> GatewaySettings {
         GatewaySettings { node_disks: Some((drives, reserve_bytes)), ..self }
@@ -171,7 +171,7 @@ pub fn serve_with(
     start(Some(listener), config, settings)
 }
 
-/// Like `serve_with`, with no other door than that of `GatewaySettings::s3`.
+/// Like `serve_with`, but serves only the endpoint in `GatewaySettings::s3`.
 pub fn serve_s3(config: GatewayConfig, settings: GatewaySettings) -> Result<RunningGateway, GatewayStartError> {
     start(None, config, settings)
 }
@@ -319,7 +319,7 @@ impl Drop for RunningGateway {
     }
 }
 
-/// The routes of the S3 door, with the probes.
+/// The routes of the S3 endpoint, with the probes.
 fn s3_router(s3: Router, guard: Arc<OriginGuard>, readiness: Arc<Readiness>, has_keys: bool) -> Router {
     let routes = s3.merge(Router::from(probes::routes().with_state(readiness)));
     let routes = match has_keys {

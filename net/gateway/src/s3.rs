@@ -1,8 +1,8 @@
-//! The S3 door: a bucket is a receiver, and an object is an image that waits for it. See docs/design/s3.md.
+//! The S3 endpoint: a bucket is a receiver, and an object is an image that waits for it. See docs/design/s3.md.
 //!
 //! ```text
-//! signature: who asks? --call--> put, post, multipart: body --spool--> cluster
-//!                                get, list, delete: shelf, the inbox by key <-- cluster
+//! signature --> request, operation --> put, post, multipart: body --spool--> cluster
+//!                                      get, list, delete: key_index <-- cluster
 //! ```
 
 mod buckets;
@@ -58,7 +58,7 @@ use crate::shared::domains::Domains;
 use crate::shared::gateway::Gateway;
 use crate::shared::relay;
 
-/// How often abandoned uploads and unused shelves are looked for.
+/// How often abandoned uploads and unused key indexes are looked for.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The routes, and the work beside them, which never ends. Each part of an upload may keep a file open.

@@ -1,7 +1,7 @@
-//! Connections, from their first byte to their end.
+//! Accepts connections, and serves each until it closes.
 //!
 //! ```text
-//! crowd: is there room? --> first byte: TLS or plain? --> requests (hyper) --> linger --> close
+//! connection_limiter --> first byte: TLS or plain? --> requests (hyper) --> linger --> close
 //! ```
 //! Every wait for the client is a read or a write on the socket, and `connection` bounds those. No route needs a timeout of its own for a client.
 
@@ -61,7 +61,8 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Serves those who connect to a door, and the connections of other gateways that the node passes on. Never returns.
+    /// Serves those who connect to either port, and the connections of other gateways that the node passes on. Never
+    /// returns.
     pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut handovers: mpsc::Receiver<std::net::TcpStream>) {
         let mut connections = ConnectionLimiter::new(self.connections_max, self.waiting.clone());
         let server = Arc::new(self);

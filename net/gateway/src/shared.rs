@@ -1,4 +1,5 @@
-//! What all APIs share: who calls, the bodies of requests, checksums, uploads, and the way to and from the cluster.
+//! What all APIs share: authentication, request bodies, limits, errors, and sending images to and reading them from the
+//! cluster.
 
 pub mod body;
 pub mod body_files;

@@ -1,4 +1,4 @@
-//! Uploads that go on after an interruption, as tus 1.0 defines them (<https://tus.io>).
+//! Resumable uploads, by the protocol tus 1.0 (<https://tus.io>).
 //!
 //! ```text
 //! POST /v1/uploads -> Location      HEAD Location -> how far it is      PATCH Location: more bytes      DELETE Location

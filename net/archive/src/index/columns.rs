@@ -1,4 +1,4 @@
-//! Rows as columns of Parquet, and back.
+//! Converts between index rows and Parquet columns.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Sorts candidates into parts by their content. Full blocks go to a temporary file.
+//! Hash partitioning of candidates by their content. Full blocks spill to a temporary file.
 
 use std::fs::File;
 use std::io::{self, Seek, Write};

@@ -1,4 +1,4 @@
-//! Which stage of a picture counts.
+//! Decides which stage of a picture counts for a query.
 //!
 //! A picture fits if it meets each *criterion*. Each label of the filter is one, and the newest stage that set that
 //! label decides it. A stage has set a label unless its input is archived with the same value.
@@ -91,7 +91,8 @@ impl<'a> StageRule<'a> {
         })
     }
 
-    /// The `Stage::name` of each stage that stands for a picture that fits. `candidates` has all stages of its pictures.
+    /// The `PictureStage::name` of each stage that stands for a picture that fits. `candidates` has all stages of its
+    /// pictures.
     pub fn choose(&self, mut candidates: Vec<StageCandidate>) -> Vec<u64> {
         candidates.sort_unstable_by_key(|it| (it.criterion, it.stage.order(), it.stage.name));
         // Each has the same stages in the same order.

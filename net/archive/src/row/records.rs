@@ -1,4 +1,4 @@
-//! What the cluster itself knows of an image's descent. Unlike the label `input`, no replay or sender can carry it in.
+//! An image's lineage, as the cluster's log records it. Unlike the label `input`, no replay or sender can forge it.
 
 use proto::ids::LogIndex;
 use proto::query::FoundImage;

@@ -1,4 +1,4 @@
-//! An archive in S3.
+//! An archive's store in an S3 bucket.
 //!
 //! An upload counts once the store has returned its checksum, or lists its name and size. A deletion counts once the
 //! store has named the object in its answer, or no longer lists it. So with checksums, proof costs no request.
@@ -45,7 +45,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_millis(3200);
 /// A refused request for an image is repeated at once, since only a failure that lasts may be blamed on the image.
 const IMAGE_REPEATS: usize = 3;
-/// A listing asks for so many lines for each object that it looks for: other jobs write theirs in between.
+/// A listing asks for so many entries for each object that it looks for: other jobs write theirs in between.
 const ENTRIES_PER_NAME: usize = 4;
 const ENTRIES_MAX: usize = 1000;
 

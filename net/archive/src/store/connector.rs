@@ -13,7 +13,7 @@ use super::response_validator::ResponseValidator;
 use super::settings::is_on;
 
 const USER_AGENT: &str = concat!("heliograph/", env!("CARGO_PKG_VERSION"));
-/// The most that Linux takes. The probes keep a firewall's state alive, but `Line` decides when to give up.
+/// The most that Linux takes. The probes keep a firewall's state alive, but `UploadLimiter` decides when to give up.
 const KEEPALIVE_PROBES: u32 = 127;
 
 /// Clones share their connections.

@@ -1,4 +1,5 @@
-//! What each answer of a store means. The codes are those of Amazon S3, Ceph, Garage and MinIO.
+//! Classifies a store's error responses, and gives each a remedy. The codes are those of Amazon S3, Ceph, Garage and
+//! MinIO.
 //!
 //! An answer may quote the request with its access key and token, so only its status and code are passed on.
 
@@ -32,7 +33,7 @@ const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSI
 const STORE: &str = "check the store, and any proxy before it";
 const TOO_LARGE: &str = "raise the size limit of the store or its proxy, such as nginx's client_max_body_size";
 
-/// The first line counts that has the answer's code, its status, or the first digit of that.
+/// The first row applies that has the response's code, its status, or the first digit of that.
 #[rustfmt::skip]
 const TABLE: &[(&str, &[StoreVerb], FailureClass, &str)] = &[
     ("413 EntityTooLarge MaxMessageLengthExceeded", &[Write], Refusal, TOO_LARGE),

@@ -1,4 +1,4 @@
-//! What an archive needs of its store.
+//! The trait `ArchiveStore`: what an archive needs of its storage.
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -26,7 +26,7 @@ pub struct NewObject {
     pub bytes: Bytes,
 }
 
-/// A line of a listing.
+/// An object as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
     /// Below the archive's root.

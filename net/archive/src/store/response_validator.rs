@@ -1,5 +1,6 @@
-//! Tells the store's own word from what a proxy gives in its place. A status and an ETag prove nothing: a web server
-//! sends both with its error page. The library would take that page for a stored object, or for an empty folder.
+//! HTTP middleware that tells the store's own responses from a proxy's error pages. A status and an ETag prove nothing,
+//! since a web server sends both with its error page. The library would take that page for a stored object, or for an
+//! empty folder.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -110,7 +111,8 @@ fn check_listing(prefix: &str, body: &[u8]) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The library takes an object that the answer does not name for deleted, and panics at an error about a stranger.
+/// The library takes an object that the answer does not name for deleted, and panics at an error about an object that
+/// it did not ask for.
 fn check_deletion(request: &[u8], body: &[u8]) -> Result<(), &'static str> {
     match (parse(request), parse(body)) {
         (Some(S3Document::Delete(asked)), Some(S3Document::DeleteResult(confirmed)))

@@ -1,7 +1,7 @@
-//! The line to a store, which all requests of a process share. It tells slow from dead.
+//! Limits concurrent uploads to the object store, and times them out only when the store stops responding.
 //!
 //! The progress of an upload cannot be seen: the kernel and any proxy take its bytes long before the store has them.
-//! So an upload goes on while the store answers small requests, until even the slowest line would have carried it.
+//! So an upload goes on while the store answers small requests, until even the slowest network would have carried it.
 
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,14 +11,14 @@ use futures_util::future::{Either, select};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// The slowest line.
+/// The lowest bandwidth at which an upload still gets the time that it needs.
 const BYTES_PER_SECOND_MIN: f64 = 4096.0;
 /// An upload is stuck once the others have been this much faster.
 const UNFAIRNESS_MAX: f64 = 16.0;
-/// On a thin line, many uploads starve each other until a proxy or the store ends them.
+/// With little bandwidth, many uploads starve each other until a proxy or the store ends them.
 const UPLOADS_MIN: usize = 3;
 const UPLOADS_MAX: usize = 96;
-/// An upload that takes no longer than this, plus its bytes at this rate, makes room for another.
+/// An upload that takes no longer than this, plus its bytes at this rate, raises the limit by one.
 const QUICK_SECONDS: f64 = 1.0;
 const QUICK_BYTES_PER_SECOND: f64 = 131_072.0;
 
@@ -61,8 +61,8 @@ impl UploadLimiter {
         self.time_left(began).is_zero()
     }
 
-    /// Runs a request with a body of `bytes` in its turn. `None` if the line is dead, or the request is stuck. `probe`
-    /// asks the store for anything small.
+    /// Runs a request with a body of `bytes` once a slot is free. `None` if the store is silent, or the request is
+    /// stuck. `probe` asks the store for anything small.
     pub async fn upload<T, E>(
         &self,
         bytes: u64,

@@ -1,5 +1,5 @@
-//! The console: files in the binary that a browser runs. They use the same requests as every other program. And a dashboard for
-//! Grafana over what `/metrics` says.
+//! Serves the console's static files, which are compiled into the binary, and a Grafana dashboard for `/metrics`. The
+//! console uses the same API as every other program.
 //!
 //! The files name each other and the routes by relative addresses, so that they work under the path prefix of a proxy.
 

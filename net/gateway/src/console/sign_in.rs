@@ -1,4 +1,4 @@
-//! What a caller's key allows, and the tokens with which people sign in to the console.
+//! Signing in to and out of the console, and showing what a key allows.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,7 +1,7 @@
-//! Small copies of pictures, as JPEG.
+//! The routes for JPEG thumbnails.
 //!
-//! Pictures come from strangers, so another process decodes each one (`decoder`). This one only passes bytes on, and keeps the latest
-//! answers (`cache`).
+//! Images are untrusted input, so a child process decodes each one (`decoder`). The gateway only passes bytes on, and
+//! caches the results (`cache`).
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
@@ -31,7 +31,7 @@ use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Path, Problem, Query};
 use crate::shared::sizes::GatewaySizes;
 
-/// Part of the ETag. Raise it when pictures come out differently, or browsers keep showing the old ones.
+/// Part of the ETag. Raise it when thumbnails come out differently, or browsers keep showing the old ones.
 const RENDERING: u32 = 2;
 
 /// The routes of this file.

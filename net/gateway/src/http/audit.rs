@@ -1,4 +1,4 @@
-//! The audit trail.
+//! `GET /v1/audit`: reads the audit trail.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 

@@ -1,4 +1,4 @@
-//! A request with several small images, and its answer.
+//! The format of a request with several small images, and of its response.
 //!
 //! ```text
 //! [{"bytes": 3, "checksum": "...", "query": "..."}, ...] \n bytes of the first | bytes of the second | ...

@@ -1,4 +1,4 @@
-//! "A name has one receiver at a time", for receivers that list, read and acknowledge by HTTP.
+//! Claims, which give an inbox one receiver at a time, also among receivers that use HTTP.
 //!
 //! ```text
 //! POST /v1/inboxes/NAME/claim --> held, held, ... --> superseded    a newer receiver took over: stop

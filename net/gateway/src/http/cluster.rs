@@ -1,4 +1,4 @@
-//! How the cluster and this node are: for people and for Prometheus.
+//! `GET /v1/cluster` and `GET /metrics`: the cluster's status, and this node's metrics for Prometheus.
 
 use std::sync::Arc;
 

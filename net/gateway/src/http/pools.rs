@@ -1,4 +1,5 @@
-//! Workers of pools. The gateway keeps nothing about them, so each request may go to another one, and may be repeated.
+//! The routes for a pool's workers: leasing, renewing, finishing and giving back images. The gateway keeps no state for
+//! them, so each request may go to any gateway, and may be repeated.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 

@@ -1,4 +1,4 @@
-//! The bytes of an image, whole or in part, under the conditions of RFC 9110.
+//! Downloads an image, with the ranges and preconditions of RFC 9110.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 

@@ -1,4 +1,4 @@
-//! The results of several images in one request. They are under way together, and accepted in order.
+//! Sends the results of several images in one request. They are in flight together, and accepted in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a worker makes of an image of a pool: further outputs, and one result.
+//! The routes by which a worker sends what it has made of an image: any number of outputs, and one result.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 

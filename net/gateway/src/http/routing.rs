@@ -1,4 +1,4 @@
-//! The cluster's routes: their rules, and what they have matched. `helio route` changes them.
+//! Shows the cluster's routing rules, and what they have matched. `helio route` changes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

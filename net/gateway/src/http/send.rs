@@ -1,10 +1,10 @@
-//! `POST /v1/images`. 201 means that every picture of the request is stored as its sender meant it.
+//! `POST /v1/images`. 201 means that every image of the request is stored as its sender meant it.
 //!
 //! ```text
-//! body --content: digests, coding--> [parts --form-->] spool --way--> cluster
+//! body --content: digests, coding--> [parts --form-->] spool --submission--> cluster
 //! ```
-//! Nothing is sent before the whole body has arrived and was found right. Until then a request has no session and no permit, and
-//! keeps its turn only for a moment.
+//! Nothing is sent before the whole body has arrived and is verified. Until then a request has no session, and holds
+//! its admission permit only for a moment.
 
 mod admission;
 mod form;

@@ -1,4 +1,4 @@
-//! Follows an inbox: a node answers as soon as it has new images, and is asked again.
+//! Follows an inbox by long polling: a node answers as soon as it has new images, and is asked again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl InboxWatch {
                     }
                 }
                 Err(problem) if problem.status.is_client_error() => return None,
-                Err(_) => sleep(WATCH_RETRY_DELAY).await, // While the cluster cannot be asked, nothing new can be told.
+                Err(_) => sleep(WATCH_RETRY_DELAY).await, // While the cluster cannot be asked, there is no news.
             }
         }
     }

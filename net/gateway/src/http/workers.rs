@@ -1,4 +1,4 @@
-//! How fast a pool and its workers are.
+//! Shows the throughput of a pool and of each of its workers.
 
 use std::sync::Arc;
 

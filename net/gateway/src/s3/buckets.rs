@@ -1,4 +1,4 @@
-//! A bucket is a receiver or a route.
+//! ListBuckets, CreateBucket, HeadBucket and GetBucketLocation. A bucket is a receiver or a route.
 
 use axum::body::Body;
 use axum::http::{StatusCode, header};

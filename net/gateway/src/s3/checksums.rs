@@ -1,4 +1,4 @@
-//! The checksums that S3 clients send.
+//! The names, headers and encodings of S3's checksums.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Takes the framing `aws-chunked` off a body.
+//! A streaming decoder for bodies in the framing `aws-chunked`.
 //!
 //! ```text
 //! LENGTH[;chunk-signature=HEX] CRLF BYTES CRLF ...  0[;chunk-signature=HEX] CRLF  [NAME:VALUE CRLF ...] CRLF

@@ -30,7 +30,7 @@ use crate::shared::inbox_view::InboxView;
 const KEYS_MAX: usize = 1000;
 /// Those of DeleteObject. DeleteObjects has them in its body.
 const CONDITIONS: [&str; 3] = ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"];
-/// Queries for slips that one request has under way. Each waits for a read barrier.
+/// Queries for dedup records that one request has under way. Each waits for a read barrier.
 const QUERIES_MAX: usize = 16;
 
 #[derive(Deserialize)]
@@ -107,7 +107,7 @@ pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, 
     if object.len() > KEYS_MAX {
         return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
-    // The shelf tells which keys wait, and the key may have lost its rights while the body arrived.
+    // The key index tells which keys wait, and the key may have lost its rights while the body arrived.
     deletion.view.check_reading().await?;
     let faults = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");

@@ -1,4 +1,4 @@
-//! Which image a DELETE means. In doubt it means none.
+//! Decides which of the images under a key a DELETE means. If that is ambiguous, nothing is deleted.
 //!
 //! The evidence, strongest first: an ETag in the request, the client's download, its own upload, and a list or HEAD that showed
 //! it the key's only image.

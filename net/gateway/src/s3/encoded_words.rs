@@ -1,4 +1,5 @@
-//! Labels in headers. As in S3, text beyond printable ASCII travels as the encoded words of RFC 2047.
+//! Encodes and decodes labels in headers. As in S3, text beyond printable ASCII travels as the encoded words of RFC
+//! 2047.
 
 use axum::http::HeaderValue;
 use base64::Engine;

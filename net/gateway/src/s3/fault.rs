@@ -1,4 +1,4 @@
-//! Errors as S3 tools expect them. They decide by the code whether to try again.
+//! S3's XML error responses. Tools decide by the code whether to retry.
 
 use axum::Extension;
 use axum::http::{StatusCode, header};
@@ -97,7 +97,7 @@ impl IntoResponse for Fault {
     }
 }
 
-/// Rewrites a refusal of the parts that both doors share.
+/// Rewrites a refusal of the parts that the HTTP and S3 endpoints share.
 pub async fn problem_to_xml(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
     if response.status().is_success() || kind.is_none_or(|kind| kind != "application/problem+json") {

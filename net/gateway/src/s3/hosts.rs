@@ -1,5 +1,5 @@
-//! Notices a bucket in a host name that `Domains` does not know. The path of such a request begins with the object's
-//! key, whose first part may be the name of another receiver.
+//! Refuses a virtual-hosted-style request whose domain is not configured. Its path begins with the object's key, whose
+//! first part could be mistaken for another bucket.
 
 use std::net::IpAddr;
 use std::time::Instant;

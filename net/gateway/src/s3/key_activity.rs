@@ -1,5 +1,6 @@
-//! What each client was shown, has downloaded and has deleted under each key at this gateway. A DELETE names only a key, so this
-//! is the evidence for which image it means. An image is known by its witness, since a restored cluster uses places again.
+//! Remembers what each client has listed, downloaded and deleted under each key at this gateway. A DELETE names only a
+//! key, so this is the evidence for which image it means. Images are identified by their proofs, since a restored
+//! cluster reuses places.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -26,11 +27,11 @@ pub struct KeyActivities {
     shown: GenerationalCache<Option<ImageProof>>, // apart, so that a long list displaces no download
 }
 
-/// Those that were used last.
+/// An approximate LRU cache of two generations.
 #[derive(Default)]
 struct GenerationalCache<T>(Mutex<[HashMap<u128, T>; 2]>);
 
-/// Of one client and key.
+/// What one client has done under one key.
 #[derive(Default)]
 pub struct KeyActivity {
     downloads: Vec<DownloadProgress>, // the latest is last

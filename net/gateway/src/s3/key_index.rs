@@ -1,8 +1,8 @@
-//! The images of an inbox by their keys. The cluster knows them only by place, so a gateway keeps a shelf for each key and inbox
-//! that is looked at.
+//! An in-memory index from S3 keys to the images of an inbox. The cluster knows images only by place, so a gateway
+//! keeps an index for each token and inbox in use.
 //!
-//! After `refresh` a shelf has every image that waits. It may also have some that have left a pool; their number tells.
-//! An erased image may keep its place in an ordered inbox, but has no key; the count of dropped images tells.
+//! After `refresh` an index has every image that waits. It may also have some that have left a pool; their number
+//! tells. An erased image may keep its place in an ordered inbox, but has no key; the count of dropped images tells.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,19 +26,19 @@ use crate::shared::limits::CLUSTER_TIMEOUT;
 const IMAGE_BYTES: usize = 704;
 const INDEXES_MAX: usize = 4096;
 const IDLE: Duration = Duration::from_secs(600);
-/// While memory or shelves are short.
+/// While memory or indexes are short.
 const IDLE_SHORT: Duration = Duration::from_secs(2);
 /// A larger inbox is read anew for a list at most a tenth of the time.
 const SMALL_IMAGES: u64 = 16 * WAITING_PAGE as u64;
-/// Deleted images whose slips no longer count here.
+/// Deleted images whose dedup records no longer count here.
 const DELETED_MAX: usize = 1024;
 
-/// Of all shelves of this process.
+/// The memory of all indexes of this process.
 static BYTES: AtomicUsize = AtomicUsize::new(0);
 
 type IndexKey = (Option<String>, String); // token and bucket
 
-/// Those of one gateway.
+/// The key indexes of one gateway.
 #[derive(Default)]
 pub struct KeyIndexes(Mutex<BTreeMap<IndexKey, (Arc<KeyIndex>, Instant)>>);
 
@@ -55,7 +55,7 @@ struct RefreshTimes {
     full_read_at: Option<Instant>, // a large inbox may be read anew from then on
 }
 
-/// What is on a shelf.
+/// The content of a `KeyIndex`.
 #[derive(Default)]
 pub struct IndexedImages {
     /// As `ExpectedInbox` names it.
@@ -102,7 +102,7 @@ impl KeyIndex {
     }
 
     /// Adds what was accepted before this call. With `wants_exact` it also removes what has left, as far as that is affordable.
-    /// Calls that come together share their questions. Returns a viewer of that very inbox.
+    /// Calls that come together share their queries. Returns a view of that very inbox.
     pub async fn refresh(&self, mut view: InboxView, wants_exact: bool) -> Result<InboxView, Fault> {
         let since = Instant::now();
         let mut refreshes = self.lock_refresh().await?;
@@ -125,7 +125,7 @@ impl KeyIndex {
         Ok(InboxView { expected: ExpectedInbox { inbox: self.images().id.clone() }, ..view })
     }
 
-    /// A place has another image than the shelf knows, so the cluster was restored. Reads all anew.
+    /// A place has another image than the index knows, so the cluster was restored. Reads all anew.
     pub async fn rebuild(&self, mut view: InboxView) -> Result<(), Fault> {
         let _refresh = self.lock_refresh().await?;
         self.images().id = None;
@@ -197,7 +197,7 @@ impl IndexedImages {
         self.deleted.push_front(place);
     }
 
-    /// Whether its sender deleted it through this shelf, and has not put it again since.
+    /// Whether its sender deleted it through this index, and has not put it again since.
     pub fn was_deleted(&self, place: InboxSeq) -> bool {
         self.deleted.contains(&place)
     }

@@ -75,7 +75,7 @@ fn entries<'a>(request: &S3Request, uploads: &'a [ListedUpload]) -> Vec<(&'a str
     entries
 }
 
-/// A node that has no S3 door or does not answer is left out: no upload could go on there.
+/// A node that has no S3 endpoint or does not answer is left out: no upload could go on there.
 async fn list_other_nodes(request: &S3Request) -> Result<Vec<ListedUpload>, Fault> {
     let ring = request.caller.status().await?.ring;
     let others = ring.members().iter().filter(|member| member.up && Some(member.node) != request.s3.gateway.node);

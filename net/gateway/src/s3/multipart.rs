@@ -1,4 +1,5 @@
-//! Uploads in parts. They wait at the gateway where they began, and become one image when they are complete.
+//! Multipart uploads. Their parts wait at the gateway where the upload began, and become one image when it is
+//! completed.
 //!
 //! The cluster does not see these requests, so each checks its key's rights. One with a body checks them again after
 //! that, since the client decides how long it takes.

@@ -1,4 +1,4 @@
-//! The names that were lately no bucket for a client. Asking the cluster costs a log record.
+//! A negative cache of names that are no bucket for a client. Asking the cluster costs a log record.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! What a client finds under a key when it does not ask for the bytes.
+//! Looks up the metadata of the object under a key, for HeadObject and CopyObject.
 
 use heliograph::Details;
 use proto::dedup::DedupRecord;
@@ -43,7 +43,7 @@ pub async fn find(request: &S3Request) -> Result<ObjectLookup, Fault> {
     let dedup_record = dedup_record.filter(|dedup_record| !key_index.images().was_deleted(dedup_record.place));
     let pick = |images: &IndexedImages| match &dedup_record {
         Some(dedup_record) => {
-            // An image that it has sent another way since has no slip.
+            // An image that it has sent another way since has no dedup record.
             let is_later = |image: &&WaitingImage| is_after(image, dedup_record) && image.details.etag().is_none();
             images
                 .sent_by(request.sender(), &request.key)
@@ -75,7 +75,7 @@ fn is_after(image: &WaitingImage, dedup_record: &DedupRecord) -> bool {
     }
 }
 
-/// Picks from the shelf until the image is one that has not left.
+/// Picks from the key index until the image is one that has not left.
 async fn waiting(
     key_index: &KeyIndex,
     view: &mut InboxView,

@@ -1,4 +1,4 @@
-//! Which operation of S3 a request is.
+//! Maps a request's method, path and query to an S3 operation.
 //!
 //! `tests/cluster/keys/lost_rights.rs` reads the variants from this file, and sends each with a revoked key.
 

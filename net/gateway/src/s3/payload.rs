@@ -1,4 +1,4 @@
-//! The body of a request as its sender meant it: without framing, and with every checksum verified.
+//! Reads the body of an S3 request: removes its framing, and verifies every checksum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub async fn spool(
     Ok((spool.finish().await?.pop().unwrap_or_else(empty), sums))
 }
 
-/// For a request that has no use for a body: success would confirm a picture that was dropped.
+/// For a request that has no use for a body: success would confirm an image that was dropped.
 pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), Fault> {
     if body.is_end_stream() {
         return Ok(());

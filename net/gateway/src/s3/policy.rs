@@ -1,4 +1,4 @@
-//! The policy of a presigned POST: until when a form may be sent, and with which fields.
+//! Checks the policy of a presigned POST: its expiry, and its conditions on the form's fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -1,5 +1,8 @@
-//! rclone deletes by itself, on what HeadObject says: its source file if the object seems to equal it, and the object if that
-//! differs from what it has just uploaded. Where keys repeat, either may be another picture. See docs/design/s3.md.
+//! A workaround that keeps rclone from deleting the wrong file.
+//!
+//! rclone deletes by itself, on what HeadObject says: its source file if the object seems to equal it, and the object
+//! if that differs from what it has just uploaded. Where keys repeat, either may be another image. See
+//! docs/design/s3.md.
 
 use axum::http::{HeaderMap, HeaderValue, header};
 

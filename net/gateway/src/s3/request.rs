@@ -1,4 +1,4 @@
-//! One request, once it is known who makes it and what it is about.
+//! Authenticates an S3 request, and parses its bucket, key and parameters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const ADDRESS_BYTES_MAX: usize = 12 << 10;
 /// Parameters that mean the same in every request, or nothing.
 const COMMON: [&str; 4] = ["x-id", "AWSAccessKeyId", "Signature", "Expires"];
 
-/// The state of one S3 door.
+/// The state of one S3 endpoint.
 pub struct S3State {
     pub gateway: Arc<Gateway>,
     /// If the cluster has keys.
@@ -248,7 +248,8 @@ impl S3Request {
         fault.is_denied() || fault.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
     }
 
-    /// Refreshes the shelf for a download or a deletion. A route has no images, but tools must not take it for a missing bucket.
+    /// Refreshes the key index for a download or a deletion. A route has no images, but tools must not take it for a
+    /// missing bucket.
     pub async fn open_inbox(&self, key_index: &KeyIndex) -> Result<InboxView, Fault> {
         match key_index.refresh(self.view(), false).await {
             Err(fault) if fault.status == StatusCode::NOT_FOUND && self.is_route().await => {

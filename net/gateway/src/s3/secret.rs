@@ -1,7 +1,8 @@
-//! S3 credentials, which are made of a client's token. A door needs no table of them, and the cluster stores nothing new.
+//! Derives S3 credentials from a client's token. An endpoint needs no table of them, and the cluster stores nothing
+//! new.
 //!
 //! ```text
-//! access key id   SENDER.base64url(nonce, token encrypted by ChaCha20-Poly1305 with the doors' secret, tag over it and SENDER)
+//! access key id   SENDER.base64url(nonce, token encrypted by ChaCha20-Poly1305 with S3Secret, tag over it and SENDER)
 //! secret key      hex of the first 20 bytes of HMAC-SHA256(token, "s3")
 //! ```
 //! An access key id is public: every presigned address has it.
@@ -19,9 +20,9 @@ use ring::hmac;
 const FIELD_PREFIX: &str = "S3-Secret:";
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// What the S3 doors of a cluster share with its administrator.
+/// What the S3 endpoints of a cluster share with its administrator.
 ///
-/// A door reads its file again every second. Another secret in it ends all credentials of the former one.
+/// An endpoint reads its file again every second. Another secret in it ends all credentials of the former one.
 pub struct S3Secret {
     key: LessSafeKey,
     bytes: Vec<u8>,

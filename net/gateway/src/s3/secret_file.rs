@@ -1,4 +1,4 @@
-//! The secret that a door uses. It follows its file, as the keys of nodes do.
+//! Holds the S3 secret in use, and reloads it when its file changes.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

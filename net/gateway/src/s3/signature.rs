@@ -1,4 +1,5 @@
-//! Signature version 4, in a header or in the address. The crate `aws-sigv4` signs the request again, and both must agree.
+//! Verifies AWS Signature Version 4, in a header or a presigned URL. The crate `aws-sigv4` signs the request again, and
+//! both signatures must agree.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

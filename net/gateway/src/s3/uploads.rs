@@ -1,4 +1,4 @@
-//! Uploads in parts that are under way at this gateway. Their parts are files without a name, so they end with the process.
+//! The table of this gateway's multipart uploads. Their parts are unnamed files, so they end with the process.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The documents of S3.
+//! Writes S3's XML documents, and the times in them.
 
 use std::fmt::{Display, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! What automation asks before it stops or replaces a node. Like the other probes it needs no key, so it tells no
-//! reason.
+//! `GET /v1/can-stop`, which automation calls before it stops or replaces a node. Like the other probes it needs no
+//! key, so it gives no reason.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
@@ -69,7 +69,7 @@ impl StopCheck {
     /// An answer from before the request would not know that another node has just been stopped.
     async fn stoppable(self: Arc<StopCheck>) -> Value {
         let asked_at = Instant::now();
-        // A task of its own, so that a probe which hangs up does not make room for another survey.
+        // A task of its own, so that a probe which hangs up cannot start a second survey.
         let survey = tokio::spawn(async move {
             let mut last = self.last.lock().await;
             match &*last {

@@ -1,4 +1,4 @@
-//! The socket of one client, and for how long that client has kept the gateway waiting.
+//! A client's TCP connection, with an idle timeout.
 //!
 //! A read or write fails once it has waited for `idle_timeout` while no byte moved in either direction. That lies below TLS and HTTP, so it
 //! bounds handshakes, headers, bodies, unread answers and idle connections alike, and never ends a slow client that makes progress.
@@ -41,7 +41,7 @@ struct ClientWaits {
     has_timed_out: bool,
 }
 
-/// Reads and writes a line.
+/// Reads and writes an `HttpConnection`, and enforces its idle timeout.
 pub struct TimedSocket {
     connection: Arc<HttpConnection>,
     timer: Pin<Box<Sleep>>,
@@ -84,7 +84,7 @@ impl HttpConnection {
         self.waits().has_timed_out.then_some(self.idle_timeout)
     }
 
-    /// From when on it must make room for another client in a full gateway. `None` while it does not wait for its own.
+    /// From when on a full gateway may evict it. `None` unless the gateway is waiting for this client.
     pub fn evictable_at(&self) -> Option<Instant> {
         let waits = self.waits();
         match (waits.write, waits.request) {

@@ -1,4 +1,4 @@
-//! How many connections are open, and which one must go when there are too many.
+//! Limits the number of open connections, and evicts idle or stalled ones.
 //!
 //! In a full gateway, a new connection replaces one that is idle or stalled. If all make progress, the new one is surplus: it may probe,
 //! and hears "busy" for anything else. So neither descriptors nor memory grow, and clients that stall keep nobody out.

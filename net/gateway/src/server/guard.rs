@@ -1,5 +1,7 @@
-//! Whose request is it? A web page that somebody reads must not reach the node through the reader's browser, also not on loopback: so the
-//! request must name this machine by its address or by a name from the configuration, and come from a page of this gateway.
+//! Checks `Host` and `Origin`, against DNS rebinding and cross-site request forgery, and answers CORS requests.
+//!
+//! A foreign web page must not reach the node through its reader's browser, not even on loopback. So a request must
+//! name this machine by its address or a configured name, and come from a page of this gateway or of a configured site.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -48,7 +50,7 @@ const EXPOSED_HEADERS: &[&str] = &[
 
 /// Knows which hosts and pages are allowed.
 pub struct OriginGuard {
-    names: Vec<String>, // as `name_of` returns them
+    names: Vec<String>, // as `host_name` returns them
     certificates: Arc<Certificates>,
     domains: Domains,
     has_keys: bool,
@@ -73,7 +75,7 @@ pub async fn check(State(guard): State<Arc<OriginGuard>>, request: Request, next
     }
 }
 
-/// For a door that takes only signed requests: any page may use it.
+/// For an endpoint that takes only signed requests: any page may use it.
 pub async fn allow(State(guard): State<Arc<OriginGuard>>, request: Request, next: Next) -> Response {
     if request.headers().contains_key(header::ORIGIN) {
         guard.respond_with_cors(request, next).await
@@ -138,7 +140,7 @@ impl OriginGuard {
         Ok(RequestOrigin::SameOrigin)
     }
 
-    /// Whether no stranger can make this name lead here.
+    /// Whether no attacker can make this name lead here.
     fn knows(&self, name: &str) -> bool {
         name == "localhost"
             || name.parse::<IpAddr>().is_ok()

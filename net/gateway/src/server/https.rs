@@ -1,4 +1,5 @@
-//! The certificates for HTTPS: the one in a node's key file, and the operator's own. Their files are read again while the gateway runs.
+//! Loads the certificates for HTTPS, and reloads them when their files change: the one in a node's key file, and the
+//! operator's own.
 //!
 //! A client that asks for a node's name within the cluster, such as `node-1.heliograph`, gets the first. All others get the operator's,
 //! if there is one.

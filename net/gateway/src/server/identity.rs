@@ -1,4 +1,4 @@
-//! Which cluster answers at this address.
+//! The header `Heliograph-Cluster`, which keeps a request from being carried out by the wrong cluster.
 //!
 //! A machine that comes back empty may form a cluster of its own, with the same keys. So answers name their cluster, and a
 //! client names the one that it means. Its request is then carried out nowhere else, even if it never saw the restart.

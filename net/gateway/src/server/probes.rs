@@ -1,4 +1,4 @@
-//! What balancers and orchestrators ask: whether the process runs, and whether it can accept images.
+//! The liveness and readiness probes, `/livez` and `/readyz`.
 //!
 //! A probe needs no key, no TLS and no header. The gateway of a node asks only that node, which answers without asking others. So a silent
 //! node fails no probe but its own.
@@ -140,12 +140,12 @@ impl Readiness {
         Arc::new(Readiness { options, report, voters, cached: watch::Sender::default(), cluster, has_caught_up })
     }
 
-    /// The id that the options name, or that the node beside this gateway has told.
+    /// The id that the options name, or that the node beside this gateway has reported.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster.get().copied()
     }
 
-    /// Asks the node until it has told its cluster. Takes at most `PROBE_TIMEOUT`.
+    /// Asks the node until it has reported its cluster. Takes at most `PROBE_TIMEOUT`.
     pub async fn identity(self: &Arc<Readiness>) -> ServedCluster {
         let is_due = self.cluster().is_none() && self.voters.is_none();
         let is_leaderless = is_due && matches!(self.get().await, ReadyState::Leaderless);
@@ -204,7 +204,7 @@ impl Readiness {
                 Ok(_) | Err(_) => {}
             }
         }
-        // `Gateway::options` need not have a key that the nodes admit.
+        // `GatewayConfig::options` need not have a key that the nodes admit.
         let has_leader = is_refused && {
             let report = self.report.clone();
             let report = offload(move || report()).await.unwrap_or_default();

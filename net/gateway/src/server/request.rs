@@ -1,4 +1,5 @@
-//! One request between its connection and the routes: what the connection forbids, and what the answer means for the connection.
+//! Passes one request from its connection to the router. It refuses what that connection may not do, and decides
+//! whether the connection stays open.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -33,11 +34,11 @@ pub struct ConnectionInfo {
     pub needs_tls: bool,
     /// With TLS.
     pub is_tls: bool,
-    /// At the port of the S3 door.
+    /// At the port of the S3 endpoint.
     pub is_s3: bool,
 }
 
-/// The routes of both doors.
+/// The routes of the HTTP and S3 endpoints.
 #[derive(Clone)]
 pub struct Routers {
     pub http: Router,

@@ -1,4 +1,5 @@
-//! Counts the bytes of HTTP and S3 clients. A node that knew only its own would take a full port for a slow one.
+//! Counts the bytes that HTTP and S3 clients send and receive. Without them, a node would mistake a saturated network
+//! port for a slow one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

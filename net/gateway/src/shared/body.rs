@@ -1,4 +1,4 @@
-//! The body of a request as its sender meant it: decoded, split into its parts, and checked.
+//! Reads request bodies: decompresses them, verifies their digests, and splits forms into parts.
 
 pub mod coding;
 pub mod content;

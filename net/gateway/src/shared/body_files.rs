@@ -1,8 +1,8 @@
-//! Disk space for the bodies that do not stay in memory. Everything here may block.
+//! Allocates temporary files for request bodies that do not fit into memory. Every call may block.
 //!
-//! A body goes to the first folder while that has plenty of room, and otherwise to the roomiest one. A node fills all
-//! of them with images, so its gateway also keeps a *stock*: an allocated file that is shortened when a body needs
-//! room.
+//! A body goes to the first folder while that has plenty of free space, and otherwise to the emptiest drive. A node
+//! fills all of them with images, so its gateway also keeps a reserve file: allocated in advance, and shortened when a
+//! body needs the space.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,7 +16,7 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs, statvfs};
 
 use crate::shared::limits::DISK_RESERVE_BYTES;
 
-/// With so much room beside a body, the first folder is taken without a look at the others.
+/// With this much free space left after a body, the first folder is used without checking the others.
 const PLENTY_BYTES: u64 = 1 << 30;
 /// What bodies leave free on a drive that has no log.
 const DRIVE_FREE_BYTES_MIN: u64 = 8 << 20;
@@ -25,7 +25,7 @@ const DRIVE_FREE_BYTES_MIN: u64 = 8 << 20;
 pub struct BodyFiles {
     first: BodyFolder,
     drives: Vec<BodyFolder>,
-    reserve_file_bytes: u64, // for images of the default size; 0 without a stock
+    reserve_file_bytes: u64, // for images of the default size; 0 without a reserve file
     reserve: Mutex<ReserveFile>,
 }
 
@@ -45,7 +45,7 @@ struct ReserveFile {
 pub struct BodyFile {
     file: File,
     free_bytes_min: u64,
-    lender: Option<Arc<BodyFiles>>, // if it is beside the stock
+    lender: Option<Arc<BodyFiles>>, // if it is on the drive of the reserve file
     borrowed: AtomicU64,
 }
 
@@ -56,7 +56,7 @@ impl BodyFiles {
         BodyFiles { first, drives: Vec::new(), reserve_file_bytes: 0, reserve: Mutex::default() }
     }
 
-    /// Bodies get a quarter of the node's reserve, and a stock of the same size.
+    /// Bodies get a quarter of the node's reserve, and a reserve file of the same size.
     pub fn beside_node(data: PathBuf, drives: Vec<PathBuf>, reserve_bytes: u64) -> BodyFiles {
         BodyFiles {
             first: BodyFolder { folder: data, free_bytes_min: reserve_bytes / 4 * 3 },
@@ -69,7 +69,8 @@ impl BodyFiles {
         }
     }
 
-    /// Allocates what the stock lacks, as far as that leaves half of the node's reserve. The node then makes room.
+    /// Grows the reserve file to its full size, as far as that leaves half of the node's reserve. The node then frees
+    /// space.
     pub fn refill_reserve(&self, image_bytes_max: u64) {
         let raised =
             Some(image_bytes_max).filter(|bytes| *bytes > IMAGE_BYTES_MAX_DEFAULT && self.reserve_file_bytes > 0);
@@ -137,14 +138,14 @@ impl BodyFile {
         self.free_bytes() + self.lender.as_ref().map_or(0, |body_files| body_files.reserve().length)
     }
 
-    /// Writes bytes at its end. Unless they come out of the stock, they must leave `spare` more bytes free.
+    /// Writes bytes at its end. Unless they come out of the reserve file, they must leave `spare` more bytes free.
     pub fn write_at(&self, bytes: &[u8], offset: u64, spare: u64) -> io::Result<()> {
         let length = bytes.len() as u64;
         if self.free_bytes() < length + spare {
             let body_files = self.lender.as_ref().ok_or(io::ErrorKind::StorageFull)?;
             let mut reserve = body_files.reserve();
             let rest = reserve.length.checked_sub(length).ok_or(io::ErrorKind::StorageFull)?;
-            // The filesystem needs some room for itself.
+            // The filesystem needs some space for itself.
             let lent = length + if self.borrowed.load(Ordering::Relaxed) == 0 { rest.min(64 << 10) } else { 0 };
             reserve.resize(&body_files.first.folder, rest + length - lent)?;
             reserve.lent += lent;

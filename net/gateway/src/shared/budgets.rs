@@ -1,4 +1,5 @@
-//! The bounds that hold for the whole process. They begin as those of the smallest gateway, and grow when a larger one starts.
+//! Process-wide semaphores that bound memory and concurrency. They start at the sizes of the smallest gateway, and grow
+//! when a larger one starts.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,13 +13,14 @@ use crate::shared::sizes::GatewaySizes;
 
 /// A permit for each byte of an image in memory.
 pub static MEMORY: ProcessBudget = ProcessBudget::new(BODY_MEMORY_BYTES);
-/// A permit for each byte of the images that have their turn. The others stay in their sockets, which costs less than a file.
+/// A permit for each byte of the bodies that are admitted for reading. Other bodies wait in their sockets, which costs
+/// less than a file.
 pub static ADMISSION: ProcessBudget = ProcessBudget::new(BODY_MEMORY_BYTES / 2);
 /// A permit for each write of a body to its file.
 pub static WRITES: ProcessBudget = ProcessBudget::new(WRITES_MAX);
 /// A permit for each image that is being handed to the cluster. None is held while a client is waited for.
 pub static UPLOADS: ProcessBudget = ProcessBudget::new(UPLOADS_MAX);
-/// A further one if it is sent from a file on a connection of its own.
+/// An additional permit for each image that is sent from a file, on a connection of its own.
 pub static BUFFERS: ProcessBudget = ProcessBudget::new(BUFFERS_MAX);
 /// A permit for each chunk that is being fetched. None is held while a client is waited for.
 pub static FETCHES: ProcessBudget = ProcessBudget::new(FETCHES_MAX);

@@ -1,4 +1,5 @@
-//! Who asks: each key has its own connections to the cluster, which judges what that key may do.
+//! Maps bearer tokens to callers, each with its own pools of connections to the cluster. The cluster, not the gateway,
+//! decides what a key may do.
 
 mod idle_pool;
 mod query_connections;
@@ -35,7 +36,7 @@ use crate::shared::problem::Problem;
 use crate::shared::send_window::SharedWindow;
 use crate::shared::sizes::GatewaySizes;
 
-/// All who asked lately.
+/// An LRU cache of callers, by token.
 pub struct Callers {
     context: Arc<CallerContext>,
     entries: Mutex<BTreeMap<Option<String>, CallerEntry>>, // by token
@@ -49,7 +50,7 @@ type CallerEntry = (Arc<Caller>, Instant);
 struct CallerContext {
     options: Options, // with the gateway's own key
     affinity: Option<Arc<ClusterAffinity>>,
-    limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when that was fetched
     sizes: GatewaySizes,
     send_window: Arc<SharedWindow>,
     spare_senders: Arc<Semaphore>,
@@ -89,7 +90,7 @@ pub struct PooledSender {
 }
 
 impl Callers {
-    /// The largest image, if the cluster has told it.
+    /// The largest image, if the cluster has reported it.
     pub fn known_image_bytes_max(&self) -> Option<u64> {
         lock(&self.context.limit).map(|(_, bytes)| bytes)
     }
@@ -284,8 +285,8 @@ impl Caller {
         *lock(&self.admitted_at) = Some(Instant::now());
     }
 
-    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question,
-    /// and a key whose images are being accepted needs none.
+    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together
+    /// share one query, and a key whose images are being accepted needs none.
     pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
         let _asking = timeout(CLUSTER_TIMEOUT, self.admission.lock()).await.map_err(silent)?;
@@ -370,7 +371,7 @@ impl Caller {
         }
     }
 
-    /// A connection of `name` that nobody else uses until it is given back.
+    /// A connection of `name` that nobody else uses until `check_in`.
     pub async fn check_out(&self, name: &str) -> Result<PooledSender, Problem> {
         let key = self.key();
         drop_stale(&self.exclusive, &key);
@@ -381,7 +382,7 @@ impl Caller {
         self.connect(name, key).await
     }
 
-    /// The oldest one ends if there is no room.
+    /// Returns a sender from `check_out` to the pool. If the pool is full, its oldest one is closed.
     pub fn check_in(&self, pooled: PooledSender) {
         lock(&self.exclusive).keep(PooledSender { used: Instant::now(), ..pooled });
     }

@@ -1,4 +1,4 @@
-//! The checksums that clients send with their bytes, in any API.
+//! Computes the checksums that clients of any API send with their bytes.
 
 use crc_fast::CrcAlgorithm;
 use md5::{Digest, Md5};
@@ -31,7 +31,7 @@ impl Algorithm {
     }
 }
 
-/// One that is being computed.
+/// A checksum that is being computed.
 #[derive(Clone)]
 pub enum RunningChecksum {
     Md5(Md5),

@@ -1,4 +1,4 @@
-//! How answers name a cluster and its inboxes.
+//! The ids by which responses name a cluster and its inboxes.
 
 use heliograph::AsyncClient;
 use proto::ids::{ClusterId, InboxId};

@@ -1,10 +1,10 @@
-//! What a request says about an image: its name, path, time, content type and labels.
+//! Builds an image's description from a request: name, path, time, content type and labels.
 //!
 //! ```text
-//! Asked:    query, fields of a form, labels of tus      refused if it is invalid        \
-//! Offered:  headers, file names, other metadata of tus  left out with a note if it is   /  Described
+//! ExplicitDetails: query, fields of a form, labels of tus      refused if it is invalid        \
+//! FileHints:       headers, file names, other metadata of tus  left out with a note if it is   /  ResolvedDescription
 //! ```
-//! Clients send what is `FileHints` without being told to, and did so before images had details. So none of it makes a request fail.
+//! Clients send `FileHints` unasked, and did so before images had details. So no hint makes a request fail.
 
 mod response;
 
@@ -235,7 +235,7 @@ fn base_name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
-/// A camera with a wrong clock must still get its pictures through.
+/// A camera with a wrong clock must still get its images through.
 fn representable_time(ns: i128, text: &str, notes: &Notes) -> Option<i64> {
     i64::try_from(ns).map_err(|_| ignore("time", text, "an image keeps times from 1678 to 2261", notes)).ok()
 }

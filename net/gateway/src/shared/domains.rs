@@ -1,4 +1,4 @@
-//! Host names under which the S3 door finds a bucket in the host, as in `BUCKET.s3.example.com`.
+//! The domains for virtual-hosted-style S3 requests, as in `BUCKET.s3.example.com`.
 //!
 //! They must be configured: nothing else tells `photos.example.com/day/a.jpg` from a request for the bucket `day`.
 

@@ -1,4 +1,4 @@
-//! What all requests share.
+//! The state that all request handlers of a gateway share.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct Gateway {
     pub metrics: Option<MetricsSource>,
 }
 
-/// How a handler gets it.
+/// The extractor by which a handler gets the gateway.
 pub type GatewayState = State<Arc<Gateway>>;
 
 impl Gateway {

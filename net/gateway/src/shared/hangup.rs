@@ -1,4 +1,5 @@
-//! Whether the client of a request has closed its half of the connection. It may still read, so its answer is sent all the same.
+//! A flag that is set when a client half-closes its connection. It may still be reading, so its response is sent
+//! anyway.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

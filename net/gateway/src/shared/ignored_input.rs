@@ -1,4 +1,5 @@
-//! Input that a route does not read. A route that deletes refuses it: it may have been meant to delete less.
+//! Extractors for routes that delete. They refuse a body or precondition that the route would ignore, since the client
+//! may have meant to delete less.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header;

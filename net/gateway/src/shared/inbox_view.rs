@@ -1,4 +1,4 @@
-//! Looks at the images of one inbox, and notices when the name gets another inbox.
+//! Lists and finds the images of one inbox, and notices when the name has come to mean another inbox.
 
 use std::sync::Arc;
 
@@ -121,7 +121,7 @@ pub struct ImagePage {
     pub next_after: Option<InboxSeq>,
 }
 
-/// Somebody who looks at the images in one inbox.
+/// One caller's read access to one inbox.
 #[derive(Clone)]
 pub struct InboxView {
     pub caller: Arc<Caller>,
@@ -130,7 +130,7 @@ pub struct InboxView {
 }
 
 impl InboxView {
-    /// The one who makes a request.
+    /// Authenticates the request, and checks the name.
     pub fn open(
         gateway: &Gateway,
         headers: &HeaderMap,

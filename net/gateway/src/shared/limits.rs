@@ -1,4 +1,5 @@
-//! Bounds of the gateway. Those of threads, memory and pools are the smallest gateway's: `sizes` and `budgets` say how they grow.
+//! The gateway's limits and timeouts. Those for threads, memory and pools apply to the smallest gateway; `sizes` and
+//! `budgets` scale them up.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ pub const THREADS: usize = 2;
 pub const BLOCKING_THREADS: usize = 512;
 /// The largest gateway is so many times the smallest.
 pub const SCALE_MAX: usize = 32;
-/// The same for its connections.
+/// The largest gateway has this many times the connections of the smallest.
 pub const CONNECTION_SCALE_MAX: usize = 4;
 /// Memory for each multiple of the smallest gateway. It covers full buffers and pools, and a share of the S3 index.
 pub const SCALE_BYTES: u64 = 512 << 20;
@@ -20,9 +21,9 @@ pub const SURPLUS_MAX: usize = 32;
 pub const HANDOVERS_MAX: usize = 64;
 /// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
 pub const BUFFER_BYTES: usize = 32 << 10;
-/// The same for a few connections. Their bodies need an eighth of the reads and wake-ups.
+/// The buffer size of a few privileged connections. Their bodies need an eighth of the reads and wake-ups.
 pub const LARGE_BUFFER_BYTES: usize = 256 << 10;
-/// How many.
+/// Connections that get a large buffer.
 pub const LARGE_BUFFERS_MAX: usize = 32;
 /// Bytes of an answer that wait in the kernel, beside those on their way.
 pub const UNSENT_BYTES: u32 = 32 << 10;
@@ -30,11 +31,11 @@ pub const UNSENT_BYTES: u32 = 32 << 10;
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 /// In a full gateway, a connection gives way to a new one after so long without a request.
 pub const EVICT_IDLE_AFTER: Duration = Duration::from_secs(2);
-/// The same for one that stalls in a body or an answer.
+/// In a full gateway, a connection that stalls in a body or a response is evicted after this long.
 pub const EVICT_STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How long a client may go on sending after its last answer.
 pub const LINGER: Duration = Duration::from_secs(30);
-/// The same after a head that is malformed or too long.
+/// The linger time after a head that is malformed or too long.
 pub const LINGER_MALFORMED: Duration = Duration::from_millis(300);
 /// Bytes that it may send in that time.
 pub const LINGER_BYTES_MAX: u64 = 256 << 20;
@@ -56,15 +57,15 @@ pub const READY_FRESH: Duration = Duration::from_millis(200);
 pub const READY_STALE: Duration = Duration::from_secs(5);
 /// Nodes that a gateway without one asks for a probe: so many that it was given, and so many voters.
 pub const PROBE_NODES_MAX: usize = 7;
-/// Images that are being sent at the same time; more are told to come back.
+/// Images that are being sent at the same time; more get 503.
 pub const UPLOADS_MAX: usize = 256;
-/// The window of a gateway begins with so many of them.
+/// The initial size of the send window, in images.
 pub const WINDOW_INITIAL: u64 = 32;
-/// It never has fewer.
+/// The smallest size of the send window.
 pub const WINDOW_MIN: u64 = 8;
-/// An image takes room in it for at most this long.
+/// An image counts against the send window for at most this long.
 pub const WINDOW_SLOT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Those that are sent from a file, each on a connection of its own, which needs memory for a chunk.
+/// Images that are sent from a file at the same time. Each has a connection of its own, which needs memory for a chunk.
 pub const BUFFERS_MAX: usize = 48;
 /// Chunks that are fetched at the same time.
 pub const FETCHES_MAX: usize = 32;
@@ -84,7 +85,7 @@ pub const INDEX_BYTES: usize = 512 << 20;
 pub const INDEX_BYTES_MAX: usize = 16 * INDEX_BYTES;
 /// Bytes that are written to such a file at once.
 pub const WRITE_BYTES: usize = 256 << 10;
-/// How often the room for such files is allocated anew.
+/// How often the reserve file for bodies is refilled.
 pub const RESERVE_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of the disk that they never take in a gateway without a node.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
@@ -97,7 +98,7 @@ pub const RELAY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
 /// one unused for the longest is forgotten first.
 pub const CALLERS_MAX: usize = 1024;
-/// At least so many.
+/// The fewest keys that are remembered.
 pub const CALLERS_MIN: usize = 64;
 /// Senders that are remembered for each key; as many again for images with idempotency keys.
 pub const SENDERS_MAX: usize = 64;
@@ -105,7 +106,7 @@ pub const SENDERS_MAX: usize = 64;
 pub const IMAGES_PER_SESSION: usize = 32;
 /// Senders of all keys together, beside the first of each.
 pub const SENDERS_SPARE: usize = 3072;
-/// The same of connections for queries.
+/// Query connections of all keys together, beside the first of each.
 pub const CLIENTS_SPARE: usize = 1024;
 /// Connections of one key for queries. Each query takes the least busy one.
 pub const QUERY_CONNECTIONS_MAX: usize = 16;
@@ -119,11 +120,13 @@ pub const FETCHES_PER_KEY: usize = 16;
 pub const WAITING_MAX: usize = 32_768;
 /// For so long the text of the gateway's own key file is not read again.
 pub const KEY_FILE_TTL: Duration = Duration::from_millis(20);
-/// An image that takes the cluster longer lets the next one begin.
+/// An image gives up its admission permit once the cluster has taken this long for it.
 pub const ADMISSION_HOLD_SENDING: Duration = Duration::from_millis(250);
-/// One whose body takes longer to arrive lets the next one begin. On a busy machine, all that have a turn must fit into this.
+/// An image gives up its admission permit once its body has taken this long. On a busy machine, all admitted bodies
+/// must arrive within this time.
 pub const ADMISSION_HOLD_READING: Duration = Duration::from_millis(100);
-/// After so long, an image begins without a turn. It then tends to wait in a file, which slows a crowd further.
+/// After this long, a body is read without an admission permit. It then tends to spill to a file, which slows a busy
+/// gateway further.
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for the cluster.
 pub const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -141,7 +144,7 @@ pub const LIST_PAGES_MAX: usize = 16;
 pub const WATCH_WAIT: Duration = Duration::from_secs(4);
 /// The pause after the cluster could not be asked for that.
 pub const WATCH_RETRY_DELAY: Duration = Duration::from_millis(300);
-/// The least time between two such questions for a stream of events.
+/// The least time between two polls of the cluster for a stream of events.
 pub const EVENTS_GAP: Duration = Duration::from_millis(1);
 /// The same for a claim. Its receiver lists and acknowledges after each piece of news, and a key may make 100 changes a second.
 pub const CLAIM_GAP: Duration = Duration::from_millis(25);
@@ -153,7 +156,7 @@ pub const SENDER_IDLE: Duration = Duration::from_secs(3600);
 pub const KEY_BYTES_MAX: usize = 255;
 /// The longest wait of a request for a lease. Proxies cut requests that are silent for a minute.
 pub const LEASE_WAIT_MS_MAX: u32 = 20_000;
-/// Questions to a node for one search. The next request continues.
+/// Queries to a node for one search. The next request continues.
 pub const SEARCH_STEPS_MAX: usize = 16;
 /// Matches that one request plans to erase, if it must know all of them.
 pub const ERASURE_MATCHES_MAX: usize = 100_000;
@@ -165,11 +168,11 @@ pub const REPLAY_BODY_BYTES_MAX: usize = 1 << 20;
 pub const REPLAY_RUNS_MAX: usize = 100_000;
 /// Places that the body may name, beside their runs.
 pub const REPLAY_PLACES_MAX: usize = 32_768;
-/// Processes that decode pictures at the same time.
+/// Processes that decode images at the same time.
 pub const DECODERS_MAX: usize = 2;
 /// Memory for each further one.
 pub const DECODER_BYTES: u64 = 2 << 30;
-/// One is ended after so long, even if it gets no processor time.
+/// A decoder is killed after this long, even if it got no processor time.
 pub const DECODE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of one thumbnail. Noise of the largest size has less.
 pub const THUMBNAIL_BYTES_MAX: u64 = 8 << 20;

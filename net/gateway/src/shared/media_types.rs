@@ -1,7 +1,7 @@
-//! Kinds of pictures that a browser may show, by their first bytes. Everything else is a download: an SVG, for example, may contain
-//! programs, which would run as part of this site.
+//! Detects the image formats that a browser may show inline, by their magic bytes. Everything else is a download: an
+//! SVG, for example, may contain scripts, which would run as part of this site.
 
-/// The media type of a picture that begins with these bytes.
+/// The media type of an image that begins with these bytes.
 pub fn sniff_image_type(head: &[u8]) -> Option<&'static str> {
     let is = |offset: usize, magic: &[u8]| head.get(offset..).is_some_and(|rest| rest.starts_with(magic));
     Some(match head {

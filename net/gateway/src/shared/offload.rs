@@ -1,4 +1,4 @@
-//! Keeps work on files, and the callbacks for reports, off the threads that serve connections.
+//! Runs blocking work, such as file I/O and reports, on tokio's blocking pool.
 
 use axum::http::StatusCode;
 

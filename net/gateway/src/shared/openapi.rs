@@ -91,7 +91,7 @@ schemas! {
     };
 }
 
-/// The query that `description::Asked` reads.
+/// The query that `description::ExplicitDetails` reads.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.

@@ -1,8 +1,8 @@
-//! The parameter `proof`, by which a client says which images it saw at the places that it names. A cluster that was
-//! restored from a backup has other images there.
+//! Parses and checks the parameter `proof`, by which a client says which image it saw at a place. A cluster that was
+//! restored from a backup may have another image there.
 //!
 //! ```text
-//! 5.89abcdef01234567                      the image at place 5, by its `Witness`
+//! 5.89abcdef01234567                      the image at place 5, by its `ImageProof`
 //! 5.89abcdef01234567,3.0000000000000000   the same, from an answer that left out place 3, and showed 4 and 5
 //! ```
 //! The second form is also a list of two proofs, so a gateway of 0.6.0 takes it during an upgrade.

@@ -1,4 +1,5 @@
-//! Query parameters that a route does not have. Ignoring a mistyped one would give the request another meaning.
+//! Refuses unknown query parameters, and suggests the likely spelling. Ignoring a typo would give the request another
+//! meaning.
 
 use axum::extract::{Query, Request};
 use axum::http::Method;
@@ -7,7 +8,7 @@ use crate::shared::problem::{Notes, Problem, quoted};
 
 /// Clients add it against caches.
 const CACHE_BUSTER: &str = "_";
-/// A shorter name is one slip away from too many others, as `to` is from `ts`.
+/// A shorter name is one typo away from too many others, as `to` is from `ts`.
 const GUESSED_BYTES_MIN: usize = 4;
 
 /// Marks an upload with a password. Cameras add parameters of their own, which their users cannot turn off.
@@ -36,7 +37,7 @@ pub fn check(request: &Request, known: &[&str], notes: &Notes) -> Result<(), Pro
     Ok(())
 }
 
-/// Whether `given` is `known` in another case, with one slip, or with a suffix as in `label.verdict` and `label[]`.
+/// Whether `given` is `known` in another case, with one typo, or with a suffix as in `label.verdict` and `label[]`.
 fn is_near(given: &str, known: &str) -> bool {
     let stem = given.split(['.', '[']).next().unwrap_or_default().to_ascii_lowercase();
     let typos_max = usize::from(known.len() >= GUESSED_BYTES_MIN);

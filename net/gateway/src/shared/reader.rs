@@ -1,4 +1,4 @@
-//! Fetches the bytes of one image from the cluster, piece by piece, as fast as the client takes them.
+//! Streams the bytes of one image from the cluster, chunk by chunk, as fast as the client takes them.
 //!
 //! Pieces are asked for by name and place, and a name may get another inbox meanwhile. So a whole image ends only if its checksum is right,
 //! and each piece must be of the same inbox.
@@ -53,7 +53,7 @@ pub struct ImageReader {
 #[error("the image cannot be read any more")]
 pub struct StreamEnd;
 
-/// The image at a place with its first chunk, by one question. `None` if `InboxView::find` must tell what is there.
+/// The image at a place with its first chunk, by one query. `None` if `InboxView::find` must tell what is there.
 pub async fn open(
     view: &mut InboxView,
     place: u64,
@@ -136,8 +136,8 @@ impl ImageReader {
         ImageReader { scope: ReadScope::History, ..self }
     }
 
-    /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already. `chunk` is the image's
-    /// first one, if the caller has it.
+    /// The media type of the image, if browsers can show it, and the bytes. The first of them are fetched already.
+    /// `chunk` is the image's first one, if the caller has it.
     pub async fn begin(
         mut self,
         chunk: Option<Vec<u8>>,

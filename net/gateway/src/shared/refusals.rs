@@ -1,4 +1,4 @@
-//! Counts the senders that the gateway refuses by itself, so that a node reports them.
+//! Counts the send requests that the gateway itself refuses, so that its node's status and metrics include them.
 
 use axum::http::{Method, Request, StatusCode};
 use axum::response::Response;

@@ -1,7 +1,7 @@
-//! Passes a request for an upload to the gateway of the node where the upload lives, one hop.
+//! Proxies a request for an unfinished upload to the gateway of the node that has the upload. There is at most one hop.
 //!
 //! ```text
-//! this gateway --hello with MARK--> that node, at its address for clients --socket--> its gateway
+//! this gateway --hello with RELAY_MAGIC--> that node, at its address for clients --socket--> its gateway
 //! this gateway <------------------- TLS if the cluster has keys, then one request --> its gateway
 //! ```
 //! The caller names only a node. Its address comes from the ring, so nothing but members is ever dialled, and it does not matter where
@@ -44,7 +44,7 @@ use crate::shared::problem::Problem;
 /// What a gateway says to a node to reach that node's gateway.
 pub const RELAY_MAGIC: &[u8] = b"uploads";
 
-/// Longest time to reach another gateway: connecting, the mark and TLS.
+/// Longest time to reach another gateway: connecting, the hello and TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time in which a node that is up takes no byte and gives no answer. It may wait for the cluster several times.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,7 +56,7 @@ pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 /// Marks a request that was passed once. Gateways that dial the port for HTTP say so only by this header.
 const RELAYED_HEADER: HeaderName = HeaderName::from_static("heliograph-passed");
 
-/// Has the host and the address of a request to the S3 door, which are signed.
+/// Has the host and the address of a request to the S3 endpoint, which are signed.
 const S3_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("heliograph-s3-host"), HeaderName::from_static("heliograph-s3-address")];
 
@@ -69,7 +69,7 @@ pub fn admits<B>(request: &axum::http::Request<B>) -> bool {
     request.uri().path().strip_prefix("/v1/uploads/").is_some_and(|name| !name.is_empty())
 }
 
-/// As `forward`, to the S3 door of that node, which checks the signature again.
+/// As `forward`, to the S3 endpoint of that node, which checks the signature again.
 pub async fn forward_s3(caller: Arc<Caller>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
     let host = request.headers().get(header::HOST).cloned().unwrap_or(HeaderValue::from_static("localhost"));
     let address = request.uri().path_and_query().map_or("/", |address| address.as_str());

@@ -1,4 +1,4 @@
-//! How many images a gateway hands to the cluster at a time.
+//! A congestion window over all images that a gateway has in flight to the cluster.
 //!
 //! A sender's window covers one connection, and each image with an idempotency key has its own. So all requests share a
 //! further window, and a backlog waits here, where it loads no network. An image that is held up soon stops counting:
@@ -42,7 +42,7 @@ impl SharedWindow {
         Arc::new(SharedWindow { queue: tokio::sync::Mutex::default(), in_flight, ended: Notify::new() })
     }
 
-    /// Waits for room in the window.
+    /// Waits for a free slot in the window.
     pub async fn slot(self: &Arc<SharedWindow>) -> WindowSlot {
         let _first = self.queue.lock().await;
         loop {
@@ -77,7 +77,7 @@ impl InFlightImages {
         InFlightImages { window: SendWindow::new(WINDOW_INITIAL, images_max), counted: BTreeSet::new(), started: 0 }
     }
 
-    /// The error says when there is room at the latest.
+    /// If the window is full, the error says when a slot is free at the latest.
     fn begin(&mut self, now: Instant) -> Result<InFlightId, Instant> {
         while let Some(&(started, _)) = self.counted.first() {
             if now >= started + WINDOW_SLOT_TIMEOUT {

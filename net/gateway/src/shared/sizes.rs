@@ -1,4 +1,4 @@
-//! How large a gateway is. Every bound that grows follows from its threads and its memory.
+//! Derives a gateway's limits from its threads and its memory.
 //!
 //! The constants in `limits` are those of a gateway with two threads. A larger one has a multiple of them.
 
@@ -51,7 +51,7 @@ impl GatewaySizes {
         self.body_memory_bytes.unwrap_or(BODY_MEMORY_BYTES * self.scale())
     }
 
-    /// The default of `Settings::connections_max`.
+    /// The default of `GatewaySettings::connections_max`.
     pub fn connections(&self) -> usize {
         CONNECTIONS_MAX * self.connection_scale()
     }

@@ -1,8 +1,8 @@
-//! The body of a request on its way to the cluster. A sender must know the checksum of the whole image before it begins, so the bytes wait
-//! here: in memory while they are few and memory is left, otherwise in a file without a name.
+//! Buffers request bodies on their way to the cluster, since a sender must know an image's checksum before it begins.
+//! Small bodies stay in memory while there is some; others spill to an unnamed file.
 //!
 //! While half of the memory stays free, a body gets all that it announces at once. Otherwise only bytes that have
-//! arrived are charged, and nobody waits for room. So a client that stalls keeps nobody else from sending. The bounds
+//! arrived are charged, and nobody waits for memory. So a client that stalls keeps nobody else from sending. The bounds
 //! hold for the whole process.
 
 use std::io;
@@ -105,7 +105,7 @@ impl Spool {
         true
     }
 
-    /// The images that have ended. Their room is free again when the last of them is dropped.
+    /// The images that have ended. Their space is free again when the last of them is dropped.
     pub async fn finish(mut self) -> Result<Vec<SpooledImage>, Problem> {
         if self.disk.is_some() && !self.memory.bytes.is_empty() {
             self.write(Bytes::new()).await?;
@@ -163,7 +163,7 @@ impl InMemory {
         }
     }
 
-    /// Returns false if there is no room for the piece.
+    /// Returns false if there is no space for the piece.
     pub fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
         let needed = self.bytes.len() + piece.len();
         if needed > self.bytes.capacity() {
@@ -248,7 +248,7 @@ impl ImageSource for SpoolSlice {
     }
 }
 
-/// There is no room for the image now.
+/// There is no space for the image now.
 pub fn no_space(error: io::Error) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("this gateway has no room for the image now: {error}"))
 }

@@ -1,4 +1,4 @@
-//! Hands an image that is whole at this gateway to the cluster.
+//! Sends an image that the gateway has received in full to the cluster.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub struct Envelope {
     pub described: ResolvedDescription,
 }
 
-/// The way of one image to the cluster. It has no session until the image is sent.
+/// One image that is about to be sent, with all that the request says about it. It has no session until it is sent.
 #[derive(Clone)]
 pub struct Submission {
     caller: Arc<Caller>,
@@ -69,24 +69,24 @@ impl Submission {
         })
     }
 
-    /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
+    /// For the file with that index in a form. Each file has a key of its own; the first one has that of the request.
     pub fn for_form_file(mut self, index: usize) -> Submission {
         // No header can have a line break, so this is no other request's key.
         self.key = self.key.map(|key| if index == 0 { key } else { format!("{key}\n{index}") });
         self
     }
 
-    /// The way of an image that follows another one under its key.
+    /// Chains the image to an earlier one under the same idempotency key.
     pub fn after(self, after: Option<ImageId>) -> Submission {
         Submission { after, ..self }
     }
 
-    /// What goes this way is made of this image, and of no other that a restored cluster has at its place.
+    /// Pins the input to this image, and to no other that a restored cluster has at its place.
     pub fn for_input(self, image: &WaitingImage) -> Submission {
         Submission { image_proof: Some(ImageProof::from_image(image)), ..self }
     }
 
-    /// The way of a result. It has no idempotency key: its input is one.
+    /// Makes the image the result of `input`. It needs no idempotency key, since an input has only one result.
     pub fn for_result(self, input: PoolPlace) -> Submission {
         Submission { input: Some(input), key: None, ..self }
     }
@@ -128,7 +128,7 @@ impl Submission {
         if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
     }
 
-    /// Waits for its turn, and then until the image is accepted.
+    /// Waits for permits and a slot in the send window, and then until the image is accepted.
     pub async fn send(self, image: SpooledImage) -> Result<Receipt, Problem> {
         let problem_of = if self.after.is_some() { problem_of_chained } else { Problem::from };
         self.submit(image).await?.map_err(problem_of)

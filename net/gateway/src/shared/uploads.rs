@@ -1,4 +1,4 @@
-//! The table of the uploads that take several requests. They live at one gateway, and end with its process.
+//! The table of unfinished uploads that tus and S3 both use. An upload lives at one gateway, and ends with its process.
 //!
 //! Each API says what an upload is, and who gives way when there are too many: a client of tus begins again, and one of S3 does not.
 

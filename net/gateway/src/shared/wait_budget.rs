@@ -1,4 +1,5 @@
-//! The budget for receivers and workers that wait. They cost little, so they do not count against the connections that are served.
+//! Limits the long polls and event streams of receivers and workers, with a fair share for each key. They cost little,
+//! so they do not count against the limit on connections.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +8,8 @@ use axum::http::StatusCode;
 
 use crate::shared::problem::Problem;
 
-/// A key gets no more once it has so many times what is free. So the first takes three quarters at most, and the next finds room.
+/// A key gets no more once it has so many times what is free. So the first takes three quarters at most, and the next
+/// still gets some.
 const SHARE: usize = 3;
 
 /// Bounds the long polls and streams of receivers and workers. It counts descriptors.

@@ -1,4 +1,4 @@
-//! The header `Upload-PatchChecksum`: what the bytes of one request must add up to.
+//! Verifies the body of one request against its header `Upload-Checksum`.
 
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;

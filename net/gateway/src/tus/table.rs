@@ -1,8 +1,8 @@
-//! The uploads of this gateway, and who must make room for a new one.
+//! The table of this gateway's tus uploads, with fair eviction when it is full.
 //!
-//! Each upload takes a place, and an unfinished one takes its length of the disk. While there is room, one client may have all of it. When
-//! there is none, a finished upload is forgotten. Failing that, the client that holds the most loses the upload that has been idle longest,
-//! and begins it again if it still wants to. A client is a key, or a sender's name in a cluster without keys.
+//! Each upload takes an entry, and an unfinished one its length in disk space. While there is enough, one client may
+//! have all of it. Then a finished upload is forgotten first. Failing that, the client that holds the most loses its
+//! longest idle upload, and may begin it again. A client is a key, or a sender's name in a cluster without keys.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard};
@@ -92,7 +92,7 @@ impl TusUploads {
         let bytes = |entry: &OwnedUpload| if entry.upload.is_accepted() { 0 } else { entry.upload.spec.length };
         while open.values().chain([&new]).map(bytes).sum::<u64>() > bytes_max {
             if !evict(&mut open, &new, bytes) {
-                // Everybody may have one, if the disk has room for it.
+                // Everybody may have one, if the disk has space for it.
                 if unfinished(&open).all(|entry| entry.client != new.client) {
                     break;
                 }
@@ -117,7 +117,7 @@ fn unfinished(open: &UploadMap) -> impl Iterator<Item = &OwnedUpload> {
     open.values().filter(|entry| !entry.upload.is_accepted())
 }
 
-/// Ends one upload to make room for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
+/// Evicts one upload for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
 fn evict(open: &mut UploadMap, new: &OwnedUpload, cost: impl Fn(&OwnedUpload) -> u64) -> bool {
     let mut held: HashMap<&str, u64> = HashMap::new();
     for entry in open.values() {

@@ -1,9 +1,9 @@
-//! One upload: its bytes so far, and the request that may add to them.
+//! One tus upload: its bytes so far, and the lock that lets one request add to them.
 //!
 //! The last byte counts only once the cluster has accepted the image: to a client, an offset that equals the length means success.
 //!
-//! The newest request always gets its turn. An older one that waits for bytes is ended, since its client has probably lost the connection.
-//! One that waits for the disk or the cluster finishes that first.
+//! The newest request always gets the lock. An older one that waits for bytes is ended, since its client has probably
+//! lost the connection. One that waits for the disk or the cluster finishes that first.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -67,7 +67,7 @@ impl TusUpload {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
-    /// How many bytes have arrived. Only a turn knows the exact offset.
+    /// How many bytes have arrived. Only an `UploadGuard` knows the exact offset.
     pub fn arrived(&self) -> u64 {
         self.offset.load(Ordering::Relaxed)
     }
@@ -114,7 +114,7 @@ impl UploadGuard {
         self.progress.receipt.as_ref()
     }
 
-    /// Whether no later request waits for its turn.
+    /// Whether no later request waits for the lock.
     pub fn is_newest(&self) -> bool {
         *self.upload.newest.borrow() == self.number
     }

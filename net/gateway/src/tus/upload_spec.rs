@@ -1,4 +1,4 @@
-//! What a client asks for when it creates an upload.
+//! Parses the request that creates a tus upload: its length, and the header `Upload-Metadata`.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub struct UploadSpec {
 }
 
 impl UploadSpec {
-    /// Reads the request. `notes` is told what is changed or ignored.
+    /// Reads the request. What is changed or ignored goes into `notes`.
     pub fn from_request(
         headers: &HeaderMap,
         query: CreationQuery,

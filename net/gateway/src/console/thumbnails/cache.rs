@@ -1,4 +1,4 @@
-//! The latest thumbnails, and the reasons why images have none. First in, first out.
+//! A FIFO cache of thumbnails, and of the reasons why images have none.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};

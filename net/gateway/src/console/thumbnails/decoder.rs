@@ -1,4 +1,4 @@
-//! Runs the process that decodes one picture. Whatever becomes of it, the gateway and its node go on.
+//! Runs the child process that decodes one image. If that crashes or hangs, the gateway and its node go on.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;

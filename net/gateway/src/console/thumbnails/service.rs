@@ -1,4 +1,4 @@
-//! Makes the thumbnails that are not kept, a few at a time.
+//! Returns thumbnails from the cache, or runs a bounded number of decoders to make them.
 
 use axum::http::StatusCode;
 use proto::inboxes::WaitingImage;

@@ -1,4 +1,4 @@
-//! Which images of an inbox are to be found or replayed.
+//! Parses the query parameters that select images to find, replay or erase.
 
 #![allow(unused_qualifications)] // In what `IntoParams` makes.
 

@@ -1,4 +1,5 @@
-//! What a worker's request says about its result or output. A mistake in it concerns one image, so its status is 422.
+//! Parses the name, type and labels that a worker gives its result or output. A mistake in them concerns one image, so
+//! its status is 422.
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;

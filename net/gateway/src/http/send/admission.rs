@@ -1,4 +1,5 @@
-//! Turns keep a crowd from filling the memory for bodies. Whoever is slow gives up the turn and goes on, so that nobody waits with them.
+//! Admission control for request bodies, so that many senders at once cannot fill the memory. A slow request gives up
+//! its permit and goes on, so that it holds nobody up.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// A turn, until it is given up or dropped.
+/// The right to read a body into memory, until it is given up or dropped.
 pub struct AdmissionPermit<'a>(Option<SemaphorePermit<'a>>);
 
 impl<'a> AdmissionPermit<'a> {
@@ -15,7 +16,7 @@ impl<'a> AdmissionPermit<'a> {
         AdmissionPermit(timeout(wait_max, budget.acquire_many(permits)).await.ok().and_then(Result::ok))
     }
 
-    /// Does `work`, and gives up the turn once that has taken longer than `time`.
+    /// Does `work`, and gives up the permit once that has taken longer than `time`.
     pub async fn hold_for<T>(&mut self, time: Duration, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         if let Ok(done) = timeout(time, &mut work).await {

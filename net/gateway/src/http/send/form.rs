@@ -1,4 +1,4 @@
-//! What the parts of a form (RFC 7578) mean: each file is an image, and fields may stand in for the query.
+//! Reads an upload in `multipart/form-data` (RFC 7578): each file is an image, and fields may stand in for the query.
 
 use axum::http::{HeaderMap, StatusCode};
 use proto::ids::ImageId;
@@ -26,7 +26,7 @@ const WRAPPING_BYTES_MAX: u64 = 1 << 20;
 const PIECE_COUNTS: [&str; 5] =
     ["dztotalchunkcount", "chunks", "resumableTotalChunks", "flowTotalChunks", "qqtotalparts"];
 
-/// Bytes that a whole form may have. A compressed one costs its sender little, so it gets the room of one image.
+/// Bytes that a whole form may have. A compressed one costs its sender little, so it gets the limit of one image.
 pub fn bytes_max(headers: &HeaderMap, image_bytes_max: u64) -> u64 {
     WRAPPING_BYTES_MAX + if head::content_codings(headers).is_empty() { IMAGE_BYTES_MAX } else { image_bytes_max }
 }
@@ -104,7 +104,7 @@ impl ImageForm<'_> {
                 Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
             }
             None if is_text => self.read_field(headers, &field).await.map(|()| None),
-            // Some cameras give their pictures only a type.
+            // Some cameras give their images only a type.
             None => self.read_file(headers, &field, "").await,
         }
     }
@@ -154,8 +154,8 @@ impl ImageForm<'_> {
         Ok(())
     }
 
-    /// Refuses what may be a picture: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the first
-    /// byte that is not blank.
+    /// Refuses what may be an image: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the
+    /// first byte that is not blank.
     async fn read_text(&mut self, headers: &HeaderMap, what: &str, is_kept: bool) -> Result<Vec<u8>, Problem> {
         let mut checks = BodyChecks::from_headers(headers, self.notes)?;
         let mut text = Vec::new();

@@ -1,4 +1,5 @@
-//! Undoes a `Content-Encoding`, a little at a time: however far a body expands, its reader sees the limit passed at once.
+//! Decompresses a body with `Content-Encoding` gzip or deflate. It works in small pieces, so that a compression bomb
+//! meets the size limit before it fills memory.
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, header};

@@ -1,4 +1,4 @@
-//! The body of a request as its sender meant it: decompressed, and checked against what its headers and trailers say.
+//! Streams a request body: decompressed, limited in size, and verified against its headers and trailers.
 
 use std::pin::Pin;
 

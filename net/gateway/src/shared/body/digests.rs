@@ -1,5 +1,5 @@
-//! What headers and trailers say about the bytes of a body: their digests, and how many they are. All of it concerns the bytes as they are
-//! sent, before a content coding is undone (RFC 9530).
+//! Verifies the digests and lengths that headers and trailers give for a body (RFC 9530). They concern the bytes as
+//! sent, before decompression.
 
 use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! Headers that say how a body is wrapped, or under which condition it is sent. Each is honoured or refused.
+//! Parses and checks the headers for encodings and preconditions. Each is honoured or refused, never ignored.
 
 use axum::http::{HeaderMap, StatusCode, header};
 

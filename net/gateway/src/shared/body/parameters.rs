@@ -1,4 +1,4 @@
-//! Headers with parameters: `form-data; name="file"; filename="cat.jpg"`.
+//! Parses headers with parameters, such as `form-data; name="file"; filename="cat.jpg"`.
 
 use axum::http::HeaderMap;
 use percent_encoding::percent_decode_str;

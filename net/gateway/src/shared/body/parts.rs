@@ -1,4 +1,4 @@
-//! Splits a multipart body (RFC 2046) into its parts, while it arrives.
+//! A streaming parser for multipart bodies (RFC 2046).
 //!
 //! ```text
 //! preamble CRLF --boundary CRLF headers CRLF bytes CRLF --boundary CRLF headers CRLF bytes CRLF --boundary-- CRLF

@@ -1,4 +1,4 @@
-//! Bodies that are stored as they come, as those of resumable uploads are.
+//! Refuses encodings, ranges and digests on a body that is stored exactly as it arrives, as in a tus upload.
 
 use axum::http::{HeaderMap, HeaderName, header};
 

@@ -1,4 +1,5 @@
-//! Bodies of requests that need none. Success would tell `curl -T cat.jpg && rm cat.jpg` that the picture is safe.
+//! An extractor for routes that take no body. It refuses an image, since success would tell `curl -T cat.jpg && rm
+//! cat.jpg` that the file is safe.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -8,7 +9,8 @@ use crate::shared::problem::{Notes, Problem};
 
 const REMEDY: &str = "send images with POST /v1/images, results with POST .../result, and options in the query";
 
-/// Refuses a body that may be a picture. Some clients add `{}` or the like to every request, so a short text only gets a note.
+/// Refuses a body that may be an image. Some clients add `{}` or the like to every request, so a short text only gets a
+/// note.
 pub struct UnusedBody;
 
 impl<S: Send + Sync> FromRequest<S> for UnusedBody {

@@ -1,4 +1,4 @@
-//! Connections of one kind that a key keeps open between its requests.
+//! A pool of idle connections of one kind, which a key keeps open between its requests.
 //!
 //! Each key may keep one. Further ones need a permit, and all keys share those. So a thousand keys with one connection each take
 //! little more than a few busy ones.
@@ -20,7 +20,7 @@ impl<T> IdlePool<T> {
         IdlePool { items: Vec::new(), permits: Vec::new(), spare: spare.clone(), items_max }
     }
 
-    /// Returns the oldest one if there is no room for it any more.
+    /// Adds an item. If the pool cannot grow, its oldest item is evicted and returned.
     pub fn keep(&mut self, item: T) -> Option<T> {
         self.items.push(item);
         if self.items.len() <= self.items_max && self.items.len() > 1 {

@@ -1,4 +1,4 @@
-//! Connections of one key that its requests share.
+//! The multiplexed connections on which the requests of one key query the cluster.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,5 @@
-//! Those who wait with one key for the same image share one request. A node allows a key only 500 a second.
+//! Coalesces identical long polls of one key into one request to the cluster ("single flight"). A node allows a key
+//! only 500 requests a second.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -1,4 +1,4 @@
-//! The details of an image in answers: whole in JSON, and in headers as far as proxies pass them.
+//! Writes an image's details into responses: all of them in JSON, and in headers as many as proxies pass.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,4 +1,5 @@
-//! What a request asked for and did not get as it was: a name that was changed, a parameter that was ignored (promise P8).
+//! Collects notes on what a request asked for and did not get, such as a changed name or an ignored parameter (promise
+//! P8).
 //!
 //! Every answer has its notes as `Heliograph-Note` headers. Handlers that answer with JSON repeat them there.
 

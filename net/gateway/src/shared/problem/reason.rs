@@ -1,4 +1,4 @@
-//! Codes for the problems on which programs act, and that the status does not tell apart.
+//! Machine-readable codes for the errors that a status alone does not tell apart.
 //!
 //! The modules of 0.6.0 know these problems by phrases in their `detail`, so those must stay.
 
