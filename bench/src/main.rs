@@ -25,7 +25,7 @@ use crate::commands::{
     ageing, backlog, ceiling, commit, copies, cores, crowd, disk, failover, folders, gateway, history, http, images,
     links, node, nodes, pipeline, placement, scaling, state, uploads, watch,
 };
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::report::{output, progress};
 
 const EXAMPLES: &str = "\
@@ -187,8 +187,8 @@ fn main() -> ExitCode {
     output::finish(outcome.as_ref().err(), matches!(flags.try_get_one("json"), Ok(Some(true))));
     match outcome.and_then(|()| output::check()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(text) => {
-            output::note(&text);
+        Err(error) => {
+            output::note(&error.to_string());
             ExitCode::FAILURE
         }
     }
@@ -217,7 +217,7 @@ fn note_zeros(flags: &ArgMatches) {
 }
 
 /// Writes the manual pages, under the name that the program has once it is installed.
-fn manual(out: &Path) -> Result<(), String> {
+fn manual(out: &Path) -> Result<(), BenchError> {
     let name = out.display().to_string();
     fs::create_dir_all(out).map_err(failed(&name))?;
     clap_mangen::generate_to(Arguments::command().name("helio-bench"), out).map_err(failed(&name))

@@ -4,36 +4,36 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 
-const PANICKED: &str = "a thread panicked";
+use crate::failure::BenchError;
 
-pub fn join<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, String> {
-    thread.join().unwrap_or_else(|_| Err(PANICKED.to_owned()))
+pub fn join<T>(thread: ScopedJoinHandle<'_, Result<T, BenchError>>) -> Result<T, BenchError> {
+    thread.join().unwrap_or_else(|_| Err(BenchError::Panicked))
 }
 
 /// Waits for all, also after a failure.
-pub fn join_all<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, String>>>) -> Result<Vec<T>, String> {
+pub fn join_all<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, BenchError>>>) -> Result<Vec<T>, BenchError> {
     Vec::from_iter(threads.into_iter().map(join)).into_iter().collect()
 }
 
 /// Gives each item a thread. The results are in the order of the items.
 pub fn map<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
-    work: impl Fn(I) -> Result<T, String> + Sync,
-) -> Result<Vec<T>, String> {
+    work: impl Fn(I) -> Result<T, BenchError> + Sync,
+) -> Result<Vec<T>, BenchError> {
     let work = &work;
     thread::scope(|scope| join_all(items.into_iter().map(|item| scope.spawn(move || work(item))).collect()))
 }
 
 /// Runs `background` until `work` has ended, which the flag tells it.
 pub fn beside<B: Send, T>(
-    background: impl FnOnce(&AtomicBool) -> Result<B, String> + Send,
-    work: impl FnOnce() -> Result<T, String>,
-) -> Result<(B, T), String> {
+    background: impl FnOnce(&AtomicBool) -> Result<B, BenchError> + Send,
+    work: impl FnOnce() -> Result<T, BenchError>,
+) -> Result<(B, T), BenchError> {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let thread = scope.spawn(|| background(&is_over));
         // After a panic, too, the background must end.
-        let worked = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(PANICKED.to_owned()));
+        let worked = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(BenchError::Panicked));
         is_over.store(true, Ordering::Release);
         let joined = join(thread);
         worked.and_then(|worked| Ok((joined?, worked)))
@@ -52,6 +52,6 @@ mod tests {
             }
             Ok(())
         };
-        assert_eq!(beside::<(), ()>(background, || panic!("planned")), Err(PANICKED.to_owned()));
+        assert!(matches!(beside::<(), ()>(background, || panic!("planned")), Err(BenchError::Panicked)));
     }
 }

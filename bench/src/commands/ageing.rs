@@ -18,7 +18,7 @@ use serde_json::json;
 use self::report::Turnover;
 use self::store::{AgeingCluster, COPIES, ClusterSample, SHAPE};
 use self::traffic::{AgeingTraffic, INBOXES};
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::{keys, programs};
 use crate::parallel;
 use crate::report::numbers::{measured_us, shown};
@@ -67,11 +67,11 @@ struct AgeingRun<'a> {
     traffic: &'a AgeingTraffic,
     capacity_bytes: u64, // of all nodes when they were empty
     recovery_polls: u32, // until the last fault is over
-    alarms: Vec<String>, // troubles without a fault
+    alarms: Vec<String>, // health issues without a fault
 }
 
 /// Measures and prints.
-pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
+pub fn run(arguments: &AgeingArguments) -> Result<(), BenchError> {
     check_free_space(arguments)?;
     let program = programs::helio(arguments.helio.as_deref())?;
     volumes::enter_namespace(arguments.in_memory)?;
@@ -114,18 +114,20 @@ pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
     output::write_file(arguments.svg.as_deref(), || chart::svg(&report::charts(&turnovers)))
 }
 
-fn check_free_space(AgeingArguments { store, in_memory, dir, .. }: &AgeingArguments) -> Result<(), String> {
+fn check_free_space(AgeingArguments { store, in_memory, dir, .. }: &AgeingArguments) -> Result<(), BenchError> {
     if *store < STORE_BYTES_MIN {
-        return Err("--store must be at least 768M".to_owned());
+        return Err(BenchError::Check("--store must be at least 768M".to_owned()));
     }
     let (free, place) = match in_memory {
         true => (available_memory().ok_or("cannot read /proc/meminfo")? / 4 * 3, "the memory"),
         false => (::disk::machine::free_bytes(dir).map_err(failed("--dir"))?, "--dir"),
     };
     match store.saturating_add(500 << 20).saturating_mul(SHAPE.nodes) {
-        needed if needed > free => {
-            Err(format!("the drives need {} MiB, and {place} has room for {}: lower --store", needed >> 20, free >> 20))
-        }
+        needed if needed > free => Err(BenchError::Check(format!(
+            "the drives need {} MiB, and {place} has room for {}: lower --store",
+            needed >> 20,
+            free >> 20
+        ))),
         _ => Ok(()),
     }
 }
@@ -150,13 +152,13 @@ fn register(store: &AgeingCluster, retained_bytes: u64) -> Result<(), ClientErro
 }
 
 impl AgeingRun<'_> {
-    fn run(&mut self, count: u64) -> Result<Vec<Turnover>, String> {
+    fn run(&mut self, count: u64) -> Result<Vec<Turnover>, BenchError> {
         let token = &keys::grant_cameras(&self.store.testbed.options, 1, "ageing-*")?[0];
         let gateways = &self.store.testbed.gateways.clone();
         let traffic = self.traffic;
         let is_sent = &AtomicBool::new(false);
         // Whoever ends first ends the run.
-        let end = |outcome: Result<(), String>| {
+        let end = |outcome: Result<(), BenchError>| {
             traffic.is_over.store(true, Ordering::Relaxed);
             outcome
         };
@@ -174,7 +176,7 @@ impl AgeingRun<'_> {
         })
     }
 
-    fn turn_over(&mut self, number: u64, count: u64) -> Result<Turnover, String> {
+    fn turn_over(&mut self, number: u64, count: u64) -> Result<Turnover, BenchError> {
         progress::stage(format!("turnover {number} of {count}"));
         let begun = Instant::now();
         let sent_before = self.traffic.counts().bytes;
@@ -206,17 +208,17 @@ impl AgeingRun<'_> {
     }
 
     /// One fault at a time, or images could be lost.
-    fn inject_fault(&mut self, node: u64, is_lost: bool) -> Result<(), String> {
+    fn inject_fault(&mut self, node: u64, is_lost: bool) -> Result<(), BenchError> {
         self.store.wait_healthy()?;
         self.recovery_polls = RECOVERED_POLLS;
         self.store.restart(node, is_lost)
     }
 
-    fn look(&mut self) -> Result<ClusterSample, String> {
+    fn look(&mut self) -> Result<ClusterSample, BenchError> {
         thread::sleep(POLL_INTERVAL);
         self.store.testbed.check_alive()?;
         if self.traffic.is_over.load(Ordering::Relaxed) {
-            return Err("a sender or receiver has ended".to_owned());
+            return Err(BenchError::Check("a sender or receiver has ended".to_owned()));
         }
         let look = ClusterSample::take(&self.store.testbed.options);
         match &look.issue {

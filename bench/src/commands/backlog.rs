@@ -14,7 +14,7 @@ use hdrhistogram::Histogram;
 use heliograph::{ProbeLoad, ProbePlan};
 use proto::client::CoreSelector;
 
-use crate::failure::text;
+use crate::failure::BenchError;
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::load::{self, CpuSnapshot};
 use crate::measure::rounds;
@@ -84,7 +84,7 @@ pub struct BacklogArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
+pub fn run(arguments: &BacklogArguments) -> Result<(), BenchError> {
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
     let mut testbed = start(arguments, &names)?;
     shape::print(cluster::Shape { drives: arguments.drives, ..shape::plain(arguments.cores) });
@@ -110,7 +110,7 @@ pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
     testbed.stop()
 }
 
-fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Testbed, String> {
+fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.run_by(arguments.helio.as_deref())?;
     layout.setup.drives = arguments.drives;
     layout.timeout = TIMEOUT;
@@ -120,7 +120,7 @@ fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Testbed, Stri
 }
 
 /// Sends all images, and prints the memory that those after the first tenth take.
-fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<(), BenchError> {
     let memory = || Vec::from_iter(testbed.process_ids().into_iter().map(load::memory_kib));
     let first = arguments.images / 10;
     let rest = arguments.images - first;
@@ -134,7 +134,7 @@ fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Re
 }
 
 /// Sends to the cluster and to a new one in turn. Returns how many images each got.
-fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
+fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<u64, BenchError> {
     let empty = start(arguments, names)?;
     let images = (arguments.images / 100).max(1);
     let turns = |_| {
@@ -165,13 +165,13 @@ fn disk_bytes(path: &Path) -> u64 {
     }
 }
 
-fn fill(testbed: &Testbed, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
+fn fill(testbed: &Testbed, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), BenchError> {
     let BacklogArguments { size, senders, details, .. } = *arguments;
     BulkFill { size, senders, has_details: details, window: WINDOW }.send(&testbed.options, names, all)
 }
 
 /// Receives and acknowledges everything.
-fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
+fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), BenchError> {
     let count = Arc::new(AtomicU64::new(0));
     let progress = ProgressGuard::new("received", all, &count);
     let started = Instant::now();
@@ -188,11 +188,11 @@ fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
     let received = count.load(Ordering::Relaxed);
     let seconds = started.elapsed().as_secs_f64();
     say!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
-    if received != all { Err(format!("{received} of {all} images were received")) } else { Ok(()) }
+    if received != all { Err(BenchError::Check(format!("{received} of {all} images were received"))) } else { Ok(()) }
 }
 
 /// Memory and files of every node. Returns the segments of the longest log.
-fn describe(testbed: &mut Testbed) -> Result<u64, String> {
+fn describe(testbed: &mut Testbed) -> Result<u64, BenchError> {
     let head = ["node", "undelivered", "memory MB", "log segments", "log MB", "snapshots", "snapshots MB"];
     let mut rows = Vec::new();
     let mut segments = 0;
@@ -226,8 +226,8 @@ fn files(folder: &Path, extension: &str) -> (u64, u64) {
 }
 
 /// Compares the latency of commits with and without a snapshot being made at the same time.
-fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(text)?.0;
+fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), BenchError> {
+    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(BenchError::from_cause)?.0;
     let begin = Instant::now();
     // For each check: when it was, and whether any node was making a snapshot.
     let look = |is_over: &AtomicBool| {
@@ -239,15 +239,17 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
         }
         Ok(looks)
     };
-    let mut probes =
-        ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any).map_err(text)?;
+    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any)
+        .map_err(BenchError::from_cause)?;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
     let own = load::own_and(&testbed.process_ids());
     let before = CpuSnapshot::now(&own);
     let started = begin.elapsed();
     let mut samples = Vec::new();
-    let commit = || probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text);
+    let commit = || {
+        probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(BenchError::from_cause)
+    };
     let (looks, report) = parallel::beside(look, commit)?;
     let machine = before.until(CpuSnapshot::now(&own));
     let mut quiet = histogram();
@@ -286,20 +288,20 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
 }
 
 /// Measures how long a node takes to catch up under load after it missed as many records as there are images.
-fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(text)?.0;
+fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), BenchError> {
+    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(BenchError::from_cause)?.0;
     let numbers = testbed.cluster.numbers();
     let victim = numbers.into_iter().find(|number| *number != leader).expect("three nodes");
     testbed.kill(victim)?;
-    let mut probes =
-        ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any).map_err(text)?;
+    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any)
+        .map_err(BenchError::from_cause)?;
     let missed = ProbePlan {
         in_flight: 256,
         payload_bytes: 150,
         duration: Duration::from_secs(3600),
         count_max: Some(arguments.images.min(MISSED_MAX)),
     };
-    probes.run(&missed, |_| {}).map_err(text)?;
+    probes.run(&missed, |_| {}).map_err(BenchError::from_cause)?;
     let before = CpuSnapshot::now(&load::own_and(&testbed.process_ids()));
     let begin = Instant::now();
     testbed.start_node(victim, &[])?;
@@ -308,7 +310,7 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
         while !is_over.load(Ordering::Relaxed) {
             let plan =
                 ProbePlan { in_flight: 16, payload_bytes: 150, duration: Duration::from_millis(200), count_max: None };
-            committed += probes.run(&plan, |_| {}).map_err(text)?.committed;
+            committed += probes.run(&plan, |_| {}).map_err(BenchError::from_cause)?.committed;
         }
         Ok(committed)
     };
@@ -319,7 +321,9 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
             return Ok(begin.elapsed().as_secs_f64());
         }
         if begin.elapsed() > 4 * TIMEOUT {
-            return Err(format!("node {victim} has not caught up: it has applied {here} of {there} records"));
+            return Err(BenchError::Check(format!(
+                "node {victim} has not caught up: it has applied {here} of {there} records"
+            )));
         }
         thread::sleep(Duration::from_millis(50));
     };

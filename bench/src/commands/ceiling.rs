@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::measure::ceiling::{Blocks, rate};
 
 /// `bench ceiling`.
@@ -29,7 +29,7 @@ pub struct CeilingArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &CeilingArguments) -> Result<(), String> {
+pub fn run(arguments: &CeilingArguments) -> Result<(), BenchError> {
     let time = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
     let blocks = if arguments.fresh { Blocks::Fresh } else { Blocks::Written };
     let rate =

@@ -28,7 +28,7 @@ use self::baseline::Baseline;
 use self::generator::{CommitPlan, CommitService};
 use self::probes::ProbeClient;
 use self::report::{CommitCosts, CommitMeasurement, CommitReport, CommitStep, RequestPath};
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::load::{self, CpuSnapshot};
 use crate::measure::loopback;
@@ -119,12 +119,12 @@ struct CommitCluster {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &CommitArguments) -> Result<(), String> {
+pub fn run(arguments: &CommitArguments) -> Result<(), BenchError> {
     if arguments.size > PROBE_BYTES_MAX {
-        return Err(format!("--size {}: at most {PROBE_BYTES_MAX}", arguments.size));
+        return Err(BenchError::Check(format!("--size {}: at most {PROBE_BYTES_MAX}", arguments.size)));
     }
     if arguments.html.is_some() && arguments.html == arguments.interval_log {
-        return Err("--html and --interval-log name the same file: give each its own".to_owned());
+        return Err(BenchError::Check("--html and --interval-log name the same file: give each its own".to_owned()));
     }
     output::prepare_file(arguments.html.as_deref())?;
     output::prepare_file(arguments.interval_log.as_deref())?;
@@ -152,7 +152,7 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     output::write_file(arguments.interval_log.as_deref(), || report.interval_log())
 }
 
-fn single_operations(dir: &Path) -> Result<CommitCosts, String> {
+fn single_operations(dir: &Path) -> Result<CommitCosts, BenchError> {
     progress::stage("single flushes and round trips");
     let p50 = |samples: ::disk::baseline::Samples| samples.percentile(50.0).as_secs_f64() * 1e6;
     let flush = ::disk::baseline::fdatasync_latency(dir, FLUSH_SAMPLES).map_err(failed("fdatasync baseline"))?;
@@ -161,7 +161,7 @@ fn single_operations(dir: &Path) -> Result<CommitCosts, String> {
     Ok(CommitCosts { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
 }
 
-fn start(arguments: &CommitArguments) -> Result<CommitCluster, String> {
+fn start(arguments: &CommitArguments) -> Result<CommitCluster, BenchError> {
     let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
     layout.setup.settings.push(format!("flush = {:?}", name_of(&arguments.flush)));
     let started = layout.start()?;
@@ -170,23 +170,23 @@ fn start(arguments: &CommitArguments) -> Result<CommitCluster, String> {
     Ok(CommitCluster { shape: started.shape, started: Some(started), options, processes })
 }
 
-fn running(arguments: &CommitArguments) -> Result<CommitCluster, String> {
+fn running(arguments: &CommitArguments) -> Result<CommitCluster, BenchError> {
     let mut options = crate::harness::keys::options_for(&arguments.nodes);
     options.deadline = Some(TIMEOUT);
-    let shape = shape::of_cluster(&options).map_err(text)?;
+    let shape = shape::of_cluster(&options).map_err(BenchError::from_cause)?;
     let options = incidents::watch_running(&options);
     // The nodes may be on other machines: their CPU time counts as that of other processes.
     Ok(CommitCluster { started: None, shape, options, processes: vec![std::process::id()] })
 }
 
 /// Waits out an election.
-fn status(options: &Options) -> Result<NodeStatus, String> {
+fn status(options: &Options) -> Result<NodeStatus, BenchError> {
     let status = poll(TIMEOUT, Duration::from_millis(100), || incidents::newest_status(options), Option::is_some);
-    status.ok_or_else(|| "the cluster has no leader now; try again".to_owned())
+    status.ok_or_else(|| BenchError::Check("the cluster has no leader now; try again".to_owned()))
 }
 
 /// Where the requests of a step go. For a follower, the addresses that the user gave come first.
-fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStatus) -> Result<String, String> {
+fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStatus) -> Result<String, BenchError> {
     let leader = status.ring.member(status.leader).ok_or("the leader is leaving the cluster; try again")?;
     let is_follower = |address: &&String| {
         heliograph::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT)
@@ -206,7 +206,7 @@ fn plans(arguments: &CommitArguments) -> Vec<CommitPlan> {
     windows.flat_map(|in_flight| rates.iter().map(move |&rate| CommitPlan { in_flight, rate, duration })).collect()
 }
 
-fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<CommitStep>, String> {
+fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<CommitStep>, BenchError> {
     // One for all steps: removing its files could stall the disk during the next one.
     let mut baseline = Baseline::start(&arguments.dir, arguments.size).map_err(failed("the baseline"))?;
     // Otherwise Linux wakes this thread up to 50 µs after a request is due. The running nodes keep their slack.

@@ -21,7 +21,7 @@ use proto::cluster_change::ClusterChange;
 use proto::ids::NodeId;
 use serde_json::json;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::numbers::{at_us, print_table, round};
@@ -40,9 +40,9 @@ const QUIET: Duration = Duration::from_millis(3100);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The senders run for at most this part of the time that the copying took without them.
 const LASTING_SHARE: f64 = 0.6;
-/// Bar: without load, copying reaches this part of the disk's limit.
+/// Goal: without load, copying reaches this part of the disk's limit.
 const GOAL_SHARE: f64 = 0.6;
-/// Bar: the senders' p99 grows by at most this factor.
+/// Goal: the senders' p99 grows by at most this factor.
 const GOAL_FACTOR: f64 = 2.0;
 
 /// `bench copies`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
@@ -102,7 +102,7 @@ struct NodeLoss {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
+pub fn run(arguments: &CopiesArguments) -> Result<(), BenchError> {
     let mut audit = DeliveryAudit::default();
     let mut turns: Vec<[Vec<SenderSample>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
     let [write, copy, idle_bytes] = rounds::measure(arguments.rounds, |_| {
@@ -133,7 +133,7 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
             }
         }
         if loss.stored()? >= arguments.stored as f64 {
-            return Err("the copying ended before the sender: raise --stored".to_owned());
+            return Err(BenchError::Check("the copying ended before the sender: raise --stored".to_owned()));
         }
         receive(arguments, &loss.testbed.options).map(|()| found)
     })?;
@@ -150,7 +150,7 @@ fn middle(mut turns: Vec<SenderSample>) -> SenderSample {
 }
 
 impl NodeLoss {
-    fn new(arguments: &CopiesArguments) -> Result<NodeLoss, String> {
+    fn new(arguments: &CopiesArguments) -> Result<NodeLoss, BenchError> {
         let layout = TestbedLayout::new(&arguments.dir, 1)?.run_by(arguments.helio.as_deref())?;
         let mut testbed = TestbedLayout { timeout: TIMEOUT, ..layout }.start()?;
         testbed.register(&[ABSENT, "bench-0"])?;
@@ -162,28 +162,29 @@ impl NodeLoss {
     }
 
     /// Lets the copying begin, and waits until it has.
-    fn give_up(&mut self) -> Result<(), String> {
+    fn give_up(&mut self) -> Result<(), BenchError> {
         let before = self.stored()?;
         self.testbed.client()?.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
         self.wait_for_more_than(before)
     }
 
     /// Bytes a second until all is copied.
-    fn copy(&self, arguments: &CopiesArguments) -> Result<f64, String> {
+    fn copy(&self, arguments: &CopiesArguments) -> Result<f64, BenchError> {
         let before = self.stored()?;
         let begin = Instant::now();
         self.wait_for_more_than(arguments.stored as f64 - 1.0)?;
         Ok((self.stored()? - before) / begin.elapsed().as_secs_f64())
     }
 
-    fn wait_for_more_than(&self, bytes: f64) -> Result<(), String> {
+    fn wait_for_more_than(&self, bytes: f64) -> Result<(), BenchError> {
         let is_reached = || Ok(self.stored()? > bytes);
-        let is_reached: Result<bool, String> = poll(TIMEOUT, POLL_INTERVAL, is_reached, |found| *found != Ok(false));
-        if is_reached? { Ok(()) } else { Err("the copying does not get on".to_owned()) }
+        let is_reached: Result<bool, BenchError> =
+            poll(TIMEOUT, POLL_INTERVAL, is_reached, |found| !matches!(found, Ok(false)));
+        if is_reached? { Ok(()) } else { Err(BenchError::Check("the copying does not get on".to_owned())) }
     }
 
     /// Image bytes on the disk of the target.
-    fn stored(&self) -> Result<f64, String> {
+    fn stored(&self) -> Result<f64, BenchError> {
         let status = self.testbed.status(self.target)?;
         Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
     }
@@ -196,7 +197,7 @@ fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
 }
 
 /// Sends the images that wait. Returns the nodes that store the last one.
-fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, String> {
+fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, BenchError> {
     let sender = Sender::connect(options.clone(), "filler").map_err(failed("sender"))?;
     let (contents, count) = waiting(arguments);
     let submit = |image: usize| {
@@ -209,7 +210,7 @@ fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, Stri
 }
 
 /// Receives the images that waited, and checks their order and bytes.
-fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), String> {
+fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), BenchError> {
     let (contents, count) = waiting(arguments);
     InboxReader::open(options, ABSENT)?.take(count as u64, TIMEOUT, |image, name, bytes| {
         name == image.to_string() && bytes == *contents[image as usize % contents.len()]
@@ -223,7 +224,7 @@ fn send(
     in_flight: usize,
     rate: Option<f64>,
     seconds: f64,
-) -> Result<SenderSample, String> {
+) -> Result<SenderSample, BenchError> {
     let duration = Duration::from_secs_f64(seconds.clamp(0.01, 3600.0));
     let plan =
         StreamPlan { rate, ..StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], in_flight, duration) };

@@ -13,7 +13,7 @@ use heliograph::{ProbeLoad, ProbePlan};
 use proto::client::CoreSelector;
 use serde_json::json;
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, print_table, record, shown};
@@ -24,7 +24,7 @@ use crate::traffic::stream::{self, StreamPlan};
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
 const RECORD_BYTES: usize = 150;
-/// Bar: with polling, p50 is at most this part of that with the defaults.
+/// Goal: with polling, p50 is at most this part of that with the defaults.
 const GOAL: f64 = 2.0 / 3.0;
 
 /// `bench cores`. Exit code 1 if an image was lost, changed, or came twice or out of order.
@@ -60,11 +60,11 @@ struct PinningSeries {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &CoresArguments) -> Result<(), String> {
+pub fn run(arguments: &CoresArguments) -> Result<(), BenchError> {
     let allowed = cpus::allowed().map_err(failed("the CPUs of this process"))?;
     let node_cpu = arguments.cpu.unwrap_or(allowed[allowed.len() - 1]);
     let Some(&load_cpu) = allowed.iter().rfind(|cpu| **cpu != node_cpu) else {
-        return Err("this needs two CPUs, one for the node and one for the load".to_owned());
+        return Err(BenchError::Check("this needs two CPUs, one for the node and one for the load".to_owned()));
     };
     let pinned = format!("cpus = \"{node_cpu}\"");
     let ways = [("default", vec![]), ("pinned", vec![pinned.clone()]), ("polling", vec![pinned, "poll = true".into()])];
@@ -93,22 +93,25 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
         }
     }
     print(arguments, &all);
-    all.iter().try_for_each(|series| series.audit.check())
+    for series in &all {
+        series.audit.check()?;
+    }
+    Ok(())
 }
 
-fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut PinningSeries) -> Result<(), String> {
+fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut PinningSeries) -> Result<(), BenchError> {
     let options = &testbed.options;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
     testbed.register(&["bench-0"])?;
-    let mut load = ProbeLoad::connect(options, CoreSelector::Any).map_err(text)?;
+    let mut load = ProbeLoad::connect(options, CoreSelector::Any).map_err(BenchError::from_cause)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
     let images = StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], 1, duration);
     // Files, connections and caches are ready after this.
     stream::run(options, &StreamPlan { duration: duration / 2, ..images.clone() })?;
-    load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(text)?;
+    load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(BenchError::from_cause)?;
     let outcome = stream::run(options, &images)?;
     series.audit.add(outcome.audit);
-    series.images.add(&outcome.accepted).map_err(text)
+    series.images.add(&outcome.accepted).map_err(BenchError::from_cause)
 }
 
 fn print(arguments: &CoresArguments, all: &[PinningSeries; 3]) {

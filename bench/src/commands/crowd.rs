@@ -7,7 +7,7 @@ use clap::Args;
 use heliograph::Options;
 use serde_json::json;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{AS_DEPLOYED, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::numbers::print_table;
@@ -46,9 +46,9 @@ pub struct CrowdArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
+pub fn run(arguments: &CrowdArguments) -> Result<(), BenchError> {
     if !(0.1..=3600.0).contains(&arguments.seconds) {
-        return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
+        return Err(BenchError::Check("--seconds: name a time between 0.1 s and an hour".to_owned()));
     }
     let mut layout = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed);
     // With keys, the whole crowd shares one.
@@ -79,7 +79,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, String> {
+fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, BenchError> {
     let outcome = stream::run(options, plan)?;
     outcome.audit.check()?;
     let counted = outcome.times.iter().filter(|&at| (WARM_UP..plan.duration).contains(at)).count();

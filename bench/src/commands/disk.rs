@@ -9,7 +9,7 @@ use clap::Args;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::measure::load::{CpuLoad, CpuSnapshot};
 use crate::measure::loopback;
 use crate::report::numbers::{PERCENTILES, at_us, percentiles_json, percentiles_json_of, print_table, round, shown};
@@ -54,7 +54,7 @@ struct MachineLimits {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &DiskArguments) -> Result<(), String> {
+pub fn run(arguments: &DiskArguments) -> Result<(), BenchError> {
     let limits = measure(&arguments.dir, Duration::from_secs_f64(arguments.seconds.clamp(0.05, 600.0)))?;
     if arguments.json {
         crate::report::output::say_json(limits.json());
@@ -64,7 +64,7 @@ pub fn run(arguments: &DiskArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn measure(dir: &Path, time: Duration) -> Result<MachineLimits, String> {
+fn measure(dir: &Path, time: Duration) -> Result<MachineLimits, BenchError> {
     let own = [std::process::id()];
     let before = CpuSnapshot::now(&own);
     let mut flushes = Vec::new();

@@ -12,6 +12,7 @@ use clap::Args;
 use cluster::Shape;
 use serde_json::json;
 
+use crate::failure::BenchError;
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, Gateways, RECEIVER, Testbed, TestbedLayout};
 use crate::report::{output, progress, shape};
@@ -85,7 +86,7 @@ struct FailoverSeries {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
+pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
     crate::report::incidents::plan_faults();
     if !arguments.slow.is_empty() {
         let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
@@ -121,7 +122,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     audit.check()
 }
 
-fn layout(arguments: &FailoverArguments) -> Result<TestbedLayout, String> {
+fn layout(arguments: &FailoverArguments) -> Result<TestbedLayout, BenchError> {
     Ok(TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
 }
 
@@ -130,7 +131,7 @@ fn python_series(
     arguments: &FailoverArguments,
     helio: &Path,
     audit: &mut DeliveryAudit,
-) -> Result<FailoverSeries, String> {
+) -> Result<FailoverSeries, BenchError> {
     let mut testbed =
         TestbedLayout { gateways: Gateways::InNodes, ..layout(arguments)?.run_by(Some(helio))? }.start()?;
     testbed.register(&[RECEIVER])?;
@@ -153,7 +154,7 @@ fn kill(
     testbed: &mut Testbed,
     arguments: &FailoverArguments,
     victim: Victim,
-) -> Result<(Duration, DeliveryAudit), String> {
+) -> Result<(Duration, DeliveryAudit), BenchError> {
     let leader = testbed.wait_ready()?;
     let ring = testbed.status(leader)?.ring;
     // The sender is connected to the home of this receiver, which is not the leader.

@@ -9,7 +9,7 @@ use clap::Args;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
@@ -51,7 +51,7 @@ struct FolderTrials {
     testbed: Testbed,
 }
 
-/// A folder of pictures.
+/// A folder of images.
 struct SourceFolder {
     path: PathBuf,
     files: u64,
@@ -59,7 +59,7 @@ struct SourceFolder {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
+pub fn run(arguments: &FoldersArguments) -> Result<(), BenchError> {
     let helio = programs::helio(arguments.helio.as_deref())?;
     let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
     testbed.register(&[RECEIVER])?;
@@ -101,7 +101,7 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
 }
 
 impl FolderTrials {
-    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<SourceFolder, String> {
+    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<SourceFolder, BenchError> {
         let path = self.testbed.cluster.folder().join(name);
         fs::create_dir(&path).map_err(failed(name))?;
         for number in 0..files {
@@ -110,12 +110,12 @@ impl FolderTrials {
         Ok(SourceFolder { path, files, bytes })
     }
 
-    fn send(&self, name: &str, source: &SourceFolder, flags: &[&str]) -> Result<f64, String> {
+    fn send(&self, name: &str, source: &SourceFolder, flags: &[&str]) -> Result<f64, BenchError> {
         self.rate(source, [self.testbed.helio(&self.helio, &["send", "--to", name]).args(flags).arg(&source.path)])
     }
 
     /// Also compares what arrived, in its order, with the source.
-    fn receive(&self, name: &str, source: &SourceFolder) -> Result<f64, String> {
+    fn receive(&self, name: &str, source: &SourceFolder) -> Result<f64, BenchError> {
         let out = self.testbed.cluster.folder().join("received");
         let rate =
             self.rate(source, [self.testbed.helio(&self.helio, &["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
@@ -124,24 +124,29 @@ impl FolderTrials {
         names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
         names.sort();
         if names.len() as u64 != source.files {
-            return Err(format!("{} files arrived, {} were sent", names.len(), source.files));
+            return Err(BenchError::Check(format!("{} files arrived, {} were sent", names.len(), source.files)));
         }
         for (number, name) in (0..).zip(names) {
             if fs::read(out.join(&name)).map_err(failed("received files"))? != *bytes_of(number, source.bytes) {
-                return Err(format!("{} is not file {number} of those that were sent", name.display()));
+                return Err(BenchError::Check(format!(
+                    "{} is not file {number} of those that were sent",
+                    name.display()
+                )));
             }
         }
-        remove(&out).map(|()| rate)
+        remove(&out)?;
+        Ok(rate)
     }
 
-    fn copy(&self, source: &SourceFolder) -> Result<f64, String> {
+    fn copy(&self, source: &SourceFolder) -> Result<f64, BenchError> {
         let out = self.testbed.cluster.folder().join("copied");
         let rate = self.rate(source, [Command::new("cp").arg("-r").args([&source.path, &out]), &mut self.sync()])?;
-        remove(&out).map(|()| rate)
+        remove(&out)?;
+        Ok(rate)
     }
 
     /// The rate of `bench images` with 64 in flight.
-    fn stream(&self, source: &SourceFolder) -> Result<f64, String> {
+    fn stream(&self, source: &SourceFolder) -> Result<f64, BenchError> {
         finish(&mut self.sync())?;
         stream::rate(
             &self.testbed.options,
@@ -150,7 +155,7 @@ impl FolderTrials {
     }
 
     /// Files a second of these commands, from their start to their end. Earlier writes are on the disk before.
-    fn rate<const N: usize>(&self, source: &SourceFolder, commands: [&mut Command; N]) -> Result<f64, String> {
+    fn rate<const N: usize>(&self, source: &SourceFolder, commands: [&mut Command; N]) -> Result<f64, BenchError> {
         finish(&mut self.sync())?;
         let start = Instant::now();
         commands.into_iter().try_for_each(finish)?;
@@ -164,13 +169,17 @@ impl FolderTrials {
     }
 }
 
-fn finish(command: &mut Command) -> Result<(), String> {
+fn finish(command: &mut Command) -> Result<(), BenchError> {
     let name = command.get_program().display().to_string();
     let output = command.stdout(Stdio::null()).output().map_err(failed(&name))?;
     let said = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() { Ok(()) } else { Err(format!("{name} ended with {}: {said}", output.status)) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(BenchError::Check(format!("{name} ended with {}: {said}", output.status)))
+    }
 }
 
-fn remove(folder: &Path) -> Result<(), String> {
+fn remove(folder: &Path) -> Result<(), BenchError> {
     fs::remove_dir_all(folder).map_err(failed(&folder.display().to_string()))
 }

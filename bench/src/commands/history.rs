@@ -9,7 +9,7 @@ use cluster::Shape;
 use heliograph::{Client, Details, Forward, FoundImage, Query, Retention};
 use proto::ids::InboxSeq;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::{load, rounds};
 use crate::parallel;
@@ -53,11 +53,14 @@ struct HistoryBench {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
+pub fn run(arguments: &HistoryArguments) -> Result<(), BenchError> {
     let images = arguments.images;
     let needed = images * DISK_BYTES_EACH + (3 << 30);
     if ::disk::machine::free_bytes(&arguments.dir).map_err(failed("--dir"))? < needed {
-        return Err(format!("this needs {} MiB of free space: name another --dir, or fewer --images", needed >> 20));
+        return Err(BenchError::Check(format!(
+            "this needs {} MiB of free space: name another --dir, or fewer --images",
+            needed >> 20
+        )));
     }
     let mut history = HistoryBench::start(arguments)?;
     // The measured inbox has a retention of its own.
@@ -86,7 +89,7 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
 }
 
 impl HistoryBench {
-    fn start(arguments: &HistoryArguments) -> Result<HistoryBench, String> {
+    fn start(arguments: &HistoryArguments) -> Result<HistoryBench, BenchError> {
         let mut testbed = TestbedLayout { timeout: TIMEOUT, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
         testbed.register(&[ARCHIVE, TARGET])?;
         let leader = testbed.wait_ready()?;
@@ -100,7 +103,7 @@ impl HistoryBench {
     }
 
     /// Sends so many images while they are received. Returns their rate.
-    fn pass(&self, images: u64) -> Result<f64, String> {
+    fn pass(&self, images: u64) -> Result<f64, BenchError> {
         let mut receiver = InboxReader::open(&self.testbed.options, ARCHIVE)?;
         let started = Instant::now();
         let receiver =
@@ -111,7 +114,7 @@ impl HistoryBench {
     }
 
     /// Searches single seconds all over the history.
-    fn ranges(&mut self) -> Result<(), String> {
+    fn ranges(&mut self) -> Result<(), BenchError> {
         // All of them first, so that no search finds its page as the last one that was read.
         let places = Vec::from_iter((0..RANGES).map(|number| 1 + self.images * number / RANGES));
         let wanted: Vec<FoundImage> = places.into_iter().map(|place| self.image_at(place)).collect::<Result<_, _>>()?;
@@ -125,7 +128,7 @@ impl HistoryBench {
             let page = self.client.find_first(&query, PAGE).map_err(failed("searching"))?;
             pages.push(started.elapsed().as_secs_f64());
             if page.is_empty() || page.iter().any(|found| found.accepted_ms != image.accepted_ms) {
-                return Err("a range of time has the wrong images".to_owned());
+                return Err(BenchError::Check("a range of time has the wrong images".to_owned()));
             }
             labels.push(self.find_by_labels(query, &image)?);
         }
@@ -139,7 +142,7 @@ impl HistoryBench {
     }
 
     /// Searches all labels, alone and beside senders.
-    fn scans(&mut self) -> Result<(), String> {
+    fn scans(&mut self) -> Result<(), BenchError> {
         let image = self.image_at(self.images / 2)?;
         let rate = self.images as f64 / self.find_by_labels(Query::of(ARCHIVE), &image)?;
         let options = self.testbed.options.clone();
@@ -160,7 +163,7 @@ impl HistoryBench {
     }
 
     /// Scans for the labels of an image, again and again. Returns the rate.
-    fn scan_until(&mut self, image: &FoundImage, is_over: impl Fn() -> bool) -> Result<f64, String> {
+    fn scan_until(&mut self, image: &FoundImage, is_over: impl Fn() -> bool) -> Result<f64, BenchError> {
         let whole = with_labels(Query::of(ARCHIVE), image)?;
         let mut query = whole.clone();
         let mut scanned = 0;
@@ -174,7 +177,7 @@ impl HistoryBench {
     }
 
     /// Replays parts of the history, including the search for them, in turns with sending as many images.
-    fn replays(&mut self) -> Result<(), String> {
+    fn replays(&mut self) -> Result<(), BenchError> {
         let archive = self.client.inbox(ARCHIVE).map_err(failed(ARCHIVE))?;
         let images = self.batch();
         let [replayed, sent] = medians(|round| {
@@ -197,28 +200,32 @@ impl HistoryBench {
         Ok(())
     }
 
-    fn image_at(&mut self, place: u64) -> Result<FoundImage, String> {
+    fn image_at(&mut self, place: u64) -> Result<FoundImage, BenchError> {
         let mut found = self.client.find_first(&Query::of(ARCHIVE).at(place), 1).map_err(failed("searching"))?;
-        found.pop().ok_or_else(|| format!("place {place} is not retained"))
+        found.pop().ok_or_else(|| BenchError::Check(format!("place {place} is not retained")))
     }
 
     /// Searches to the end, and must find only this image. Returns the seconds.
-    fn find_by_labels(&mut self, query: Query, image: &FoundImage) -> Result<f64, String> {
+    fn find_by_labels(&mut self, query: Query, image: &FoundImage) -> Result<f64, BenchError> {
         let started = Instant::now();
         match &self.client.find_first(&with_labels(query, image)?, 2).map_err(failed("searching"))?[..] {
             [found] if found.image == image.image => Ok(started.elapsed().as_secs_f64()),
-            _ => Err(format!("the labels of {} do not find exactly that image", image.image)),
+            _ => Err(BenchError::Check(format!("the labels of {} do not find exactly that image", image.image))),
         }
     }
 
-    fn clear_target(&mut self, expected: u64) -> Result<(), String> {
+    fn clear_target(&mut self, expected: u64) -> Result<(), BenchError> {
         let target = self.client.inbox(TARGET).map_err(failed(TARGET))?;
         self.client.delete_waiting(&target, InboxSeq(target.acked.0 + target.images)).map_err(failed(TARGET))?;
-        if target.images == expected { Ok(()) } else { Err(format!("{} of {expected} images arrived", target.images)) }
+        if target.images == expected {
+            Ok(())
+        } else {
+            Err(BenchError::Check(format!("{} of {expected} images arrived", target.images)))
+        }
     }
 }
 
-fn with_labels(mut query: Query, image: &FoundImage) -> Result<Query, String> {
+fn with_labels(mut query: Query, image: &FoundImage) -> Result<Query, BenchError> {
     let mut labels = image.description.details().labels();
     query.details = labels
         .try_fold(Details::default(), |details, (key, value)| details.with_label(key, value))
@@ -226,6 +233,6 @@ fn with_labels(mut query: Query, image: &FoundImage) -> Result<Query, String> {
     Ok(query)
 }
 
-fn medians<const N: usize>(round: impl FnMut(u64) -> Result<[f64; N], String>) -> Result<[f64; N], String> {
+fn medians<const N: usize>(round: impl FnMut(u64) -> Result<[f64; N], BenchError>) -> Result<[f64; N], BenchError> {
     rounds::medians((0..ROUNDS).map(round))
 }

@@ -1,6 +1,6 @@
 //! `bench http`: each route through HTTP beside what our own client reaches, turn by turn.
 //!
-//! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
+//! Every turn ends with an empty inbox, so that all begin with the same free space. The first round only warms up.
 
 mod receiving;
 mod sending;
@@ -15,7 +15,7 @@ use cluster::ledger::bytes_of;
 use serde_json::{Value, json};
 
 use self::sending::TrialResult;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::keys;
 use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
@@ -108,7 +108,7 @@ struct HttpResult {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &HttpArguments) -> Result<(), String> {
+pub fn run(arguments: &HttpArguments) -> Result<(), BenchError> {
     let mut rows = Vec::new();
     let mut omitted = Vec::new();
     let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
@@ -127,7 +127,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             _ => Ok(()),
         };
         if let Err(why) = is_possible {
-            omitted.push(why);
+            omitted.push(why.to_string());
             continue;
         }
         let has_keys = route == HttpCase::Cameras;
@@ -168,7 +168,10 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             say!("not run: {why}");
         }
     }
-    rows.iter().try_for_each(|row| row.audit.check().map_err(failed(&row.what)))
+    for row in &rows {
+        row.audit.check().map_err(failed(&row.what))?;
+    }
+    Ok(())
 }
 
 fn measure(
@@ -176,9 +179,9 @@ fn measure(
     route: HttpCase,
     testbed: &Testbed,
     load: &Workload,
-) -> Result<HttpResult, String> {
+) -> Result<HttpResult, BenchError> {
     // `turns` gives that of the yardstick first.
-    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], String>| {
+    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], BenchError>| {
         let mut audit = DeliveryAudit::default();
         let mut run = |number| {
             progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));

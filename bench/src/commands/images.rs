@@ -19,7 +19,7 @@ use seal::Keys;
 use serde_json::{Value, json};
 
 use self::counts::KernelCounters;
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::keys;
 use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::testbed::{AS_DEPLOYED, Testbed, TestbedLayout};
@@ -162,16 +162,18 @@ impl ImagesArguments {
         self.light_sender || !self.beside.is_empty()
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), BenchError> {
         if self.rate.is_some_and(|rate| rate.is_nan() || rate <= 0.0) {
-            return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
+            return Err(BenchError::Check(
+                "--rate must be above 0; leave it out to send as fast as possible".to_owned(),
+            ));
         }
         Ok(())
     }
 }
 
 /// Measures and prints.
-pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
+pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
     arguments.check()?;
     let contents = read_images(arguments)?;
     let (started, options) = subject(arguments)?;
@@ -200,9 +202,9 @@ fn measure(
     shape: Shape,
     contents: &Contents,
     processes: &[u32],
-) -> Result<(), String> {
+) -> Result<(), BenchError> {
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
-    let mut client = Client::new(options.clone()).map_err(text)?;
+    let mut client = Client::new(options.clone()).map_err(BenchError::from_cause)?;
     let receivers = leader::receivers(&mut client, names, arguments.receivers.max(1), arguments.leader)?;
     let keys = if arguments.sealed { Some(Arc::new(Keys::generate())) } else { None };
     let public = keys.as_ref().map(|keys| keys.public());
@@ -279,7 +281,7 @@ fn plan(arguments: &ImagesArguments, contents: &Contents, receivers: &[String], 
 }
 
 /// The images to send: photographs of a folder, or bytes that cannot be compressed.
-fn read_images(arguments: &ImagesArguments) -> Result<Contents, String> {
+fn read_images(arguments: &ImagesArguments) -> Result<Contents, BenchError> {
     let Some(folder) = &arguments.pictures else {
         return Ok(stream::noise(16, arguments.size));
     };
@@ -294,10 +296,14 @@ fn read_images(arguments: &ImagesArguments) -> Result<Contents, String> {
     paths.sort();
     let read = |path: &PathBuf| fs::read(path).map(Arc::new).map_err(failed(&path.display().to_string()));
     let contents: Vec<Arc<Vec<u8>>> = paths.iter().map(read).collect::<Result<_, _>>()?;
-    if contents.is_empty() { Err(format!("{name}: has no .jpg, .png or .webp files")) } else { Ok(Arc::new(contents)) }
+    if contents.is_empty() {
+        Err(BenchError::Check(format!("{name}: has no .jpg, .png or .webp files")))
+    } else {
+        Ok(Arc::new(contents))
+    }
 }
 
-fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), String> {
+fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), BenchError> {
     if !arguments.nodes.is_empty() {
         let options = keys::options_for(&arguments.nodes);
         crate::report::incidents::watch_running(&options);
@@ -309,18 +315,18 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), St
 }
 
 /// Nodes of `program`, or else of this one.
-fn start(arguments: &ImagesArguments, program: Option<&Path>) -> Result<Testbed, String> {
+fn start(arguments: &ImagesArguments, program: Option<&Path>) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.run_by(program)?;
     layout.setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
     layout.setup.has_history = arguments.history;
     layout.deployed(arguments.as_deployed).start()
 }
 
-fn baseline(dir: &Path, image_bytes: usize) -> Result<PhysicalCosts, String> {
+fn baseline(dir: &Path, image_bytes: usize) -> Result<PhysicalCosts, BenchError> {
     let blocks = image_bytes.div_ceil(4096).clamp(1, 256) * 4096;
     let p50 = |bytes| {
         let samples = flush_baseline(dir, bytes, FLUSH_SAMPLES).map_err(failed("disk baseline"))?;
-        Ok::<f64, String>(samples.percentile(50.0).as_secs_f64() * 1e6)
+        Ok::<f64, BenchError>(samples.percentile(50.0).as_secs_f64() * 1e6)
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
     let model = 1e6 / ceiling::rate(dir, Blocks::Written, blocks, 1, LIMIT_TIME).map_err(failed("the ceiling"))?;
@@ -335,14 +341,14 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<PhysicalCosts, String> {
 }
 
 /// Megabytes a second that the disk writes durably, to blocks that were written before.
-fn disk_limit(dir: &Path) -> Result<f64, String> {
-    let files = (0..LIMIT_WRITERS).map(|_| BaselineFile::new(dir, 1 << 20).map_err(text));
+fn disk_limit(dir: &Path) -> Result<f64, BenchError> {
+    let files = (0..LIMIT_WRITERS).map(|_| BaselineFile::new(dir, 1 << 20).map_err(BenchError::from_cause));
     let mut files = files.collect::<Result<Vec<_>, _>>()?;
     let begin = Instant::now();
     let write = |file: &mut BaselineFile| {
         let mut writes = 0u32;
         while begin.elapsed() < LIMIT_TIME {
-            file.write().map_err(text)?;
+            file.write().map_err(BenchError::from_cause)?;
             writes += 1;
         }
         Ok(f64::from(writes) * f64::from(1 << 20) / 1e6 / begin.elapsed().as_secs_f64())

@@ -13,7 +13,7 @@ use heliograph::find_link;
 use proto::links::LinkAction;
 use serde_json::json;
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{TIMEOUT, TestbedLayout};
 use crate::report::numbers::print_table;
 use crate::report::{progress, shape};
@@ -58,7 +58,7 @@ struct LinkStep {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &LinksArguments) -> Result<(), String> {
+pub fn run(arguments: &LinksArguments) -> Result<(), BenchError> {
     let receivers = Vec::from_iter((0..RECEIVERS).map(|number| format!("bench-{number}")));
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
     let single = StreamPlan::new(stream::noise(16, arguments.size), &receivers, IN_FLIGHT, duration);
@@ -79,8 +79,8 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         let east = TestbedLayout { delay, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
         let there = RemoteCluster { options: east.options.clone(), link: format!("east{at}") };
         east.register(&receivers)?;
-        let link = find_link(&there.link, &there.options.nodes[0], "", TIMEOUT).map_err(text)?;
-        west.client()?.change_link(LinkAction::Add, link).map_err(text)?;
+        let link = find_link(&there.link, &there.options.nodes[0], "", TIMEOUT).map_err(BenchError::from_cause)?;
+        west.client()?.change_link(LinkAction::Add, link).map_err(BenchError::from_cause)?;
         west.register(&Vec::from_iter(receivers.iter().map(|name| format!("{name}@{}", there.link))))?;
         for (senders, bar) in counts.into_iter().zip([Some(GOALS[at]), None]) {
             progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));

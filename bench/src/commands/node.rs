@@ -8,7 +8,7 @@ use ::node::{NodeConfig, StopHandle};
 use clap::Args;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 
 #[derive(Args, Debug)]
 pub struct NodeArguments {
@@ -23,10 +23,10 @@ pub struct NodeArguments {
 }
 
 /// Runs until it is stopped. With `--exit-with-parent` it also ends when standard input closes.
-pub fn run(arguments: &NodeArguments) -> Result<(), String> {
+pub fn run(arguments: &NodeArguments) -> Result<(), BenchError> {
     let filter = tracing_subscriber::EnvFilter::try_new(&arguments.log).map_err(failed("--log"))?;
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    let mut config = NodeConfig::load(&arguments.config).map_err(text)?;
+    let mut config = NodeConfig::load(&arguments.config).map_err(BenchError::from_cause)?;
     if !arguments.join.is_empty() {
         config.join.clone_from(&arguments.join);
     }
@@ -41,5 +41,5 @@ pub fn run(arguments: &NodeArguments) -> Result<(), String> {
             std::process::exit(1);
         });
     }
-    ::node::run(config, stop).map_err(text)
+    ::node::run(config, stop).map_err(BenchError::from_cause)
 }

@@ -13,7 +13,7 @@ use cluster::{Cluster, Ledger, Problem, Shape, problem};
 use heliograph::{Client, Image, MemorySource, Options, Routing, Sender};
 use proto::description::Description;
 
-use crate::failure::text;
+use crate::failure::BenchError;
 use crate::harness::testbed::TestbedLayout;
 use crate::measure::load::{self, CpuSnapshot};
 use crate::parallel;
@@ -41,13 +41,13 @@ pub struct NodesArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &NodesArguments) -> Result<(), String> {
+pub fn run(arguments: &NodesArguments) -> Result<(), BenchError> {
     let mut layout = TestbedLayout::new(&arguments.dir, 1)?;
     layout.setup.spare = arguments.count - FOUNDERS;
     // Small segments, so that new nodes need a snapshot.
     layout.setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
     shape::print(Shape { nodes: arguments.count, ..shape::plain(1) });
-    measure(&mut layout.start()?.cluster, arguments).map_err(text)
+    measure(&mut layout.start()?.cluster, arguments).map_err(BenchError::from_cause)
 }
 
 fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Problem> {
@@ -56,8 +56,9 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     let mut client = Client::new(options.clone()).map_err(problem("connecting"))?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(problem("registering"))?;
     progress::stage(format!("nodes join and are killed, for at least {} s", arguments.seconds));
-    let send = |is_over: &AtomicBool| send(options.clone(), &names, is_over).map_err(text);
-    let (ledger, kills) = parallel::beside(send, || disturb(cluster, arguments).map_err(text)).map_err(Problem)?;
+    let send = |is_over: &AtomicBool| send(options.clone(), &names, is_over).map_err(BenchError::from_cause);
+    let (ledger, kills) = parallel::beside(send, || disturb(cluster, arguments).map_err(BenchError::from_cause))
+        .map_err(|error| Problem(error.to_string()))?;
     progress::stage("measuring idle nodes, and comparing the images");
     print_costs(cluster)?;
     let mut findings = LedgerFindings::default();

@@ -12,6 +12,7 @@ use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use self::trials::PipelineTrials;
+use crate::failure::BenchError;
 use crate::harness::testbed::{Gateways, TestbedLayout};
 use crate::harness::{delay, programs};
 use crate::measure::rounds;
@@ -49,9 +50,9 @@ pub struct PipelineArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
+pub fn run(arguments: &PipelineArguments) -> Result<(), BenchError> {
     if arguments.size < trials::RESULT_BYTES {
-        return Err(format!("--size is at least {}", trials::RESULT_BYTES));
+        return Err(BenchError::Check(format!("--size is at least {}", trials::RESULT_BYTES)));
     }
     let helio = programs::helio(arguments.helio.as_deref())?;
     let testbed =

@@ -17,6 +17,7 @@ use proto::ring::{Member, Ring};
 use proto::time::{Timestamp, WallTime};
 use proto::versions::Version;
 
+use crate::failure::BenchError;
 use crate::harness::shard::{self, ADDRESS, CORES};
 use crate::report::numbers::{histogram, measured_us, print_table, record, shown};
 
@@ -39,7 +40,7 @@ pub struct PlacementArguments {
 }
 
 /// Places the clients on rings of equal and of different nodes, then measures changes.
-pub fn run(arguments: &PlacementArguments) -> Result<(), String> {
+pub fn run(arguments: &PlacementArguments) -> Result<(), BenchError> {
     let nodes = arguments.nodes;
     let mut rows = Vec::new();
     for (what, weight_max) in [("equal nodes", 1), ("weights 1 to 4", 4)] {
@@ -69,7 +70,7 @@ pub fn run(arguments: &PlacementArguments) -> Result<(), String> {
             format!("{:.0}", look_up_nanos(&ring)),
         ]);
         if wrong > 0 {
-            return Err(format!("{wrong} clients of other nodes moved when node {LOST} was lost"));
+            return Err(BenchError::Check(format!("{wrong} clients of other nodes moved when node {LOST} was lost")));
         }
     }
     say!("{} clients on {nodes} nodes:\n", arguments.clients);
@@ -113,7 +114,7 @@ fn look_up_nanos(ring: &Ring) -> f64 {
 }
 
 /// One row for the core with the replicated state, and one for a core with receivers, over the same changes.
-fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
+fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, BenchError> {
     let members = (1..=nodes).map(|node| member(node, 1)).collect();
     let mut state = State::default();
     let mut apply = |body| {
@@ -170,7 +171,7 @@ struct PlacementCore {
 
 impl PlacementCore {
     /// With receivers whose home it is.
-    fn new(view: &Arc<View>, receivers: u64) -> Result<PlacementCore, String> {
+    fn new(view: &Arc<View>, receivers: u64) -> Result<PlacementCore, BenchError> {
         let mut effects = Vec::new();
         let shard = shard::start(NOW, &mut effects)?;
         let mut core = PlacementCore { shard, effects };

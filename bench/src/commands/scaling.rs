@@ -26,6 +26,7 @@ use self::case::{Destination, Language, ScalingCase};
 use self::report::ScalingReport;
 use self::results::{BUILDS, Point, Results};
 use self::trial::ScalingTrial;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::check_size;
 use crate::harness::{namespace, programs};
 use crate::measure::rounds;
@@ -111,12 +112,12 @@ pub struct ScalingArguments {
 }
 
 /// Measures and prints. After a failure, it still prints the combinations that were complete.
-pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
+pub fn run(arguments: &ScalingArguments) -> Result<(), BenchError> {
     check_size(arguments.size)?;
     if arguments.bandwidth.is_none()
         && arguments.to.iter().any(|to| matches!(to, Destination::Inboxes | Destination::Workers))
     {
-        return Err("--to inboxes and --to workers need --bandwidth".to_owned());
+        return Err(BenchError::Check("--to inboxes and --to workers need --bandwidth".to_owned()));
     }
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     if arguments.from.contains(&Language::Python) {
@@ -132,7 +133,7 @@ pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
     }
 }
 
-fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Result<(), String> {
+fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Result<(), BenchError> {
     let trial = ScalingTrial {
         cameras: Cameras { count: arguments.cameras.unwrap_or(CAMERAS).into(), load: workload(arguments) },
         copies: arguments.copies,
@@ -145,7 +146,7 @@ fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Resul
     outcome
 }
 
-fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &[PathBuf]) -> Result<(), String> {
+fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &[PathBuf]) -> Result<(), BenchError> {
     let trial = limited::BandwidthTrial {
         bits_per_second,
         cameras: arguments.cameras.map(usize::from),
@@ -192,8 +193,8 @@ fn cases(arguments: &ScalingArguments) -> BTreeSet<ScalingCase> {
 fn measure<Run: Clone>(
     arguments: &ScalingArguments,
     programs: &[PathBuf],
-    run_once: impl Fn(ScalingCase, &Path) -> Result<Run, String>,
-) -> (Vec<Point<Run>>, Result<(), String>) {
+    run_once: impl Fn(ScalingCase, &Path) -> Result<Run, BenchError>,
+) -> (Vec<Point<Run>>, Result<(), BenchError>) {
     let cases = cases(arguments);
     let builds = programs.len();
     let rounds = usize::from(arguments.rounds);
@@ -208,7 +209,7 @@ fn measure<Run: Clone>(
             progress::stage(format!("run {run} of {runs}: {what}"));
             match run_once(case, &programs[build]) {
                 Ok(measured) => point.builds[build].push(measured),
-                Err(text) => return (points, Err(format!("{what}: {text}"))),
+                Err(error) => return (points, Err(failed(&what)(error))),
             }
         }
         points.push(point);
@@ -216,7 +217,7 @@ fn measure<Run: Clone>(
     (points, Ok(()))
 }
 
-fn publish(arguments: &ScalingArguments, programs: &[PathBuf], results: &dyn Results) -> Result<(), String> {
+fn publish(arguments: &ScalingArguments, programs: &[PathBuf], results: &dyn Results) -> Result<(), BenchError> {
     let programs = BUILDS.into_iter().zip(programs.iter().map(|path| path.display().to_string()));
     let head = [vec!["load", "nodes", "cores", "build"], results.head()].concat();
     let mut remarks = Vec::from_iter(results.legend().iter().map(ToString::to_string));

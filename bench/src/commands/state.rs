@@ -20,7 +20,7 @@ use proto::ring::Member;
 use proto::versions::Version;
 
 use self::snapshots::SnapshotFolder;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::measure::load;
 use crate::report::numbers::{print_table, shown};
 use crate::report::progress;
@@ -65,7 +65,7 @@ impl GrowingState {
 }
 
 /// Builds a state from records, and prints its size.
-pub fn run(arguments: &StateArguments) -> Result<(), String> {
+pub fn run(arguments: &StateArguments) -> Result<(), BenchError> {
     let mut growing = GrowingState { state: State::default(), index: 0 };
     growing.apply(RecordBody::Genesis {
         cluster: ClusterId(1),
@@ -118,7 +118,10 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
     if loaded.counts() == counts && counts.2 == arguments.images + further {
         Ok(())
     } else {
-        Err(format!("clients, sessions and images: {counts:?} in the state, {:?} in its snapshot", loaded.counts()))
+        Err(BenchError::Check(format!(
+            "clients, sessions and images: {counts:?} in the state, {:?} in its snapshot",
+            loaded.counts()
+        )))
     }
 }
 
@@ -127,8 +130,8 @@ fn measured<T>(
     rows: &mut Vec<Vec<String>>,
     what: &str,
     count: u64,
-    grow: impl FnOnce(u64) -> Result<T, String>,
-) -> Result<T, String> {
+    grow: impl FnOnce(u64) -> Result<T, BenchError>,
+) -> Result<T, BenchError> {
     let resident = || load::memory_kib(std::process::id()) << 10;
     progress::stage(what);
     let before = resident();
@@ -156,7 +159,7 @@ fn accept(
     number: u64,
     ObjectId { image, fingerprint }: ObjectId,
     inbox: InboxId,
-) -> Result<(), String> {
+) -> Result<(), BenchError> {
     let ready = Ready {
         image,
         // As if the sender had eight images in flight.
@@ -173,7 +176,7 @@ fn accept(
     };
     match growing.apply(RecordBody::Ready(ready)) {
         ApplyOutcome::Ready(_) => Ok(()),
-        outcome => Err(format!("image {number} was not accepted: {outcome:?}")),
+        outcome => Err(BenchError::Check(format!("image {number} was not accepted: {outcome:?}"))),
     }
 }
 

@@ -7,6 +7,7 @@ use clap::{Args, value_parser};
 use cluster::Shape;
 use serde_json::json;
 
+use crate::failure::BenchError;
 use crate::harness::programs;
 use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout, check_size};
 use crate::measure::load::CpuSnapshot;
@@ -47,8 +48,10 @@ pub struct UploadsArguments {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
-    arguments.size.iter().try_for_each(|&size| check_size(size))?;
+pub fn run(arguments: &UploadsArguments) -> Result<(), BenchError> {
+    for &size in &arguments.size {
+        check_size(size)?;
+    }
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     let testbeds: Vec<Testbed> =
         programs.iter().map(|program| start(program, &arguments.dir)).collect::<Result<_, _>>()?;
@@ -82,7 +85,7 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn start(program: &Path, dir: &Path) -> Result<Testbed, String> {
+fn start(program: &Path, dir: &Path) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(dir, 1)?.run_by(Some(program))?;
     layout.setup.nodes = 1;
     layout.gateways = Gateways::InNodes;
@@ -92,7 +95,7 @@ fn start(program: &Path, dir: &Path) -> Result<Testbed, String> {
 }
 
 /// Uploads a second, and the node's microseconds of CPU time for each. Afterwards all images are received.
-fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], String> {
+fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], BenchError> {
     let process = testbed.process_ids();
     let senders = vec![("bench".to_owned(), None); arguments.connections.into()];
     let before = CpuSnapshot::now(&process);
@@ -100,5 +103,6 @@ fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result
         post_to(testbed.gateways[0], senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
     let figures = [sent.rate(), before.own_us_until(CpuSnapshot::now(&process)) / sent.images() as f64];
     let (_, audit) = beside_receiver(&testbed.options, image, || Ok(sent))?;
-    audit.check().map(|()| figures)
+    audit.check()?;
+    Ok(figures)
 }

@@ -13,7 +13,7 @@ use cluster::ledger::bytes_of;
 use heliograph::Client;
 use proto::ids::InboxSeq;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, TIMEOUT, Testbed, TestbedLayout};
 use crate::measure::{load, rounds};
@@ -63,7 +63,7 @@ struct SendProcess {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &WatchArguments) -> Result<(), String> {
+pub fn run(arguments: &WatchArguments) -> Result<(), BenchError> {
     let helio = programs::helio(arguments.helio.as_deref())?;
     let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
     shape::print(testbed.shape);
@@ -99,7 +99,7 @@ impl WatchTrials {
     }
 
     /// Returns when they have settled, and are on the disk.
-    fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, String> {
+    fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, BenchError> {
         let source = self.path(name);
         for number in numbers {
             let folder = source.join((number / 1000).to_string());
@@ -114,7 +114,7 @@ impl WatchTrials {
         Ok(source)
     }
 
-    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<SendProcess, String> {
+    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<SendProcess, BenchError> {
         let mut command = self.testbed.helio(&self.helio, &["send", "-r", "--to", RECEIVER]);
         command.arg(source).args(flags);
         if !flags.is_empty() {
@@ -126,15 +126,15 @@ impl WatchTrials {
         Ok(SendProcess { process, lines: BufReader::new(reader).lines() })
     }
 
-    fn empty_inbox(&mut self, expected: u64) -> Result<(), String> {
+    fn empty_inbox(&mut self, expected: u64) -> Result<(), BenchError> {
         let inbox = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?;
         if inbox.images != expected {
-            return Err(format!("{} images were accepted instead of {expected}", inbox.images));
+            return Err(BenchError::Check(format!("{} images were accepted instead of {expected}", inbox.images)));
         }
         self.drop_upto(inbox.acked.0 + inbox.images)
     }
 
-    fn drop_upto(&mut self, place: u64) -> Result<(), String> {
+    fn drop_upto(&mut self, place: u64) -> Result<(), BenchError> {
         let inbox = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?;
         if place > inbox.acked.0 {
             self.client.drop_images(&inbox, InboxSeq(place), |_| {}).map_err(failed(RECEIVER))?;
@@ -143,7 +143,7 @@ impl WatchTrials {
     }
 
     /// Files a second of `helio send`, with `--watch`, and with `--watch --remove`.
-    fn backlog(&mut self, arguments: &WatchArguments, round: u64) -> Result<[f64; 3], String> {
+    fn backlog(&mut self, arguments: &WatchArguments, round: u64) -> Result<[f64; 3], BenchError> {
         progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
         let source = self.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
         let mut rate = |flags: &[&str]| {
@@ -160,7 +160,7 @@ impl WatchTrials {
     }
 
     /// Milliseconds from the end of each file's settling to its acceptance.
-    fn delays(&mut self) -> Result<Vec<f64>, String> {
+    fn delays(&mut self) -> Result<Vec<f64>, BenchError> {
         let source = self.write("new", 0..1, 1)?;
         let mut sending = self.send(&source, "journal-new", &["--watch"])?;
         sending.wait_for(1)?;
@@ -172,16 +172,17 @@ impl WatchTrials {
             sending.wait_for(1)?;
             delays.push(since.elapsed().saturating_sub(SETTLE).as_secs_f64() * 1e3);
         }
-        self.empty_inbox(NEW_FILES + 1).map(|()| delays)
+        self.empty_inbox(NEW_FILES + 1)?;
+        Ok(delays)
     }
 
     /// Adds files to those that stay, and observes a watcher that starts when all are sent.
-    fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, String> {
+    fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, BenchError> {
         let source = self.write("staying", numbers.clone(), 64)?;
         let count = numbers.end;
         let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
         let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
-        // An inbox holds only so many, and the watcher would wait for room.
+        // An inbox holds only so many, and the watcher would wait for space.
         for done in (0..count - numbers.start).step_by(DROP_EVERY) {
             self.drop_upto(first + done)?;
             sending.wait_for((count - numbers.start - done).min(DROP_EVERY as u64))?;
@@ -196,7 +197,7 @@ impl WatchTrials {
             let since = Instant::now();
             while number_in(&metrics, "heliograph_watch_scans_total").is_none_or(|found| found < scan as f64) {
                 if since.elapsed() > TIMEOUT * 10 * scans as u32 {
-                    return Err("the watcher does not scan".to_owned());
+                    return Err(BenchError::Check("the watcher does not scan".to_owned()));
                 }
                 sleep(Duration::from_millis(100));
             }
@@ -221,10 +222,14 @@ impl WatchTrials {
 
 impl SendProcess {
     /// Until so many more files are reported as accepted.
-    fn wait_for(&mut self, count: u64) -> Result<(), String> {
+    fn wait_for(&mut self, count: u64) -> Result<(), BenchError> {
         let lines = self.lines.by_ref().map_while(Result::ok);
         let found = lines.filter(|line| line.contains(": accepted as ")).take(count as usize).count();
-        if found as u64 == count { Ok(()) } else { Err(format!("helio send ended after {found} of {count} files")) }
+        if found as u64 == count {
+            Ok(())
+        } else {
+            Err(BenchError::Check(format!("helio send ended after {found} of {count} files")))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A long line on loopback.
+//! A TCP proxy that adds latency on loopback, to imitate a long-distance network.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,14 +8,14 @@ use std::{fs, thread};
 
 use cluster::Cluster;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 
 /// Pieces of a delayed connection that are on their way.
 const PIECES_MAX: usize = 1024;
 const PIECE_BYTES: usize = 256 << 10;
 
 /// An address that leads to `target` until the process ends. Each byte takes `by` longer, in both directions.
-pub fn front_of(target: String, by: Duration) -> Result<String, String> {
+pub fn front_of(target: String, by: Duration) -> Result<String, BenchError> {
     let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
     let front = listener.local_addr().map_err(failed("listen"))?;
     thread::spawn(move || {
@@ -28,12 +28,12 @@ pub fn front_of(target: String, by: Duration) -> Result<String, String> {
 }
 
 /// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.
-pub fn put_before_nodes(cluster: &Cluster, by: Duration) -> Result<(), String> {
+pub fn put_before_nodes(cluster: &Cluster, by: Duration) -> Result<(), BenchError> {
     let fronts = cluster.numbers().into_iter().map(|number| {
         let own = cluster.address(number).client.clone();
         Ok((own.clone(), front_of(own, by)?))
     });
-    let fronts = fronts.collect::<Result<Vec<_>, String>>()?;
+    let fronts = fronts.collect::<Result<Vec<_>, BenchError>>()?;
     for number in cluster.numbers() {
         let path = cluster.config_path(number);
         let text = fs::read_to_string(&path).map_err(failed("configuration"))?;

@@ -15,7 +15,7 @@ use proto::grants::Grant;
 use proto::ids::NodeId;
 use tempfile::TempDir;
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 
 const VALID_DAYS: u32 = 365;
 
@@ -32,22 +32,22 @@ pub fn options_for(nodes: &[String]) -> Options {
 }
 
 /// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.
-pub fn make(nodes: u64) -> Result<TempDir, String> {
+pub fn make(nodes: u64) -> Result<TempDir, BenchError> {
     let folder = tempfile::Builder::new()
         .permissions(Permissions::from_mode(0o700))
         .tempdir()
         .map_err(failed("a folder for keys"))?;
-    let authority = KeyFolder::create(folder.path()).map_err(text)?;
+    let authority = KeyFolder::create(folder.path()).map_err(BenchError::from_cause)?;
     for node in 1..=nodes {
-        authority.make_node(NodeId(node), None, VALID_DAYS).map_err(text)?;
+        authority.make_node(NodeId(node), None, VALID_DAYS).map_err(BenchError::from_cause)?;
     }
-    authority.make_administrator(VALID_DAYS).map_err(text)?;
+    authority.make_administrator(VALID_DAYS).map_err(BenchError::from_cause)?;
     Ok(folder)
 }
 
 /// Makes keys that may send to one name, as `camera-0` and so on. Returns their tokens.
-pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<String>, String> {
-    let mut administrator = Client::new(options.clone()).map_err(text)?;
+pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<String>, BenchError> {
+    let mut administrator = Client::new(options.clone()).map_err(BenchError::from_cause)?;
     let grant = |number: usize| {
         let mut token = [0; heliograph::connecting::credentials::TOKEN_BYTES];
         getrandom::fill(&mut token).map_err(failed("random numbers"))?;
@@ -62,7 +62,7 @@ pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<St
 }
 
 /// Writes a key file for each of these tokens beside the administrator's.
-pub fn write_camera_files(beside: &Path, tokens: &[String]) -> Result<Vec<PathBuf>, String> {
+pub fn write_camera_files(beside: &Path, tokens: &[String]) -> Result<Vec<PathBuf>, BenchError> {
     let administrator = fs::read_to_string(beside).map_err(failed("admin.pem"))?;
     let authority = &administrator[administrator.rfind("-----BEGIN").ok_or("admin.pem has no certificate")?..];
     let files = tokens.iter().enumerate().map(|(number, token)| {

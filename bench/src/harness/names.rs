@@ -12,7 +12,7 @@ use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::report::output::note;
 use crate::supervisor;
 
@@ -44,14 +44,14 @@ struct CreatedNames {
 
 impl RunNames {
     /// Names that are the same in each run, and stay. They follow the cluster's default retention.
-    pub fn fixed(options: &Options) -> Result<RunNames, String> {
+    pub fn fixed(options: &Options) -> Result<RunNames, BenchError> {
         let client = Client::new(Options { deadline: Some(TIMEOUT), ..options.clone() }).map_err(failed("client"))?;
         let made = CreatedNames { client, inboxes: Vec::new(), routes: Vec::new() };
         Ok(RunNames { prefix: "bench".to_owned(), is_temporary: false, made: Arc::new(Mutex::new(made)) })
     }
 
     /// For a running cluster. A key that may not manage new names gets the fixed ones, if no history is at stake.
-    pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, String> {
+    pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, BenchError> {
         let mut names = RunNames::fixed(options)?;
         let prefix = format!("bench-{:016x}", getrandom::u64().map_err(failed("random numbers"))?);
         let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
@@ -61,9 +61,11 @@ impl RunNames {
             names.prefix = prefix;
             names.is_temporary = true;
         } else if has_history {
-            return Err("this key may not manage names such as bench-*, so the images would evict the cluster's \
+            return Err(BenchError::Check(
+                "this key may not manage names such as bench-*, so the images would evict the cluster's \
                 history. Make one with: helio keys client bench --send-as 'bench*' --receive 'bench-*'"
-                .to_owned());
+                    .to_owned(),
+            ));
         } else {
             note("this key may not manage temporary names, so the inboxes are bench-0 and so on, and stay");
         }
@@ -76,12 +78,14 @@ impl RunNames {
     }
 
     /// Registers a name that `name_for` gave.
-    pub fn register(&self, name: &str, kind: InboxKind<'_>) -> Result<(), String> {
+    pub fn register(&self, name: &str, kind: InboxKind<'_>) -> Result<(), BenchError> {
         let mut made = lock(&self.made);
         if self.is_temporary {
             made.inboxes.push(name.to_owned());
         } else if find(&mut made.client, name).map_err(failed(name))?.is_some_and(|inbox| inbox.images > 0) {
-            return Err(format!("images wait for {name}, and measuring would take them: receive or drop them first"));
+            return Err(BenchError::Check(format!(
+                "images wait for {name}, and measuring would take them: receive or drop them first"
+            )));
         }
         let client = &mut made.client;
         let registered = match kind {
@@ -113,7 +117,7 @@ impl RunNames {
     }
 
     /// Removes the temporary names, with the images that still wait for them.
-    pub fn remove(&self) -> Result<(), String> {
+    pub fn remove(&self) -> Result<(), BenchError> {
         lock(&self.made).remove(&self.prefix)
     }
 }
@@ -121,13 +125,15 @@ impl RunNames {
 /// For a run that fails or panics.
 impl Drop for RunNames {
     fn drop(&mut self) {
-        self.remove().unwrap_or_else(|text| note(&text));
+        if let Err(error) = self.remove() {
+            note(&error.to_string());
+        }
     }
 }
 
 impl CreatedNames {
     /// Tries once, up to the first failure.
-    fn remove(&mut self, prefix: &str) -> Result<(), String> {
+    fn remove(&mut self, prefix: &str) -> Result<(), BenchError> {
         let routes = std::mem::take(&mut self.routes);
         let inboxes = std::mem::take(&mut self.inboxes);
         let left = |error: ClientError| {
@@ -157,7 +163,9 @@ fn remove_at_signal(made: Arc<Mutex<CreatedNames>>, prefix: String) -> io::Resul
         note("interrupted; removing the temporary names");
         // The lock is kept to the end, so the run neither makes another name nor ends the process first.
         let mut made = lock(&made);
-        made.remove(&prefix).unwrap_or_else(|text| note(&text));
+        if let Err(error) = made.remove(&prefix) {
+            note(&error.to_string());
+        }
         supervisor::end_by(signal);
     };
     thread::Builder::new().spawn(wait).map(drop)

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use cluster::network::{probe, run};
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 
 /// The flags of `unshare` that need no root.
 pub const AS_USER: [&str; 2] = ["--user", "--map-root-user"];
@@ -15,20 +15,20 @@ const INSIDE: &str = "HELIO_BENCH_HAS_NAMESPACE";
 const NEEDS: &str = "nsenter -V && ip link add one type veth peer name other && tc qdisc add dev one root tbf rate 1mbit burst 96k latency 1ms";
 
 /// Runs this program again with mounts of its own. Returns only there, or with an error.
-pub fn enter_mounts(flags: &[&str]) -> Result<(), String> {
+pub fn enter_mounts(flags: &[&str]) -> Result<(), BenchError> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(());
     }
-    run("unshare", &[flags, &["--mount", "true"]].concat()).map_err(text)?;
+    run("unshare", &[flags, &["--mount", "true"]].concat()).map_err(BenchError::from_cause)?;
     run_again(Command::new("unshare").args(flags).arg("--mount"))
 }
 
 /// Runs this program again with a network of its own. Returns only there, or with an error.
-pub fn enter_network() -> Result<(), String> {
+pub fn enter_network() -> Result<(), BenchError> {
     let routes = std::fs::read_to_string("/proc/self/net/route").map_err(failed("/proc/self/net/route"))?;
     // The variable alone must not lead to changes in the machine's own network.
     if std::env::var_os(INSIDE).is_some() && routes.lines().count() <= 1 {
-        return run("ip", &["link", "set", "lo", "up"]).map_err(text);
+        return run("ip", &["link", "set", "lo", "up"]).map_err(BenchError::from_cause);
     }
     probe(unshare(), NEEDS).map_err(|problem| {
         format!(
@@ -39,7 +39,7 @@ pub fn enter_network() -> Result<(), String> {
     run_again(&mut unshare())
 }
 
-fn run_again(unshare: &mut Command) -> Result<(), String> {
+fn run_again(unshare: &mut Command) -> Result<(), BenchError> {
     let own = std::env::current_exe().map_err(failed("own executable"))?;
     Err(failed("cannot run unshare")(unshare.arg(own).args(std::env::args_os().skip(1)).env(INSIDE, "1").exec()))
 }

@@ -2,26 +2,29 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 
 /// The program `helio` that the user named, or the one beside this program.
-pub fn helio(named: Option<&Path>) -> Result<PathBuf, String> {
+pub fn helio(named: Option<&Path>) -> Result<PathBuf, BenchError> {
     let own = std::env::current_exe().map_err(failed("own executable"))?;
     let helio = named.map_or_else(|| own.with_file_name("helio"), Path::to_owned);
     if !helio.is_file() {
-        return Err(format!(
+        return Err(BenchError::Check(format!(
             "{} is missing: build it (cargo build --release), or name it with --helio",
             helio.display()
-        ));
+        )));
     }
     Ok(helio)
 }
 
 /// The programs of `--helio` and `--beside`.
-pub fn builds<'a>(named: Option<&Path>, beside: impl IntoIterator<Item = &'a Path>) -> Result<Vec<PathBuf>, String> {
+pub fn builds<'a>(
+    named: Option<&Path>,
+    beside: impl IntoIterator<Item = &'a Path>,
+) -> Result<Vec<PathBuf>, BenchError> {
     let beside = Vec::from_iter(beside.into_iter().map(Path::to_owned));
     if let Some(other) = beside.iter().find(|other| !other.is_file()) {
-        return Err(format!("--beside: {} is not a file; name a build of `helio`", other.display()));
+        return Err(BenchError::Check(format!("--beside: {} is not a file; name a build of `helio`", other.display())));
     }
     Ok([helio(named)?].into_iter().chain(beside).collect())
 }

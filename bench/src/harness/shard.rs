@@ -6,11 +6,13 @@ use logic::shard::Shard;
 use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;
 
+use crate::failure::BenchError;
+
 pub const ADDRESS: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(1) };
 pub const CORES: u16 = 2;
 
 /// A core without the replicated state.
-pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, String> {
+pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, BenchError> {
     let config = ShardConfig {
         address: ADDRESS,
         cores: CORES,
@@ -33,5 +35,5 @@ pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, String> {
         directory: 0,
     };
     let start = ShardOnDisk { files: Vec::new(), free_space: FilesystemSpace::default(), group: None };
-    Shard::new(config, start, now, effects).map_err(|error| error.text)
+    Shard::new(config, start, now, effects).map_err(|error| BenchError::Check(error.text))
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{delay, keys, programs};
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::report::{incidents, shape};
 
 /// Without progress for so long, a measurement fails.
@@ -66,7 +66,7 @@ pub struct Testbed {
 impl TestbedLayout {
     /// Nodes of `shape::plain` that this program runs, with their data below `dir`. The default history would take a
     /// tenth of the disk for each node.
-    pub fn new(dir: &Path, cores: u16) -> Result<TestbedLayout, String> {
+    pub fn new(dir: &Path, cores: u16) -> Result<TestbedLayout, BenchError> {
         let program = std::env::current_exe().map_err(failed("own executable"))?;
         let setup = Setup {
             settings: Vec::new(),
@@ -97,7 +97,7 @@ impl TestbedLayout {
     }
 
     /// Lets a build of `helio` run the nodes, if one is named.
-    pub fn run_by(mut self, helio: Option<&Path>) -> Result<TestbedLayout, String> {
+    pub fn run_by(mut self, helio: Option<&Path>) -> Result<TestbedLayout, BenchError> {
         if helio.is_some() {
             self.setup.program = std::path::absolute(programs::helio(helio)?).map_err(failed("the program"))?;
         }
@@ -105,11 +105,11 @@ impl TestbedLayout {
     }
 
     /// Starts the nodes, and waits until they are ready.
-    pub fn start(self) -> Result<Testbed, String> {
+    pub fn start(self) -> Result<Testbed, BenchError> {
         let TestbedLayout { mut setup, has_keys, gateways: served, mut flags, delay, timeout } = self;
         let keys = if has_keys { Some(keys::make(setup.nodes)?) } else { None };
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned()).or(setup.keys);
-        let mut cluster = Cluster::prepare(setup.clone()).map_err(text)?;
+        let mut cluster = Cluster::prepare(setup.clone()).map_err(BenchError::from_cause)?;
         if !delay.is_zero() {
             delay::put_before_nodes(&cluster, delay)?;
         }
@@ -122,8 +122,10 @@ impl TestbedLayout {
         if served == Gateways::InThisProcess {
             disable_transparent_huge_pages(false).map_err(failed("huge pages"))?;
         }
-        cluster.numbers().into_iter().try_for_each(|number| start_node(&mut cluster, &flags, number, &[]))?;
-        cluster.wait_ready(TIMEOUT).map_err(text)?;
+        for number in cluster.numbers() {
+            start_node(&mut cluster, &flags, number, &[])?;
+        }
+        cluster.wait_ready(TIMEOUT).map_err(BenchError::from_cause)?;
         let options = cluster.options(Routing::Home, timeout);
         let found = shape::of_cluster(&cluster.options(Routing::Any, TIMEOUT)).map_err(failed("the nodes' shape"))?;
         // A new cluster may not have enabled its history yet.
@@ -138,27 +140,27 @@ impl TestbedLayout {
 }
 
 impl Testbed {
-    pub fn client(&self) -> Result<Client, String> {
+    pub fn client(&self) -> Result<Client, BenchError> {
         Client::new(self.options.clone()).map_err(failed("client"))
     }
 
     /// Registers ordered inboxes.
-    pub fn register(&self, names: &[impl AsRef<str>]) -> Result<(), String> {
+    pub fn register(&self, names: &[impl AsRef<str>]) -> Result<(), BenchError> {
         let mut client = self.client()?;
         names.iter().try_for_each(|name| client.register(name.as_ref()).map(drop)).map_err(failed("registering"))
     }
 
-    pub fn register_pool(&self, name: &str) -> Result<(), String> {
+    pub fn register_pool(&self, name: &str) -> Result<(), BenchError> {
         self.client()?.configure(name, true, Rules::default(), "").map(drop).map_err(failed("registering"))
     }
 
     /// The images that wait in an inbox or a pool.
-    pub fn waiting(&self, name: &str) -> Result<u64, String> {
+    pub fn waiting(&self, name: &str) -> Result<u64, BenchError> {
         Ok(self.client()?.inbox(name).map_err(failed(name))?.images)
     }
 
     /// Makes a key file for each of so many cameras, which may send to `to`.
-    pub fn camera_keys(&self, count: usize, to: &str) -> Result<Vec<PathBuf>, String> {
+    pub fn camera_keys(&self, count: usize, to: &str) -> Result<Vec<PathBuf>, BenchError> {
         let administrator = self.cluster.key_file("admin.pem").ok_or("the cluster has no keys")?;
         keys::write_camera_files(&administrator, &keys::grant_cameras(&self.options, count, to)?)
     }
@@ -183,37 +185,37 @@ impl Testbed {
         self.cluster.running().into_iter().filter_map(|number| self.cluster.process_id(number)).collect()
     }
 
-    pub fn status(&self, number: u64) -> Result<NodeStatus, String> {
-        self.cluster.status(number).map_err(text)
+    pub fn status(&self, number: u64) -> Result<NodeStatus, BenchError> {
+        self.cluster.status(number).map_err(BenchError::from_cause)
     }
 
-    pub fn kill(&mut self, number: u64) -> Result<(), String> {
-        self.cluster.kill(number).map_err(text)
+    pub fn kill(&mut self, number: u64) -> Result<(), BenchError> {
+        self.cluster.kill(number).map_err(BenchError::from_cause)
     }
 
     /// Starts a node again, with `more` after its own arguments. Does not wait for it.
-    pub fn start_node(&mut self, number: u64, more: &[&str]) -> Result<(), String> {
+    pub fn start_node(&mut self, number: u64, more: &[&str]) -> Result<(), BenchError> {
         start_node(&mut self.cluster, &self.flags, number, more)
     }
 
     /// Returns the number of the leader.
-    pub fn wait_ready(&mut self) -> Result<u64, String> {
-        Ok(self.cluster.wait_ready(self.timeout).map_err(text)?.0)
+    pub fn wait_ready(&mut self) -> Result<u64, BenchError> {
+        Ok(self.cluster.wait_ready(self.timeout).map_err(BenchError::from_cause)?.0)
     }
 
-    pub fn check_alive(&mut self) -> Result<(), String> {
-        self.cluster.check_alive().map_err(text)
+    pub fn check_alive(&mut self) -> Result<(), BenchError> {
+        self.cluster.check_alive().map_err(BenchError::from_cause)
     }
 
     /// Stops the nodes cleanly. Fails if one has ended by itself.
-    pub fn stop(&mut self) -> Result<(), String> {
+    pub fn stop(&mut self) -> Result<(), BenchError> {
         self.check_alive()?;
-        self.cluster.stop_all().map(drop).map_err(text)
+        self.cluster.stop_all().map(drop).map_err(BenchError::from_cause)
     }
 }
 
 /// Runs a gateway in this process, at a free port of loopback.
-pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, String> {
+pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, BenchError> {
     // Each client takes several. If that fails, a connection says so.
     _ = ::disk::descriptors::raise();
     let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
@@ -224,18 +226,22 @@ pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, Stri
 }
 
 /// Whether a cluster accepts such images by default.
-pub fn check_size(bytes: usize) -> Result<(), String> {
-    if (1..=64 << 20).contains(&bytes) { Ok(()) } else { Err("--size must be between 1 and 64M".to_owned()) }
+pub fn check_size(bytes: usize) -> Result<(), BenchError> {
+    if (1..=64 << 20).contains(&bytes) {
+        Ok(())
+    } else {
+        Err(BenchError::Check("--size must be between 1 and 64M".to_owned()))
+    }
 }
 
-fn http_addresses(setup: &Setup) -> Result<Vec<SocketAddr>, String> {
+fn http_addresses(setup: &Setup) -> Result<Vec<SocketAddr>, BenchError> {
     let own = own_address();
     let ports = free_ports(own, setup.nodes as usize).map_err(failed("ports for HTTP"))?;
     let hosts = setup.places.iter().filter_map(|place| place.ip).chain(std::iter::repeat(own));
     Ok(hosts.zip(ports).map(SocketAddr::from).collect())
 }
 
-fn start_node(cluster: &mut Cluster, flags: &[Vec<String>], number: u64, more: &[&str]) -> Result<(), String> {
+fn start_node(cluster: &mut Cluster, flags: &[Vec<String>], number: u64, more: &[&str]) -> Result<(), BenchError> {
     let own = flags[number as usize - 1].iter().map(String::as_str);
-    cluster.start_node_with(number, &Vec::from_iter(own.chain(more.iter().copied()))).map_err(text)
+    cluster.start_node_with(number, &Vec::from_iter(own.chain(more.iter().copied()))).map_err(BenchError::from_cause)
 }

@@ -104,7 +104,9 @@ impl CeilingHolder {
         let mut filler = vec![0xa5; WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX + BLOCK_BYTES];
         let filler = &aligned(&mut filler)[..WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX];
         if blocks == Blocks::Written {
-            (0..FILE_BYTES).step_by(filler.len()).try_for_each(|at| file.write_all_at(filler, at as u64))?;
+            for at in (0..FILE_BYTES).step_by(filler.len()) {
+                file.write_all_at(filler, at as u64)?;
+            }
         }
         let buffer_bytes = window.min(CHUNK_BYTES_MAX) / piece * piece;
         let buffers = (window / piece + 1).min(BUFFERS_MAX);

@@ -9,7 +9,7 @@ use proto::ring::Member;
 use serde_json::{Value, json};
 
 use super::threads::ThreadTimes;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::RunNames;
 use crate::report::numbers::round;
 
@@ -32,7 +32,7 @@ pub fn receivers(
     names: &RunNames,
     count: usize,
     role: Option<LeaderRole>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, BenchError> {
     let status = client.status().map_err(failed("the status"))?;
     let fits = |name: &String| {
         let spares_core_0 = |member: &Member| member.cores == 1 || member.core_for(name).core != CoreId(0);
@@ -42,7 +42,11 @@ pub fn receivers(
     };
     let names = (0..1000 * count).map(|number| names.name_for(&number.to_string())).filter(fits);
     let names: Vec<String> = names.take(count).collect();
-    if names.len() < count { Err("--leader: the cluster needs a leader and three nodes".to_owned()) } else { Ok(names) }
+    if names.len() < count {
+        Err(BenchError::Check("--leader: the cluster needs a leader and three nodes".to_owned()))
+    } else {
+        Ok(names)
+    }
 }
 
 /// The leader, and the frames between its core 0 and other nodes so far.

@@ -92,5 +92,6 @@ pub fn write_count(mut socket: &TcpStream, count: usize) -> io::Result<()> {
 
 pub fn read_count(mut socket: &TcpStream) -> io::Result<usize> {
     let mut bytes = [0; size_of::<usize>()];
-    socket.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
+    socket.read_exact(&mut bytes)?;
+    Ok(usize::from_ne_bytes(bytes))
 }

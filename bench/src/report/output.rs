@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::{Value, json};
 
 use super::incidents;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
 static HAS_JSON: AtomicBool = AtomicBool::new(false);
@@ -39,13 +39,15 @@ pub fn say_json(mut result: Value) {
 }
 
 /// Prints what the result has left out: the incidents, and for JSON why there is no result.
-pub fn finish(error: Option<&String>, is_json: bool) {
+pub fn finish(error: Option<&BenchError>, is_json: bool) {
     if !is_json {
         for line in incidents::lines() {
             say!("{line}");
         }
-    } else if error.is_some() && !HAS_JSON.load(Ordering::Relaxed) {
-        say_json(json!({ "error": error }));
+    } else if let Some(error) = error
+        && !HAS_JSON.load(Ordering::Relaxed)
+    {
+        say_json(json!({ "error": error.to_string() }));
     }
 }
 
@@ -55,12 +57,15 @@ pub fn note(text: &str) {
 }
 
 /// Fails if a result could not be printed.
-pub fn check() -> Result<(), String> {
-    FIRST_ERROR.get().map_or(Ok(()), |error| Err(format!("cannot print: {error}")))
+pub fn check() -> Result<(), BenchError> {
+    match FIRST_ERROR.get() {
+        Some(error) => Err(failed("cannot print")(error)),
+        None => Ok(()),
+    }
 }
 
 /// Finds a bad path before the run instead of after it. An existing file keeps its content.
-pub fn prepare_file(path: Option<&Path>) -> Result<(), String> {
+pub fn prepare_file(path: Option<&Path>) -> Result<(), BenchError> {
     let Some(path) = path else { return Ok(()) };
     let tried = match OpenOptions::new().create_new(true).write(true).open(path) {
         // A run that is interrupted leaves no empty file.
@@ -71,6 +76,6 @@ pub fn prepare_file(path: Option<&Path>) -> Result<(), String> {
 }
 
 /// Writes a file, if the user asked for it.
-pub fn write_file(path: Option<&Path>, text: impl FnOnce() -> String) -> Result<(), String> {
+pub fn write_file(path: Option<&Path>, text: impl FnOnce() -> String) -> Result<(), BenchError> {
     path.map_or(Ok(()), |path| fs::write(path, text()).map_err(failed(&path.display().to_string())))
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use crate::failure::BenchError;
+
 /// Every image is compared. All of these must be 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryAudit {
@@ -25,8 +27,8 @@ impl DeliveryAudit {
         *self == DeliveryAudit::default()
     }
 
-    pub fn check(&self) -> Result<(), String> {
-        if self.is_good() { Ok(()) } else { Err(self.to_string()) }
+    pub fn check(&self) -> Result<(), BenchError> {
+        if self.is_good() { Ok(()) } else { Err(BenchError::Check(self.to_string())) }
     }
 
     /// For a table.

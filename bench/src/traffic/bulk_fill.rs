@@ -9,7 +9,7 @@ use heliograph::{Image, MemorySource, Options, Sender};
 use proto::description::{Description, Details, DetailsError};
 
 use super::sending::keep_in_flight;
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
 use crate::report::progress::ProgressGuard;
@@ -27,28 +27,28 @@ pub struct BulkFill {
 
 impl BulkFill {
     /// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
-    pub fn send(self, options: &Options, names: &[String], all: u64) -> Result<(f64, f64), String> {
+    pub fn send(self, options: &Options, names: &[String], all: u64) -> Result<(f64, f64), BenchError> {
         let count = Arc::new(AtomicU64::new(0));
         let _progress = ProgressGuard::new("accepted", all, &count);
         let started = Instant::now();
         let senders = self.senders.max(1);
-        let work = |number: u64| -> Result<Histogram<u64>, String> {
+        let work = |number: u64| -> Result<Histogram<u64>, BenchError> {
             let images = all / senders + u64::from(number < all % senders);
             let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(failed("sending"))?;
-            let submit = |image: u64| -> Result<_, String> {
+            let submit = |image: u64| -> Result<_, BenchError> {
                 // Equal checksums would pack better than real ones.
                 let mut bytes = vec![number as u8; self.size.max(1)];
                 for (byte, other) in bytes.iter_mut().zip(image.to_le_bytes()) {
                     *byte ^= other;
                 }
-                let description = description_of(number, image, self.has_details).map_err(text)?;
+                let description = description_of(number, image, self.has_details).map_err(BenchError::from_cause)?;
                 let name = &names[((number + image) % names.len() as u64) as usize];
                 let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);
-                Ok((sender.start(sent).map_err(text)?, Instant::now()))
+                Ok((sender.start(sent).map_err(BenchError::from_cause)?, Instant::now()))
             };
             let mut waits = histogram();
             keep_in_flight(self.window, (0..images).map(submit), |(pending, began)| {
-                pending.wait().map_err(text)?;
+                pending.wait().map_err(BenchError::from_cause)?;
                 record(&mut waits, began.elapsed());
                 count.fetch_add(1, Ordering::Relaxed);
                 Ok(())

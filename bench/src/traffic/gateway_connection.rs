@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::TIMEOUT;
 
 /// A keep-alive HTTP connection to a gateway, without pipelining.
@@ -14,7 +14,7 @@ pub struct GatewayConnection {
 }
 
 impl GatewayConnection {
-    pub fn open(address: SocketAddr, token: Option<&str>) -> Result<GatewayConnection, String> {
+    pub fn open(address: SocketAddr, token: Option<&str>) -> Result<GatewayConnection, BenchError> {
         let stream = TcpStream::connect(address).map_err(failed("connect"))?;
         stream.set_nodelay(true).and_then(|()| stream.set_read_timeout(Some(TIMEOUT))).map_err(failed("connect"))?;
         let bearer = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
@@ -26,24 +26,24 @@ impl GatewayConnection {
     }
 
     /// The body of the answer, unless that is an error. `request` is the method and the path.
-    pub fn request(&mut self, request: &str, body: &[u8]) -> Result<&[u8], String> {
+    pub fn request(&mut self, request: &str, body: &[u8]) -> Result<&[u8], BenchError> {
         self.begin(&format!("{request} HTTP/1.1"), body)?;
         Ok(&self.body)
     }
 
     /// The same with an idempotency key.
-    pub fn request_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), String> {
+    pub fn request_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), BenchError> {
         self.begin(&format!("{request} HTTP/1.1\r\nIdempotency-Key: {key}"), body)
     }
 
     /// The lines of an answer without an end. HTTP/1.0 has no chunks.
-    pub fn listen(mut self, request: &str) -> Result<impl Iterator<Item = String> + use<>, String> {
+    pub fn listen(mut self, request: &str) -> Result<impl Iterator<Item = String> + use<>, BenchError> {
         self.begin(&format!("{request} HTTP/1.0"), b"")?;
         Ok(self.stream.lines().map_while(Result::ok))
     }
 
     /// Sends a request, and reads as much of the answer as its head announces.
-    fn begin(&mut self, first_line: &str, body: &[u8]) -> Result<(), String> {
+    fn begin(&mut self, first_line: &str, body: &[u8]) -> Result<(), BenchError> {
         let head = format!("{first_line}\r\n{}Content-Length: {}\r\n\r\n", self.headers, body.len());
         let stream = self.stream.get_mut();
         stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body)).map_err(failed("send"))?;
@@ -63,6 +63,10 @@ impl GatewayConnection {
         if status.contains(" 200 ") || status.contains(" 201 ") {
             return Ok(());
         }
-        Err(format!("{first_line}: {} {}", status.trim(), String::from_utf8_lossy(&self.body)))
+        Err(BenchError::Http {
+            request: first_line.to_owned(),
+            status_line: status.trim().to_owned(),
+            body: String::from_utf8_lossy(&self.body).into_owned(),
+        })
     }
 }

@@ -7,17 +7,17 @@ use std::process::Command;
 use tempfile::NamedTempFile;
 
 use super::sending::SendTotals;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 
 /// Why this program cannot send, if it cannot.
-pub fn check(python: &Path) -> Result<(), String> {
+pub fn check(python: &Path) -> Result<(), BenchError> {
     if command(python, "import heliograph").output().is_ok_and(|output| output.status.success()) {
         return Ok(());
     }
-    Err(format!(
+    Err(BenchError::Check(format!(
         "{} cannot import heliograph: pip install ./net/python, or name another with --python",
         python.display()
-    ))
+    )))
 }
 
 pub fn command(python: &Path, script: &str) -> Command {
@@ -27,14 +27,15 @@ pub fn command(python: &Path, script: &str) -> Command {
 }
 
 /// Hands an image to a script.
-pub fn file_with(image: &[u8]) -> Result<NamedTempFile, String> {
+pub fn file_with(image: &[u8]) -> Result<NamedTempFile, BenchError> {
     let mut file = NamedTempFile::new().map_err(failed("a file for the image"))?;
     file.write_all(image).map(|()| file).map_err(failed("a file for the image"))
 }
 
 /// Runs a script that sends, and then prints the counts and the seconds.
-pub fn send(command: &mut Command) -> Result<SendTotals, String> {
+pub fn send(command: &mut Command) -> Result<SendTotals, BenchError> {
     let output = command.output().map_err(failed("start Python"))?;
-    let said = |_| format!("Python ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    let said =
+        |_| BenchError::Python { status: output.status, stderr: String::from_utf8_lossy(&output.stderr).into_owned() };
     serde_json::from_slice(&output.stdout).map(|(counts, seconds)| SendTotals { counts, seconds }).map_err(said)
 }

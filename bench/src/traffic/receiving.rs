@@ -7,7 +7,7 @@ use heliograph::{Inbox, Options, Worker};
 
 use super::audit::{ArrivalTally, DeliveryAudit};
 use super::sending::SendTotals;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{RECEIVER, TIMEOUT};
 use crate::parallel;
 
@@ -18,7 +18,7 @@ pub struct InboxReader {
 }
 
 impl InboxReader {
-    pub fn open(options: &Options, name: &str) -> Result<InboxReader, String> {
+    pub fn open(options: &Options, name: &str) -> Result<InboxReader, BenchError> {
         Ok(InboxReader { inbox: Inbox::open(options.clone(), name).map_err(failed(name))?, name: name.to_owned() })
     }
 
@@ -26,8 +26,8 @@ impl InboxReader {
     pub fn next<T>(
         &mut self,
         timeout: Duration,
-        on_image: impl FnOnce(&str, &[u8]) -> Result<T, String>,
-    ) -> Result<Option<T>, String> {
+        on_image: impl FnOnce(&str, &[u8]) -> Result<T, BenchError>,
+    ) -> Result<Option<T>, BenchError> {
         let Some(delivery) = self.inbox.receive(timeout).map_err(failed(&self.name))? else { return Ok(None) };
         let found = on_image(&delivery.head.name, &delivery.bytes)?;
         self.inbox.acknowledge(delivery.head.seq).map(|()| Some(found)).map_err(failed(&self.name))
@@ -39,11 +39,11 @@ impl InboxReader {
         count: u64,
         timeout: Duration,
         mut is_right: impl FnMut(u64, &str, &[u8]) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), BenchError> {
         (0..count).try_for_each(|number| match self.next(timeout, |name, bytes| Ok(is_right(number, name, bytes)))? {
             Some(true) => Ok(()),
-            Some(false) => Err(format!("a wrong or repeated image came after {number} others")),
-            None => Err(format!("image {number} did not come")),
+            Some(false) => Err(BenchError::Check(format!("a wrong or repeated image came after {number} others"))),
+            None => Err(BenchError::Check(format!("image {number} did not come"))),
         })
     }
 
@@ -52,8 +52,8 @@ impl InboxReader {
         mut self,
         look: Duration,
         is_over: &AtomicBool,
-        mut on_image: impl FnMut(&str, &[u8]) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut on_image: impl FnMut(&str, &[u8]) -> Result<(), BenchError>,
+    ) -> Result<(), BenchError> {
         loop {
             let is_last = self.next(look, &mut on_image)?.is_none() && is_over.load(Ordering::Acquire);
             if is_last && self.inbox.is_caught_up(TIMEOUT).map_err(failed(&self.name))? {
@@ -63,9 +63,9 @@ impl InboxReader {
     }
 
     /// Waits until the cluster has confirmed the acknowledgements.
-    pub fn close(mut self) -> Result<(), String> {
+    pub fn close(mut self) -> Result<(), BenchError> {
         let is_flushed = self.inbox.flush(TIMEOUT).map_err(failed(&self.name))?;
-        if is_flushed { Ok(()) } else { Err("acknowledgements are not confirmed".to_owned()) }
+        if is_flushed { Ok(()) } else { Err(BenchError::Check("acknowledgements are not confirmed".to_owned())) }
     }
 }
 
@@ -77,7 +77,7 @@ pub fn take_until(
     look: Duration,
     is_over: &AtomicBool,
     note: impl Fn(&str, &[u8]),
-) -> Result<(), String> {
+) -> Result<(), BenchError> {
     let Some(name) = worker else {
         let mut receiver = InboxReader::open(options, inbox)?;
         while !is_over.load(Ordering::Acquire) {
@@ -103,8 +103,8 @@ pub fn take_until(
 pub fn beside_receiver(
     options: &Options,
     image: &[u8],
-    send: impl FnOnce() -> Result<SendTotals, String>,
-) -> Result<(SendTotals, DeliveryAudit), String> {
+    send: impl FnOnce() -> Result<SendTotals, BenchError>,
+) -> Result<(SendTotals, DeliveryAudit), BenchError> {
     let mut tally = ArrivalTally::default();
     let note = |name: &str, bytes: &[u8]| {
         tally.note(name, bytes == image);

@@ -1,7 +1,7 @@
 //! Sends images as fast as they are accepted.
 
 use std::collections::VecDeque;
-use std::fmt::Display;
+use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use heliograph::{Image, MemorySource, Sender};
 
 use super::gateway_connection::GatewayConnection;
 use super::stream::StreamPlan;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::RECEIVER;
 use crate::parallel;
 
@@ -50,7 +50,13 @@ impl Workload {
     }
 
     /// Sends the images `NUMBER.0`, `NUMBER.1` and so on while `goes_on` accepts their count, and returns that count.
-    pub fn send(&self, sender: &Sender, number: usize, to: &str, goes_on: impl Fn(u64) -> bool) -> Result<u64, String> {
+    pub fn send(
+        &self,
+        sender: &Sender,
+        number: usize,
+        to: &str,
+        goes_on: impl Fn(u64) -> bool,
+    ) -> Result<u64, BenchError> {
         let receivers = [to.to_owned()];
         let submit = |count| {
             sender.start(
@@ -66,22 +72,24 @@ impl Workload {
 }
 
 /// Takes the next of `submissions` whenever fewer than `in_flight` are under way. Returns how many were accepted.
-pub fn keep_in_flight<P, E: Display>(
+pub fn keep_in_flight<P, E: Error + Send + Sync + 'static>(
     in_flight: usize,
     submissions: impl Iterator<Item = Result<P, E>>,
     mut wait: impl FnMut(P) -> Result<(), E>,
-) -> Result<u64, String> {
+) -> Result<u64, BenchError> {
     let mut flying = VecDeque::new();
     let mut count = 0;
     for submitted in submissions {
         flying.push_back(submitted.map_err(failed("sending"))?);
         count += 1;
-        flying
-            .drain(..(flying.len() + 1).saturating_sub(in_flight))
-            .try_for_each(&mut wait)
-            .map_err(failed("sending"))?;
+        for oldest in flying.drain(..(flying.len() + 1).saturating_sub(in_flight)) {
+            wait(oldest).map_err(failed("sending"))?;
+        }
     }
-    flying.into_iter().try_for_each(wait).map(|()| count).map_err(failed("sending"))
+    for pending in flying {
+        wait(pending).map_err(failed("sending"))?;
+    }
+    Ok(count)
 }
 
 /// Each sender has a name, perhaps a token, and a thread.
@@ -90,7 +98,7 @@ pub fn post_to(
     senders: Vec<(String, Option<&str>)>,
     image: &[u8],
     duration: Duration,
-) -> Result<SendTotals, String> {
+) -> Result<SendTotals, BenchError> {
     let lines: Vec<GatewayConnection> =
         senders.iter().map(|(_, token)| GatewayConnection::open(address, *token)).collect::<Result<_, _>>()?;
     let start = Instant::now();

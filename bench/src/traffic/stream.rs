@@ -19,7 +19,7 @@ use proto::checksum::crc64;
 use seal::Keys;
 
 use super::audit::{ArrivalTally, DeliveryAudit};
-use crate::failure::text;
+use crate::failure::BenchError;
 use crate::parallel;
 use crate::report::numbers::{histogram, record};
 
@@ -42,7 +42,7 @@ pub fn noise(count: u64, bytes: usize) -> Contents {
 /// What is sent.
 #[derive(Clone)]
 pub struct StreamPlan {
-    /// The pictures, in turn.
+    /// The bytes of the images, which are used in rotation.
     pub contents: Contents,
     /// Sessions that send at the same time.
     pub senders: usize,
@@ -58,7 +58,7 @@ pub struct StreamPlan {
     pub keys: Option<Arc<Keys>>,
     /// The receivers are in another cluster.
     pub remote: Option<RemoteCluster>,
-    /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take room
+    /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take space
     /// from the history of a cluster's users.
     pub backlog_max: Option<usize>,
 }
@@ -172,24 +172,24 @@ struct ReceiverResult {
 }
 
 /// Sends and receives until the plan is over and everything accepted was received.
-pub fn run(options: &Options, plan: &StreamPlan) -> Result<StreamOutcome, String> {
+pub fn run(options: &Options, plan: &StreamPlan) -> Result<StreamOutcome, BenchError> {
     run_timing(options, plan, Duration::ZERO)
 }
 
 /// Images a second. Fails if the audit does.
-pub fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, String> {
+pub fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, BenchError> {
     let outcome = run(options, plan)?;
     outcome.audit.check()?;
-    outcome.rate().ok_or_else(|| outcome.audit.to_string())
+    outcome.rate().ok_or_else(|| BenchError::Check(outcome.audit.to_string()))
 }
 
 /// Runs a quarter of the plan. Files, connections and caches are ready after this.
-pub fn warm_up(options: &Options, plan: &StreamPlan) -> Result<DeliveryAudit, String> {
+pub fn warm_up(options: &Options, plan: &StreamPlan) -> Result<DeliveryAudit, BenchError> {
     Ok(run(options, &StreamPlan { duration: plan.duration / 4, ..plan.clone() })?.audit)
 }
 
 /// The same as `run`, but latencies count only for images that are due from `timed` on. The audit covers all.
-pub fn run_timing(options: &Options, plan: &StreamPlan, timed: Duration) -> Result<StreamOutcome, String> {
+pub fn run_timing(options: &Options, plan: &StreamPlan, timed: Duration) -> Result<StreamOutcome, BenchError> {
     let address = |_, name: &str, to: &str| {
         let to = plan.remote.as_ref().map_or_else(|| to.to_owned(), |remote| format!("{to}@{}", remote.link));
         (Description::named(name), to)
@@ -206,7 +206,7 @@ pub fn run_addressed(
     plan: &StreamPlan,
     timed: Duration,
     address: Addressing<'_>,
-) -> Result<StreamOutcome, String> {
+) -> Result<StreamOutcome, BenchError> {
     let stream = StreamState { options, plan, address, backlog: BacklogLimit::new(plan), begin: Instant::now(), timed };
     let receive = |is_over: &AtomicBool| parallel::map(&plan.receivers, |name| stream.receive(name, is_over));
     let (received, sent) = parallel::beside(receive, || parallel::map(0..plan.senders, |number| stream.send(number)))?;
@@ -240,9 +240,10 @@ fn judge(sent: Vec<SenderResult>, received: &[ReceiverResult]) -> StreamOutcome 
 }
 
 impl StreamState<'_> {
-    fn send(&self, number: usize) -> Result<SenderResult, String> {
+    fn send(&self, number: usize) -> Result<SenderResult, BenchError> {
         let plan = self.plan;
-        let sender = Sender::connect(self.options.clone(), &format!("bench-{number}")).map_err(text)?;
+        let sender =
+            Sender::connect(self.options.clone(), &format!("bench-{number}")).map_err(BenchError::from_cause)?;
         let mut submissions = (0u64..).map_while(|turn| Some((turn, self.wait_until_due(turn)?))).map(|(turn, due)| {
             let content = (turn as usize + number) % plan.contents.len();
             let receiver = (turn as usize + number) % plan.receivers.len();
@@ -250,11 +251,13 @@ impl StreamState<'_> {
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
             let (description, to) = (self.address)(turn, &name, &plan.receivers[receiver]);
             let pending = sender.start(Image::new(source).description(description.clone()).to([to]));
-            pending.map(|pending| (turn, receiver, due, pending)).map_err(text)
+            pending.map(|pending| (turn, receiver, due, pending)).map_err(BenchError::from_cause)
         });
         let mut sent = SenderResult { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
         if plan.in_flight <= 1 {
-            submissions.try_for_each(|flying| flying.map(|flying| self.settle(flying, &mut sent)))?;
+            for flying in submissions {
+                self.settle(flying?, &mut sent);
+            }
             return Ok(sent);
         }
         thread::scope(|scope| {
@@ -266,7 +269,7 @@ impl StreamState<'_> {
                     self.settle(flying, &mut sent);
                 }
             });
-            submissions.try_for_each(|flying| teller.send(flying?).map_err(text))
+            submissions.try_for_each(|flying| teller.send(flying?).map_err(BenchError::from_cause))
         })?;
         Ok(sent)
     }
@@ -304,10 +307,10 @@ impl StreamState<'_> {
         at
     }
 
-    fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<ReceiverResult, String> {
+    fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<ReceiverResult, BenchError> {
         let plan = self.plan;
         let options = plan.remote.as_ref().map_or(self.options, |remote| &remote.options);
-        let mut inbox = Inbox::open(options.clone(), name).map_err(text)?;
+        let mut inbox = Inbox::open(options.clone(), name).map_err(BenchError::from_cause)?;
         let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
         let mut received =
             ReceiverResult { latencies: histogram(), tally: ArrivalTally::default(), last: Duration::ZERO };
@@ -315,7 +318,7 @@ impl StreamState<'_> {
         // Hundreds of receivers that look ten times a second would be a load of their own.
         let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
         loop {
-            let Some(delivery) = inbox.receive(look).map_err(text)? else {
+            let Some(delivery) = inbox.receive(look).map_err(BenchError::from_cause)? else {
                 if is_over.load(Ordering::Acquire) {
                     let since = *over_since.get_or_insert_with(Instant::now);
                     // From another cluster, images may still come.
@@ -330,7 +333,7 @@ impl StreamState<'_> {
             over_since = None;
             self.backlog.remove();
             let delivery = match &plan.keys {
-                Some(keys) => delivery.open(keys).map_err(text)?,
+                Some(keys) => delivery.open(keys).map_err(BenchError::from_cause)?,
                 None => delivery,
             };
             let parts: Vec<u64> = delivery.head.name.split('.').filter_map(|part| part.parse().ok()).collect();
@@ -339,9 +342,9 @@ impl StreamState<'_> {
                 let is_right = checksums.get(content as usize) == Some(&crc64(&delivery.bytes));
                 received.tally.note_number(sender as usize, turn, is_right);
             }
-            inbox.acknowledge(delivery.head.seq).map_err(text)?;
+            inbox.acknowledge(delivery.head.seq).map_err(BenchError::from_cause)?;
         }
-        inbox.flush(Duration::from_secs(10)).map_err(text)?;
+        inbox.flush(Duration::from_secs(10)).map_err(BenchError::from_cause)?;
         Ok(received)
     }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::images::IMAGE_BYTES_MAX;
 use super::volumes;
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Gateways, TIMEOUT, Testbed, TestbedLayout};
 use crate::measure::load;
 
@@ -43,7 +43,7 @@ pub struct ClusterSample {
 }
 
 impl AgeingCluster {
-    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<AgeingCluster, String> {
+    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<AgeingCluster, BenchError> {
         let dir = std::path::absolute(dir).map_err(failed("--dir"))?;
         let folder = tempfile::Builder::new().prefix("helio-ageing-").tempdir_in(&dir).map_err(failed("--dir"))?;
         let mut layout = TestbedLayout::new(&dir, SHAPE.cores)?.run_by(Some(program))?;
@@ -72,7 +72,7 @@ impl AgeingCluster {
     }
 
     /// Kills a node, and starts it again. If it `is_lost`, it rejoins with empty drives.
-    pub fn restart(&mut self, number: u64, is_lost: bool) -> Result<(), String> {
+    pub fn restart(&mut self, number: u64, is_lost: bool) -> Result<(), BenchError> {
         self.ended_written += load::figure(self.testbed.cluster.process(number).id(), "io", "write_bytes:");
         self.testbed.kill(number)?;
         if is_lost {
@@ -81,10 +81,10 @@ impl AgeingCluster {
         self.testbed.start_node(number, if is_lost { &["--rejoin"] } else { &[] })
     }
 
-    pub fn wait_healthy(&mut self) -> Result<(), String> {
+    pub fn wait_healthy(&mut self) -> Result<(), BenchError> {
         let Testbed { cluster, options, .. } = &mut self.testbed;
         let look = |_: &mut Cluster| ClusterSample::take(options).issue.map_or(Ok(()), |text| Err(Problem(text)));
-        cluster.wait_for("the cluster is healthy", 5 * TIMEOUT, look).map_err(text)
+        cluster.wait_for("the cluster is healthy", 5 * TIMEOUT, look).map_err(BenchError::from_cause)
     }
 
     /// What all nodes have written to devices so far.

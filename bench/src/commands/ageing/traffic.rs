@@ -13,7 +13,7 @@ use proto::refusal::Refusal;
 
 use super::images::ImageGenerator;
 use super::store::ClusterSample;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::TIMEOUT;
 use crate::report::numbers::{histogram, record};
 use crate::traffic::gateway_connection::GatewayConnection;
@@ -31,7 +31,7 @@ pub struct AgeingTraffic {
     pub is_over: AtomicBool,
     next: AtomicU64,
     open: Mutex<(BTreeSet<u64>, u64)>, // images that were begun and are not received, and their bytes
-    alone: RwLock<()>,                 // a refused image is repeated while no other one takes the room
+    alone: RwLock<()>,                 // a refused image is repeated while no other one takes the space
     counts: Mutex<AcceptedCounts>,
 }
 
@@ -41,27 +41,27 @@ pub struct AcceptedCounts {
     pub images: u64,
     pub bytes: u64,
     pub latencies: Histogram<u64>,
-    /// For lack of room.
+    /// For lack of space.
     pub refused: u64,
-    /// Once more, although the status showed room.
+    /// Once more, although the status showed free space.
     pub refused_with_space: u64,
 }
 
-/// Sends an image of that number to an inbox. The inner error says that there is no room for it.
-type SendImage<'a> = dyn FnMut(u64, &str) -> Result<Result<(), String>, String> + 'a;
+/// Sends an image of that number to an inbox. The inner error says that there is no space for it.
+type SendImage<'a> = dyn FnMut(u64, &str) -> Result<Result<(), String>, BenchError> + 'a;
 
 impl AgeingTraffic {
     pub fn new(options: Options, turnover_bytes: u64) -> AgeingTraffic {
         let counts = AcceptedCounts { images: 0, bytes: 0, latencies: histogram(), refused: 0, refused_with_space: 0 };
-        let (is_over, next, open, alone) = Default::default();
+
         AgeingTraffic {
             options,
             images: ImageGenerator::new(),
             turnover_bytes,
-            is_over,
-            next,
-            open,
-            alone,
+            is_over: AtomicBool::default(),
+            next: AtomicU64::default(),
+            open: Mutex::default(),
+            alone: RwLock::default(),
             counts: counts.into(),
         }
     }
@@ -70,7 +70,7 @@ impl AgeingTraffic {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn send_natively(&self) -> Result<(), String> {
+    pub fn send_natively(&self) -> Result<(), BenchError> {
         let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("connect"))?;
         self.send_all(&mut |number, to| {
             let source = Arc::new(MemorySource(Arc::new(self.images.get(number).to_vec())));
@@ -80,13 +80,13 @@ impl AgeingTraffic {
             {
                 Ok(_) => Ok(Ok(())),
                 Err(SendError::Refused { refusal: Refusal::NoSpace, text, .. }) => Ok(Err(text)),
-                Err(error) => Err(format!("image {number}: {error}")),
+                Err(error) => Err(failed(&format!("image {number}"))(error)),
             }
         })
     }
 
     /// Begins at the gateway `at`, and goes on at the next one after an error.
-    pub fn send_by_http(&self, gateways: &[SocketAddr], mut at: usize, token: &str) -> Result<(), String> {
+    pub fn send_by_http(&self, gateways: &[SocketAddr], mut at: usize, token: &str) -> Result<(), BenchError> {
         let mut kept = None;
         self.send_all(&mut |number, to| {
             let deadline = Instant::now() + TIMEOUT;
@@ -101,9 +101,8 @@ impl AgeingTraffic {
                         kept = Some(connection);
                         return Ok(Ok(()));
                     }
-                    // A gateway without room has no status of its own.
-                    Err(text) if text.contains("HTTP/1.1 507") || text.contains("has no room") => return Ok(Err(text)),
-                    Err(text) if Instant::now() >= deadline => return Err(text),
+                    Err(error) if error.is_no_space() => return Ok(Err(error.to_string())),
+                    Err(error) if Instant::now() >= deadline => return Err(error),
                     Err(_) => at += 1,
                 }
                 sleep(RETRY_PAUSE);
@@ -111,7 +110,7 @@ impl AgeingTraffic {
         })
     }
 
-    fn send_all(&self, send: &mut SendImage<'_>) -> Result<(), String> {
+    fn send_all(&self, send: &mut SendImage<'_>) -> Result<(), BenchError> {
         let mut accepted_at = Instant::now();
         while !self.is_over.load(Ordering::Relaxed) {
             // Waiting images come on top of the retained ones.
@@ -129,7 +128,7 @@ impl AgeingTraffic {
                 self.open().0.remove(&number);
                 self.open().1 -= bytes;
                 if accepted_at.elapsed() > TIMEOUT {
-                    return Err("all images are refused, although the store is not full".to_owned());
+                    return Err(BenchError::Check("all images are refused, although the store is not full".to_owned()));
                 }
                 sleep(RETRY_PAUSE);
                 continue;
@@ -144,7 +143,7 @@ impl AgeingTraffic {
     }
 
     /// Returns whether it was accepted.
-    fn send_one(&self, send: &mut SendImage<'_>, number: u64, to: &str) -> Result<bool, String> {
+    fn send_one(&self, send: &mut SendImage<'_>, number: u64, to: &str) -> Result<bool, BenchError> {
         let beside_others = self.alone.read();
         if send(number, to)?.is_ok() {
             return Ok(true);
@@ -157,7 +156,7 @@ impl AgeingTraffic {
             return Ok(false);
         }
         let Err(text) = send(number, to)? else { return Ok(true) };
-        // New copies may have taken the room meanwhile.
+        // New copies may have taken the space meanwhile.
         if shows_space() {
             crate::report::output::note(&format!("refused although the status shows room: {text}"));
             self.counts().refused_with_space += 1;
@@ -166,11 +165,11 @@ impl AgeingTraffic {
     }
 
     /// Returns once `is_sent` is set, and the inbox is empty.
-    pub fn receive(&self, name: &str, is_sent: &AtomicBool) -> Result<(), String> {
+    pub fn receive(&self, name: &str, is_sent: &AtomicBool) -> Result<(), BenchError> {
         InboxReader::open(&self.options, name)?.drain(RETRY_PAUSE, is_sent, |name, bytes| {
             let number = name.parse().map_err(failed("the name of an image"))?;
             if bytes != self.images.get(number) || !self.open().0.remove(&number) {
-                return Err(format!("image {number} has other bytes, or came twice"));
+                return Err(BenchError::Check(format!("image {number} has other bytes, or came twice")));
             }
             self.open().1 -= bytes.len() as u64;
             Ok(())
@@ -178,9 +177,9 @@ impl AgeingTraffic {
     }
 
     /// Checks that all images have arrived. Reads those that are retained once more, and returns their number.
-    pub fn audit(&self) -> Result<usize, String> {
+    pub fn audit(&self) -> Result<usize, BenchError> {
         if let Some(number) = self.open().0.first() {
-            return Err(format!("image {number} is lost"));
+            return Err(BenchError::Check(format!("image {number} is lost")));
         }
         let mut client = Client::new(self.options.clone()).map_err(failed("client"))?;
         let mut retained = 0;

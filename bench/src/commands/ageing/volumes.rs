@@ -6,19 +6,19 @@ use std::path::Path;
 use cluster::drive::Mounted;
 use cluster::network::run;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::namespace;
 
-pub fn enter_namespace(in_memory: bool) -> Result<(), String> {
+pub fn enter_namespace(in_memory: bool) -> Result<(), BenchError> {
     let (flags, remedy): (&[&str], _) = match in_memory {
         true => (&namespace::AS_USER, "allow user namespaces, or run as root without --in-memory"),
         false => (&[], "run it as root, or with --in-memory"),
     };
-    namespace::enter_mounts(flags).map_err(|problem| format!("{problem}: {remedy}"))
+    namespace::enter_mounts(flags).map_err(|problem| BenchError::Check(format!("{problem}: {remedy}")))
 }
 
 /// A tmpfs, or an ext4 in a file beside `point`. That file loses its name, so that no way of ending leaves it behind.
-pub fn mount(point: &Path, bytes: u64, in_memory: bool) -> Result<Mounted, String> {
+pub fn mount(point: &Path, bytes: u64, in_memory: bool) -> Result<Mounted, BenchError> {
     fs::create_dir(point).map_err(failed("--dir"))?;
     let target = point.to_string_lossy();
     if in_memory {

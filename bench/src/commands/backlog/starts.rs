@@ -11,13 +11,13 @@ use proto::client::NodeStatus;
 use proto::limits::SECTOR_BYTES;
 use rustix::fs::{Advice, fadvise};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::report::numbers::{print_table, shown};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Kills all nodes, and starts them one after the other.
-pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
+pub fn measure(cluster: &mut Cluster) -> Result<(), BenchError> {
     cluster.kill_together(&cluster.numbers()).map_err(failed("killing"))?;
     let mut rows = Vec::new();
     for number in cluster.numbers() {
@@ -28,7 +28,10 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
         let seconds_until = |holds: &dyn Fn(&NodeStatus) -> bool| {
             while !cluster.status(number).is_ok_and(|status| holds(&status)) {
                 if began.elapsed() > TIMEOUT {
-                    return Err(format!("node {number} does not start: {}", cluster.log_tail(number, 3)));
+                    return Err(BenchError::Check(format!(
+                        "node {number} does not start: {}",
+                        cluster.log_tail(number, 3)
+                    )));
                 }
                 std::thread::sleep(Duration::from_millis(10));
             }

@@ -112,7 +112,9 @@ fn serve(log: BaselineLog, mut source: TcpStream, mut followers: Vec<BaselineFol
         let mut records = vec![0; ROUND_BYTES_MAX];
         let mut durable_bytes = 0;
         while let bytes @ 1.. = source.read(&mut records)? {
-            followers.iter_mut().try_for_each(|follower| follower.stream.write_all(&records[..bytes]))?;
+            for follower in followers.iter_mut() {
+                follower.stream.write_all(&records[..bytes])?;
+            }
             begin.send(()).map_err(io::Error::other)?;
             segment.write_only(bytes)?;
             finished.recv().map_err(io::Error::other)??;

@@ -12,6 +12,7 @@ use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{NodeId, RequestId};
 
 use super::generator::{CommitReply, CommitService};
+use crate::failure::BenchError;
 
 pub struct ProbeClient {
     /// Who answers.
@@ -24,14 +25,14 @@ pub struct ProbeClient {
 }
 
 impl ProbeClient {
-    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, String> {
+    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, BenchError> {
         let timeout = CONNECT_MAX;
         match Connection::open(address, options.key.as_ref(), CoreSelector::Any, options.cluster, timeout) {
             Ok((connection, welcome)) => {
                 Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })
             }
             Err(ConnectFailure::Unreachable { text } | ConnectFailure::Refused { text, .. }) => {
-                Err(format!("{address}: {text}"))
+                Err(BenchError::Check(format!("{address}: {text}")))
             }
         }
     }

@@ -11,15 +11,15 @@ use crate::report::chart::{Axis, ChartLine, LineStyle};
 use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{page, shape};
 
-/// Bars are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
+/// Goals are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
 /// the physical costs.
 const GOAL_FACTOR: f64 = 2.0;
-/// Bar: commits per second with `GOAL_RATE_IN_FLIGHT` requests in flight.
+/// Goal: commits per second with `GOAL_RATE_IN_FLIGHT` requests in flight.
 const GOAL_RATE: f64 = 20_000.0;
 const GOAL_RATE_IN_FLIGHT: usize = 64;
-/// Bar: p99 may be this many times p50.
+/// Goal: p99 may be this many times p50.
 const GOAL_P99_FACTOR: f64 = 3.0;
-/// Bar: with 1 request in flight, p99.9 may be this many times that of the baseline.
+/// Goal: with 1 request in flight, p99.9 may be this many times that of the baseline.
 const GOAL_TAIL_FACTOR: f64 = 2.0;
 
 const HEAD: [&str; 12] =
@@ -230,7 +230,7 @@ impl CommitReport {
         let steps = || self.steps.iter().filter(|step| step.plan.rate.is_none());
         let mut bars = Vec::new();
         if let Some(step) = steps().find(|step| step.plan.in_flight == 1) {
-            // A disturbance makes a cost larger, and that would make the bar easier.
+            // A disturbance makes a cost larger, and that would make the goal easier.
             let [before, after] = self.costs;
             let flush = before.flush.min(after.flush);
             let trip = before.round_trip.min(after.round_trip);

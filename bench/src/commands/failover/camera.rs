@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::failure::BenchError;
 use crate::harness::testbed::{RECEIVER, Testbed};
 use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
@@ -17,7 +18,7 @@ pub fn freeze(
     python: &Path,
     key: Option<&Path>,
     image: &[u8],
-) -> Result<(Duration, DeliveryAudit), String> {
+) -> Result<(Duration, DeliveryAudit), BenchError> {
     let first = round % testbed.gateways.len();
     let victim = first as u64 + 1;
     let file = python::file_with(image)?;

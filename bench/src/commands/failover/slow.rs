@@ -15,7 +15,7 @@ use hdrhistogram::Histogram;
 use heliograph::Options;
 use serde_json::json;
 
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::namespace;
 use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::parallel;
@@ -83,7 +83,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &SlowArguments) -> Result<(), String> {
+pub fn run(arguments: &SlowArguments) -> Result<(), BenchError> {
     if arguments.slow.contains(&Slowdown::Disk) {
         let needs = "a slow disk needs root and the program `unshare`; without them, use --slow pauses";
         namespace::enter_mounts(&[]).map_err(|_| needs)?;
@@ -100,7 +100,7 @@ pub fn run(arguments: &SlowArguments) -> Result<(), String> {
 }
 
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
-fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result<SlowSeries, String> {
+fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result<SlowSeries, BenchError> {
     progress::stage(format!("a slow {} ({slowdown:?})", if leads { "leader" } else { "follower" }));
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new()
@@ -112,7 +112,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
     let mut volumes = Vec::new();
     if slowdown == Slowdown::Disk {
         for number in 1..=layout.setup.nodes {
-            let (volume, place) = drive(folder.path(), number).map_err(text)?;
+            let (volume, place) = drive(folder.path(), number).map_err(BenchError::from_cause)?;
             volumes.push(volume);
             layout.setup.places.push(place);
         }
@@ -143,8 +143,8 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
     for volume in &volumes {
         volume.drive().delay_flushes(Duration::ZERO);
     }
-    testbed.cluster.kill_together(&testbed.cluster.running()).map_err(text)?;
-    volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
+    testbed.cluster.kill_together(&testbed.cluster.running()).map_err(BenchError::from_cause)?;
+    volumes.into_iter().try_for_each(Volume::unmount).map_err(BenchError::from_cause)?;
     Ok(SlowSeries {
         victim: if leads { "leader" } else { "follower" },
         slowdown: name_of(&slowdown),
@@ -165,15 +165,16 @@ fn drive(folder: &Path, number: u64) -> Result<(Volume, NodeLocation), cluster::
 }
 
 /// Registers one receiver for each node.
-fn register(testbed: &Testbed) -> Result<Vec<String>, String> {
+fn register(testbed: &Testbed) -> Result<Vec<String>, BenchError> {
     let ring = testbed.status(1)?.ring;
     let at = |node: u64| {
         let mut names = (0..1000).map(|number| format!("bench-{number}"));
         let name = names.find(|name| ring.home(name).is_some_and(|home| home.node.0 == node));
-        name.ok_or(format!("node {node} is the home of no receiver"))
+        name.ok_or(BenchError::Check(format!("node {node} is the home of no receiver")))
     };
     let names: Vec<String> = testbed.cluster.numbers().into_iter().map(at).collect::<Result<_, _>>()?;
-    testbed.register(&names).map(|()| names)
+    testbed.register(&names)?;
+    Ok(names)
 }
 
 /// Sends a stream to each receiver, and times it from `timed` on.
@@ -182,7 +183,7 @@ fn flow(
     options: &Options,
     receivers: &[String],
     timed: Duration,
-) -> Result<SlowPhase, String> {
+) -> Result<SlowPhase, BenchError> {
     let contents = stream::noise(8, arguments.size);
     let rate = Some(f64::from(arguments.rate) / receivers.len() as f64);
     let plan =

@@ -12,7 +12,7 @@ use proto::ids::InboxSeq;
 use serde_json::Value;
 
 use super::sending::{TrialResult, fill};
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
@@ -24,7 +24,7 @@ use crate::traffic::sending::Workload;
 const RATE: f64 = 100.0;
 
 /// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
-pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, String> {
+pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchError> {
     let sent = fill(testbed, load)?;
     let mut connection = GatewayConnection::open(testbed.gateways[0], None)?;
     let start = Instant::now();
@@ -46,7 +46,7 @@ pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, String
 
 /// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
 /// Both get the same images, so a pause of the disk or the machine counts for both.
-pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[TrialResult; 2], String> {
+pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[TrialResult; 2], BenchError> {
     let events =
         GatewayConnection::open(testbed.gateways[0], None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
     let inbox = Inbox::open(testbed.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
@@ -103,7 +103,9 @@ fn receive(
         }
     }
     while announced.recv().is_ok() {}
-    received.into_iter().try_for_each(|seq| inbox.acknowledge(seq))?;
+    for seq in received {
+        inbox.acknowledge(seq)?;
+    }
     inbox.flush(TIMEOUT).map(|_| times.turn(count))
 }
 

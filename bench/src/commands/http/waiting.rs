@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{TIMEOUT, Testbed};
 use crate::measure::load;
 use crate::traffic::sending::Workload;
@@ -50,13 +50,14 @@ impl WaitingCost {
 }
 
 /// Why so many cannot wait on this machine.
-pub fn check(clients: u32) -> Result<(), String> {
+pub fn check(clients: u32) -> Result<(), BenchError> {
     let needed = u64::from(clients) * 3 / 2 + 256;
-    cluster::process::allow_files(needed)
-        .map_err(|limit| format!("{clients} waiting clients need {needed} open files, and the limit is {limit}"))
+    cluster::process::allow_files(needed).map_err(|limit| {
+        BenchError::Check(format!("{clients} waiting clients need {needed} open files, and the limit is {limit}"))
+    })
 }
 
-pub fn measure(testbed: &Testbed, load: &Workload, clients: u32) -> Result<WaitingCost, String> {
+pub fn measure(testbed: &Testbed, load: &Workload, clients: u32) -> Result<WaitingCost, BenchError> {
     let (printed, output) = std::io::pipe().map_err(failed("pipe"))?;
     let program = std::env::current_exe().map_err(failed("own executable"))?;
     let gateway = NodeProcess::spawn(
@@ -76,7 +77,7 @@ async fn crowd(
     gateway: &NodeProcess,
     address: SocketAddr,
     clients: u32,
-) -> Result<WaitingCost, String> {
+) -> Result<WaitingCost, BenchError> {
     let connection = SharedConnection::new(testbed.options.clone()).map_err(failed("connect"))?;
     connection.client().configure(POOL, true, Rules::default(), "").await.map_err(failed("register"))?;
     let starts = Arc::new(Semaphore::new(STARTS_MAX as usize));
@@ -92,11 +93,11 @@ async fn crowd(
     drop(starts.acquire_many(STARTS_MAX).await);
     tokio::time::sleep(IDLE.min(2 * load.duration)).await;
     if let Some(early) = waiting.try_join_next() {
-        return Err(format!("a client has stopped waiting: {early:?}"));
+        return Err(BenchError::Check(format!("a client has stopped waiting: {early:?}")));
     }
     let [threads, memory_kib] = ["Threads:", "VmHWM:"].map(|key| load::figure(gateway.id(), "status", key));
     if threads == 0 {
-        return Err("the gateway has ended".to_owned());
+        return Err(BenchError::Check("the gateway has ended".to_owned()));
     }
     let sender = AsyncSender::connect(testbed.options.clone(), "bench").await.map_err(failed("connect"))?;
     // With its fingerprint, the sender need not ask for the public key of each receiver.

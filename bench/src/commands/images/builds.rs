@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::counts::KernelCounters;
 use super::{ImagesArguments, plan, read_images, start};
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
@@ -56,7 +56,7 @@ struct BuildsStep {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
+pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
     arguments.check()?;
     let contents = &read_images(arguments)?;
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
@@ -97,18 +97,20 @@ fn light_plan(heavy: &StreamPlan, receiver: &str) -> StreamPlan {
 }
 
 impl Build {
-    fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, String> {
+    fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, BenchError> {
         let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
         let names = RunNames::fixed(&testbed.options)?;
         let mut client = testbed.client()?;
         let roles = arguments.leader.map_or_else(|| LeaderRole::value_variants().to_vec(), |role| vec![role]);
         let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
         let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
-        receivers.iter().flatten().try_for_each(|name| names.register(name, InboxKind::Ordered))?;
+        for name in receivers.iter().flatten() {
+            names.register(name, InboxKind::Ordered)?;
+        }
         Ok(Build { program, testbed, receivers })
     }
 
-    fn measure(&self, plan: &StreamPlan, light: Option<&StreamPlan>, dir: &Path) -> Result<TrialFigures, String> {
+    fn measure(&self, plan: &StreamPlan, light: Option<&StreamPlan>, dir: &Path) -> Result<TrialFigures, BenchError> {
         self.stream(&StreamPlan { duration: plan.duration / 4, ..plan.clone() })?; // warms up
         let before = KernelCounters::now(&self.testbed.process_ids(), dir);
         let (heavy, light) = thread::scope(|scope| {
@@ -134,7 +136,7 @@ impl Build {
         ])
     }
 
-    fn stream(&self, plan: &StreamPlan) -> Result<StreamOutcome, String> {
+    fn stream(&self, plan: &StreamPlan) -> Result<StreamOutcome, BenchError> {
         let outcome = stream::run(&self.testbed.options, plan)?;
         outcome.audit.check().map(|()| outcome).map_err(failed(&self.program.display().to_string()))
     }

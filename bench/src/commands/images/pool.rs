@@ -9,7 +9,7 @@ use cluster::Shape;
 use heliograph::{Image, MemorySource, Options, Sender};
 use serde_json::json;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::{InboxKind, RunNames};
 use crate::measure::rounds;
 use crate::parallel;
@@ -39,14 +39,14 @@ pub fn compare(
     workers: u16,
     seconds: f64,
     is_json: bool,
-) -> Result<(), String> {
+) -> Result<(), BenchError> {
     let inboxes = [names.name_for("ordered"), names.name_for("pool")];
     names.register(&inboxes[0], InboxKind::Ordered)?;
     names.register(&inboxes[1], InboxKind::Pool)?;
     let time = Duration::from_secs_f64(seconds);
     let rate_and_wait = |name, workers| {
         let turn = PoolTrial { options, contents, name, workers };
-        Ok::<_, String>((turn.run(IN_FLIGHT, time)?.len() as f64 / seconds, median(turn.run(1, time / 4)?)))
+        Ok::<_, BenchError>((turn.run(IN_FLIGHT, time)?.len() as f64 / seconds, median(turn.run(1, time / 4)?)))
     };
     let [rate, ms, pool_rate, pool_ms] = rounds::measure(ROUNDS, |_| {
         let (rate, ms) = rate_and_wait(&inboxes[0], 0)?;
@@ -83,16 +83,21 @@ struct PoolTrial<'a> {
 
 impl PoolTrial<'_> {
     /// Milliseconds from sending to having, for each image that was taken within `time` after a warm-up.
-    fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, String> {
+    fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, BenchError> {
         let (teller, taken) = mpsc::channel();
         let take =
             |is_over: &AtomicBool| parallel::map(0..self.workers.max(1), |number| self.take(number, &teller, is_over));
         // A taker's error explains more than the images that did not come.
         let (_, times) = parallel::beside(take, || Ok(self.send(in_flight, time, &taken)))?;
-        taken.try_recv().map_or(times, |_| Err("an image came twice".to_owned()))
+        taken.try_recv().map_or(times, |_| Err(BenchError::Check("an image came twice".to_owned())))
     }
 
-    fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<TakenArrival>) -> Result<Vec<f64>, String> {
+    fn send(
+        &self,
+        in_flight: usize,
+        time: Duration,
+        taken: &mpsc::Receiver<TakenArrival>,
+    ) -> Result<Vec<f64>, BenchError> {
         let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("sender"))?;
         let receivers = [self.name.to_owned()];
         let from = Instant::now() + time / 4;
@@ -111,7 +116,7 @@ impl PoolTrial<'_> {
             }
             if open == 0 {
                 return match times.is_empty() {
-                    true => Err("no image came in time: raise --seconds".to_owned()),
+                    true => Err(BenchError::Check("no image came in time: raise --seconds".to_owned())),
                     false => Ok(times),
                 };
             }
@@ -128,7 +133,7 @@ impl PoolTrial<'_> {
         }
     }
 
-    fn take(&self, number: u16, teller: &mpsc::Sender<TakenArrival>, is_over: &AtomicBool) -> Result<(), String> {
+    fn take(&self, number: u16, teller: &mpsc::Sender<TakenArrival>, is_over: &AtomicBool) -> Result<(), BenchError> {
         let tell = |name: &str, bytes: &[u8]| {
             let at = Instant::now();
             let is_right = |number: &usize| *self.contents[number % self.contents.len()] == bytes;

@@ -9,7 +9,7 @@ use cluster::Shape;
 use heliograph::{Client, Description, Details, DetailsError, Options, RouteRule};
 use serde_json::{Value, json};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::RunNames;
 use crate::measure::rounds;
 use crate::report::numbers::{median, print_table, round};
@@ -29,7 +29,7 @@ pub fn compare(
     plans: &[StreamPlan],
     rules: u16,
     is_json: bool,
-) -> Result<(), String> {
+) -> Result<(), BenchError> {
     let inbox = &plans[0].receivers[0];
     let mut client = Client::new(options.clone()).map_err(failed("client"))?;
     let ring = client.status().map_err(failed("status"))?.ring;
@@ -63,7 +63,7 @@ fn measure(
     plan: &StreamPlan,
     ways: &[(&'static str, String)],
     rules: u16,
-) -> Result<Vec<RouteStep>, String> {
+) -> Result<Vec<RouteStep>, BenchError> {
     let rate_of = |to: &str, duration: Duration| {
         let address = |turn: u64, name: &str, _: &str| {
             (described(turn, name, rules).expect("these details are valid"), to.to_owned())
@@ -72,7 +72,7 @@ fn measure(
             stream::run_addressed(options, &StreamPlan { duration, ..plan.clone() }, Duration::ZERO, &address)?;
         match outcome.rate() {
             Some(rate) if outcome.audit.is_good() => Ok(rate),
-            _ => Err(format!("{} images to {to}: {}", outcome.times.len(), outcome.audit)),
+            _ => Err(BenchError::Check(format!("{} images to {to}: {}", outcome.times.len(), outcome.audit))),
         }
     };
     rate_of(&ways[0].1, plan.duration)?; // warms up

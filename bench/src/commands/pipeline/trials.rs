@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use heliograph::{Image, Outcome, Sender, Worker};
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
 use crate::traffic::receiving::InboxReader;
 use crate::traffic::sending::{Workload, keep_in_flight};
@@ -29,47 +29,49 @@ pub struct PipelineTrials<'a> {
 }
 
 impl<'a> PipelineTrials<'a> {
-    pub fn new(testbed: &'a Testbed, load: Workload, images: u64) -> Result<PipelineTrials<'a>, String> {
+    pub fn new(testbed: &'a Testbed, load: Workload, images: u64) -> Result<PipelineTrials<'a>, BenchError> {
         testbed.register(&[RECEIVER])?;
-        POOLS.into_iter().try_for_each(|pool| testbed.register_pool(pool))?;
+        for pool in POOLS {
+            testbed.register_pool(pool)?;
+        }
         Ok(PipelineTrials { testbed, load, images })
     }
 
-    pub fn engine(&self) -> Result<f64, String> {
+    pub fn engine(&self) -> Result<f64, BenchError> {
         stream::rate(&self.testbed.options, &self.load.plan())
     }
 
-    pub fn python_worker(&self, gateway: &str) -> Result<f64, String> {
+    pub fn python_worker(&self, gateway: &str) -> Result<f64, BenchError> {
         self.fill()?;
         self.script(include_str!("work.py"), &[POOLS[0], RECEIVER, &format!("http://{gateway}")], RESULT_BYTES)
     }
 
-    pub fn python_sender(&self, gateway: &str) -> Result<f64, String> {
+    pub fn python_sender(&self, gateway: &str) -> Result<f64, BenchError> {
         let size = self.load.image.len();
         let arguments = [RECEIVER, &self.images.to_string(), &size.to_string(), &format!("http://{gateway}")];
         self.script(include_str!("stream.py"), &arguments, size)
     }
 
-    pub fn rust_worker(&self, prefetch: u32) -> Result<f64, String> {
+    pub fn rust_worker(&self, prefetch: u32) -> Result<f64, BenchError> {
         self.fill()?;
         let worker = self.worker(POOLS[0], RECEIVER)?.with_prefetch(prefetch);
         self.work(vec![worker], |bytes| Outcome::result(bytes[..RESULT_BYTES].to_vec()), RESULT_BYTES)
     }
 
-    pub fn three_pools(&self) -> Result<f64, String> {
+    pub fn three_pools(&self) -> Result<f64, BenchError> {
         self.fill()?;
         let workers = POOLS.into_iter().zip([POOLS[1], POOLS[2], RECEIVER]).map(|(pool, to)| self.worker(pool, to));
         let pass_on = |bytes: &[u8]| Outcome::pass_on().label("bytes", bytes.len());
         self.work(workers.collect::<Result<_, _>>()?, pass_on, self.load.image.len())
     }
 
-    pub fn command(&self, helio: &Path) -> Result<f64, String> {
+    pub fn command(&self, helio: &Path) -> Result<f64, BenchError> {
         self.fill()?;
         self.count_bytes(&mut self.work_command(helio, &[]))
     }
 
     /// The pool and the receiver of the results have the default history meanwhile.
-    pub fn command_with_results(&self, helio: &Path) -> Result<f64, String> {
+    pub fn command_with_results(&self, helio: &Path) -> Result<f64, BenchError> {
         let mut client = self.testbed.client()?;
         client.retain_by_default(Duration::from_secs(86_400)).map_err(failed("the default history"))?;
         self.fill()?;
@@ -77,12 +79,13 @@ impl<'a> PipelineTrials<'a> {
         let output = self.work_command(helio, &["--result-to", RECEIVER]).output().map_err(failed("the command"))?;
         let rate = self.rate_since(began);
         if !output.status.success() {
-            return Err(format!("helio work ended with {}", output.status));
+            return Err(BenchError::Check(format!("helio work ended with {}", output.status)));
         }
         let size = format!("{} ", self.load.image.len());
         self.receive_all(|bytes| bytes.starts_with(size.as_bytes()))?;
         client.retain_by_default(Duration::ZERO).map_err(failed("the default history"))?;
-        self.check_empty().map(|()| rate)
+        self.check_empty()?;
+        Ok(rate)
     }
 
     fn work_command(&self, helio: &Path, flags: &[&str]) -> Command {
@@ -93,7 +96,7 @@ impl<'a> PipelineTrials<'a> {
     }
 
     /// The files are in the page cache.
-    pub fn xargs(&self) -> Result<f64, String> {
+    pub fn xargs(&self) -> Result<f64, BenchError> {
         let folder = tempfile::tempdir().map_err(failed("a folder"))?;
         let mut names = String::new();
         for number in 0..self.images {
@@ -105,7 +108,7 @@ impl<'a> PipelineTrials<'a> {
     }
 
     /// The command must run `wc -c` once for each image.
-    fn count_bytes(&self, command: &mut Command) -> Result<f64, String> {
+    fn count_bytes(&self, command: &mut Command) -> Result<f64, BenchError> {
         let began = Instant::now();
         let output = command.output().map_err(failed("the command"))?;
         let rate = self.rate_since(began);
@@ -113,25 +116,28 @@ impl<'a> PipelineTrials<'a> {
         let size = format!("{} ", self.load.image.len());
         let lines = BTreeSet::from_iter(printed.lines().filter(|line| line.starts_with(&size)));
         if !output.status.success() || lines.len() as u64 != self.images {
-            return Err(format!(
+            return Err(BenchError::Check(format!(
                 "{command:?} ended with {} after {} of {} images",
                 output.status,
                 lines.len(),
                 self.images
-            ));
+            )));
         }
-        self.check_empty().map(|()| rate)
+        self.check_empty()?;
+        Ok(rate)
     }
 
     /// It says when it is ready, and begins after a line of input.
-    fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, String> {
+    fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, BenchError> {
         let mut command = python::command(&self.load.python, script);
         command.args(arguments).env_remove("HELIO_KEY");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed("--python"))?;
         let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
         let rate = match said.next() {
             Some(Ok(_)) => writeln!(child.stdin.as_mut().expect("it is piped")).map_err(failed("Python")),
-            _ => Err("Python did not start: give --python with `heliograph` and `awscrt` installed".to_owned()),
+            _ => Err(BenchError::Check(
+                "Python did not start: give --python with `heliograph` and `awscrt` installed".to_owned(),
+            )),
         };
         let rate = rate.and_then(|()| self.receive(bytes));
         if rate.is_err() {
@@ -139,15 +145,19 @@ impl<'a> PipelineTrials<'a> {
         }
         let status = child.wait().map_err(failed("Python"))?;
         let rate = rate?;
-        if status.success() { self.check_empty().map(|()| rate) } else { Err(format!("Python ended with {status}")) }
+        if status.success() {
+            self.check_empty().map(|()| rate)
+        } else {
+            Err(BenchError::Check(format!("Python ended with {status}")))
+        }
     }
 
-    fn worker(&self, pool: &str, to: &str) -> Result<Worker, String> {
+    fn worker(&self, pool: &str, to: &str) -> Result<Worker, BenchError> {
         let worker = Worker::open(self.testbed.options.clone(), pool).and_then(|worker| worker.with_name("bench"));
         worker.and_then(|worker| worker.with_results_to(pool, &[to.to_owned()])).map_err(failed("worker"))
     }
 
-    fn work(&self, workers: Vec<Worker>, function: fn(&[u8]) -> Outcome, bytes: usize) -> Result<f64, String> {
+    fn work(&self, workers: Vec<Worker>, function: fn(&[u8]) -> Outcome, bytes: usize) -> Result<f64, BenchError> {
         let stop = Arc::new(AtomicBool::new(false));
         let start = |worker: Worker| {
             let mut worker = worker.with_stop(stop.clone());
@@ -162,7 +172,7 @@ impl<'a> PipelineTrials<'a> {
         rate.and_then(|rate| self.check_empty().map(|()| rate))
     }
 
-    fn fill(&self) -> Result<(), String> {
+    fn fill(&self) -> Result<(), BenchError> {
         let sender = Sender::connect(self.testbed.options.clone(), "bench").map_err(failed("sender"))?;
         let image = |number: u64| Image::from_bytes([&number.to_le_bytes(), &self.load.image[8..]].concat(), "image");
         let submissions = (0..self.images).map(|number| sender.start(image(number).to([POOLS[0]])));
@@ -170,24 +180,25 @@ impl<'a> PipelineTrials<'a> {
     }
 
     /// Expects each image once, with that length. Pools have no order.
-    fn receive(&self, length: usize) -> Result<f64, String> {
+    fn receive(&self, length: usize) -> Result<f64, BenchError> {
         let mut left = BTreeSet::from_iter((0..self.images).map(u64::to_le_bytes));
         self.receive_all(|bytes| bytes.len() == length && left.remove(&bytes[..8]))
     }
 
-    fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
+    fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, BenchError> {
         let began = Instant::now();
         let mut receiver = InboxReader::open(&self.testbed.options, RECEIVER)?;
         receiver.take(self.images, TIMEOUT, |_, _, bytes| is_right(bytes))?;
         let rate = self.rate_since(began);
-        receiver.close().map(|()| rate)
+        receiver.close()?;
+        Ok(rate)
     }
 
-    fn check_empty(&self) -> Result<(), String> {
+    fn check_empty(&self) -> Result<(), BenchError> {
         for name in POOLS.into_iter().chain([RECEIVER]) {
             let left = self.testbed.waiting(name)?;
             if left > 0 {
-                return Err(format!("{left} images are left in {name}"));
+                return Err(BenchError::Check(format!("{left} images are left in {name}")));
             }
         }
         Ok(())

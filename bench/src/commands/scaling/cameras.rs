@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use heliograph::{KeySource, Options, Sender};
 use serde_json::json;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::parallel;
 use crate::traffic::python;
 use crate::traffic::sending::{SendTotals, Workload};
@@ -27,13 +27,13 @@ pub struct CameraPlan<'a> {
 }
 
 impl Cameras {
-    pub fn send_from_rust(&self, options: &Options, plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
+    pub fn send_from_rust(&self, options: &Options, plan: &CameraPlan<'_>) -> Result<SendTotals, BenchError> {
         let started = Instant::now();
         let counts = parallel::map(0..self.count, |number| self.camera(number, options, plan))?;
         Ok(SendTotals { counts, seconds: started.elapsed().as_secs_f64() })
     }
 
-    pub fn send_from_python(&self, gateways: &[String], plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
+    pub fn send_from_python(&self, gateways: &[String], plan: &CameraPlan<'_>) -> Result<SendTotals, BenchError> {
         let image = python::file_with(&self.load.image)?;
         let keys = Vec::from_iter(plan.keys.iter().map(|path| path.to_string_lossy()));
         let plan = json!({
@@ -44,7 +44,7 @@ impl Cameras {
     }
 
     /// Returns how many images were accepted.
-    fn camera(&self, number: usize, options: &Options, plan: &CameraPlan<'_>) -> Result<u64, String> {
+    fn camera(&self, number: usize, options: &Options, plan: &CameraPlan<'_>) -> Result<u64, BenchError> {
         let name = format!("camera-{number}");
         let options = Options { key: Some(KeySource::File(plan.keys[number].clone())), ..options.clone() };
         let sender = Sender::connect(options, &name).map_err(failed(&name))?;

@@ -6,7 +6,7 @@ use cluster::nodes::NodeLocation;
 use cluster::{ensure, problem};
 
 use super::case::{Language, ScalingCase};
-use crate::failure::text;
+use crate::failure::BenchError;
 use crate::harness::testbed::{Gateways, TIMEOUT, Testbed, TestbedLayout};
 use crate::report::shape;
 
@@ -17,7 +17,7 @@ pub fn start(
     program: &Path,
     dir: &Path,
     places: Vec<NodeLocation>,
-) -> Result<Testbed, String> {
+) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(dir, case.cores)?.run_by(Some(program))?;
     layout.has_keys = true;
     layout.gateways = if case.from == Language::Python { Gateways::InNodes } else { Gateways::None };
@@ -38,5 +38,5 @@ pub fn start(
         let has_history = shape::of_cluster(&testbed.options).map_err(problem("the shape"))?.has_history;
         ensure(status.enabled >= status.version && has_history, || "they are not".to_owned())
     });
-    enabled.map(|()| testbed).map_err(text)
+    enabled.map(|()| testbed).map_err(BenchError::from_cause)
 }

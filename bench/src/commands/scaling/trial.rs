@@ -9,7 +9,7 @@ use super::cameras::{CameraPlan, Cameras};
 use super::case::{Destination, Language, ScalingCase};
 use super::costs::ThreadCosts;
 use super::deployment;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::testbed::{RECEIVER, Testbed};
 use crate::measure::leader::LeaderCounters;
@@ -30,7 +30,7 @@ pub struct ScalingTrial {
 }
 
 impl ScalingTrial {
-    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<ThreadCosts, String> {
+    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<ThreadCosts, BenchError> {
         let mut testbed = deployment::start(case, self.copies, program, &self.dir, Vec::new())?;
         let (to, waiting_in): (_, &[&str]) = match case.to {
             Destination::Inbox => (RECEIVER, &[RECEIVER]),
@@ -51,14 +51,16 @@ impl ScalingTrial {
         for name in waiting_in {
             let waiting = testbed.waiting(name)?;
             if waiting != accepted {
-                return Err(format!("{accepted} images were accepted, but {waiting} wait in {name}"));
+                return Err(BenchError::Check(format!(
+                    "{accepted} images were accepted, but {waiting} wait in {name}"
+                )));
             }
         }
         Ok(costs)
     }
 
     /// For each camera. With a quarter more for the warm-up, the images take half of the free space.
-    fn images_max(&self, case: ScalingCase) -> Result<u64, String> {
+    fn images_max(&self, case: ScalingCase) -> Result<u64, BenchError> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed("--dir"))?;
         // Each target of a route may add a holder.
         let copies = u64::from(self.copies) + u64::from(case.to == Destination::Route);
@@ -66,7 +68,7 @@ impl ScalingTrial {
         Ok(free / 5 * 2 / copies / (stored * self.cameras.count) as u64)
     }
 
-    fn measure(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<ThreadCosts, String> {
+    fn measure(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<ThreadCosts, BenchError> {
         let nodes = testbed.process_ids();
         let leader = LeaderCounters::now(&testbed.options);
         let threads = ThreadTimes::now(&nodes);
@@ -82,7 +84,7 @@ impl ScalingTrial {
     }
 
     /// With a receiver, it returns when that has every image.
-    fn send(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
+    fn send(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<SendTotals, BenchError> {
         let send = || match case.from {
             Language::Rust => self.cameras.send_from_rust(&testbed.options, plan),
             Language::Python => self.cameras.send_from_python(&testbed.urls(), plan),
@@ -91,11 +93,12 @@ impl ScalingTrial {
             return send();
         }
         let (sent, audit) = beside_receiver(&testbed.options, &self.cameras.load.image, send)?;
-        audit.check().map(|()| sent)
+        audit.check()?;
+        Ok(sent)
     }
 }
 
-fn register(options: &Options) -> Result<(), String> {
+fn register(options: &Options) -> Result<(), BenchError> {
     let names = RunNames::fixed(options)?;
     names.register(RECEIVER, InboxKind::Ordered)?;
     names.register(POOL, InboxKind::Pool)?;

@@ -6,12 +6,13 @@ use logic::io::events::{ChunkFileIndex, Claim, CoreNote, Extent, FileId, Input, 
 use logic::shard::Shard;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
+use crate::failure::BenchError;
 use crate::harness::shard;
 
 const SIGNATURE: u64 = 7;
 
 /// The objects have one chunk each.
-pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, String> {
+pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, BenchError> {
     let mut effects = Vec::new();
     let mut shard = shard::start(Now::default(), &mut effects)?;
     let mut objects = objects.zip(1..).peekable();
@@ -53,6 +54,6 @@ pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, Strin
     if (load.image_bytes, load.repairs) == (bytes, 0) {
         Ok(shard)
     } else {
-        Err(format!("the core lacks chunks: {load:?}"))
+        Err(BenchError::Check(format!("the core lacks chunks: {load:?}")))
     }
 }

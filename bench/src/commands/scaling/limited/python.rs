@@ -10,12 +10,12 @@ use std::thread;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
 
 /// Waits until an image is accepted.
-pub type Acceptance<'a> = Box<dyn FnOnce() -> Result<(), String> + 'a>;
+pub type Acceptance<'a> = Box<dyn FnOnce() -> Result<(), BenchError> + 'a>;
 
 /// Who waits for the outcome of each image, by its name. `None` once the process has ended.
 type PendingImages = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
@@ -29,7 +29,7 @@ pub struct PythonCameras {
 }
 
 impl PythonCameras {
-    pub fn start(load: &Workload, gateways: &[String], keys: &[PathBuf]) -> Result<PythonCameras, String> {
+    pub fn start(load: &Workload, gateways: &[String], keys: &[PathBuf]) -> Result<PythonCameras, BenchError> {
         let image = python::file_with(&load.image)?;
         let keys = Vec::from_iter(keys.iter().map(|path| path.to_string_lossy()));
         let threads = keys.len() * load.in_flight;
@@ -52,7 +52,7 @@ impl PythonCameras {
         })
     }
 
-    pub fn submit(&self, camera: usize, count: u64, to: &str) -> Result<Acceptance<'static>, String> {
+    pub fn submit(&self, camera: usize, count: u64, to: &str) -> Result<Acceptance<'static>, BenchError> {
         let (tell, outcome) = mpsc::channel();
         if let Some(waiting) = &mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) {
             waiting.insert(format!("{camera}.{count}"), tell);
@@ -61,8 +61,8 @@ impl PythonCameras {
         orders.write_all(format!("{camera} {count} {to}\n").as_bytes()).map_err(failed("Python"))?;
         Ok(Box::new(move || match outcome.recv() {
             Ok(error) if error.is_empty() => Ok(()),
-            Ok(error) => Err(format!("camera-{camera}: {error}")),
-            Err(_) => Err("Python has ended".to_owned()),
+            Ok(error) => Err(BenchError::Check(format!("camera-{camera}: {error}"))),
+            Err(_) => Err(BenchError::Check("Python has ended".to_owned())),
         }))
     }
 }

@@ -13,7 +13,7 @@ use heliograph::{Client, Image, KeySource, MemorySource, Options, Sender};
 use super::python::{Acceptance, PythonCameras};
 use crate::commands::scaling::case::{Destination, Language, ScalingCase};
 use crate::commands::scaling::trial::POOL;
-use crate::failure::failed;
+use crate::failure::{BenchError, failed};
 use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::testbed::{TIMEOUT, Testbed};
 use crate::parallel;
@@ -49,7 +49,12 @@ struct ReaderQueue {
 
 impl<'a> BandwidthTraffic<'a> {
     /// Registers the names, and makes the cameras' keys.
-    pub fn prepare(case: ScalingCase, cameras: usize, load: &'a Workload, testbed: &Testbed) -> Result<Self, String> {
+    pub fn prepare(
+        case: ScalingCase,
+        cameras: usize,
+        load: &'a Workload,
+        testbed: &Testbed,
+    ) -> Result<Self, BenchError> {
         let names = RunNames::fixed(&testbed.options)?;
         let queues = match case.to {
             Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.name_for(&camera.to_string()))),
@@ -87,7 +92,7 @@ impl<'a> BandwidthTraffic<'a> {
     }
 
     /// Images flow while `measure` runs. Fails if one is lost, repeated, changed or out of order.
-    pub fn run_beside<T>(&self, measure: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    pub fn run_beside<T>(&self, measure: impl FnOnce() -> Result<T, BenchError>) -> Result<T, BenchError> {
         let is_python = self.case.from == Language::Python;
         let python = if is_python { Some(PythonCameras::start(self.load, &self.gateways, &self.keys)?) } else { None };
         let python = python.as_ref();
@@ -109,7 +114,8 @@ impl<'a> BandwidthTraffic<'a> {
             self.stops_reading.store(true, Relaxed);
             parallel::join_all(readers).and_then(|_| Ok((measured?, counts?)))
         })?;
-        self.check(&counts).map(|()| measured)
+        self.check(&counts)?;
+        Ok(measured)
     }
 
     /// Waits until as many images are accepted as all cameras have in flight. Before that, programs start and queues
@@ -118,13 +124,13 @@ impl<'a> BandwidthTraffic<'a> {
         await_count(|| self.accepted(), (self.keys.len() * self.load.in_flight) as u64);
     }
 
-    fn check(&self, counts: &[u64]) -> Result<(), String> {
+    fn check(&self, counts: &[u64]) -> Result<(), BenchError> {
         if !self.has_readers() {
             let mut client = Client::new(self.options.clone()).map_err(failed("client"))?;
             let accepted = self.accepted();
             let waiting = client.inbox(POOL).map_err(failed(POOL))?.images;
             if waiting != accepted {
-                return Err(format!("{accepted} images were accepted, but {waiting} wait"));
+                return Err(BenchError::Check(format!("{accepted} images were accepted, but {waiting} wait")));
             }
             return Ok(());
         }
@@ -137,7 +143,7 @@ impl<'a> BandwidthTraffic<'a> {
     }
 
     /// Returns how many of its images were accepted.
-    fn camera(&self, number: usize, python: Option<&PythonCameras>) -> Result<u64, String> {
+    fn camera(&self, number: usize, python: Option<&PythonCameras>) -> Result<u64, BenchError> {
         let queue = &self.queues[number % self.queues.len()];
         if let Some(python) = python {
             return self.send(queue, |count| python.submit(number, count, &queue.name));
@@ -159,8 +165,8 @@ impl<'a> BandwidthTraffic<'a> {
     fn send<'s>(
         &self,
         queue: &ReaderQueue,
-        submit: impl Fn(u64) -> Result<Acceptance<'s>, String>,
-    ) -> Result<u64, String> {
+        submit: impl Fn(u64) -> Result<Acceptance<'s>, BenchError>,
+    ) -> Result<u64, BenchError> {
         let backlog_max = ((2 * self.load.in_flight + 8) * self.keys.len() / self.queues.len()) as u64;
         let may_submit = || !self.has_readers() || queue.backlog.load(Relaxed) < backlog_max;
         let mut pending = VecDeque::new();
@@ -183,7 +189,7 @@ impl<'a> BandwidthTraffic<'a> {
         }
     }
 
-    fn read(&self, number: usize) -> Result<(), String> {
+    fn read(&self, number: usize) -> Result<(), BenchError> {
         let queue = &self.queues[number % self.queues.len()];
         let note = |name: &str, bytes: &[u8]| {
             self.tally.lock().unwrap_or_else(PoisonError::into_inner).note(name, bytes == *self.load.image);

@@ -10,7 +10,7 @@ use cluster::network::{NODES_MAX, Network};
 use super::traffic::BandwidthTraffic;
 use crate::commands::scaling::case::{Destination, ScalingCase};
 use crate::commands::scaling::deployment;
-use crate::failure::{failed, text};
+use crate::failure::{BenchError, failed};
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::LeaderCounters;
 use crate::measure::load;
@@ -59,34 +59,39 @@ struct TrafficTotals {
 
 impl BandwidthTrial {
     /// Finds what cannot be measured, before anything starts.
-    pub fn check(&self, cases: &BTreeSet<ScalingCase>) -> Result<(), String> {
+    pub fn check(&self, cases: &BTreeSet<ScalingCase>) -> Result<(), BenchError> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed(&self.dir.display().to_string()))?;
         for case in cases {
             if !matches!(case.to, Destination::Inboxes | Destination::Pool | Destination::Workers) {
-                return Err("with --bandwidth, --to takes inboxes, pool and workers".to_owned());
+                return Err(BenchError::Check("with --bandwidth, --to takes inboxes, pool and workers".to_owned()));
             }
             if case.nodes > NODES_MAX || self.restarts && case.nodes < 3 {
-                return Err(format!("with --bandwidth, --nodes takes at most {NODES_MAX}; --restart needs at least 3"));
+                return Err(BenchError::Check(format!(
+                    "with --bandwidth, --nodes takes at most {NODES_MAX}; --restart needs at least 3"
+                )));
             }
             if case.nodes < self.copies.into() {
-                return Err(format!("{} copies need as many nodes: lower --copies, or raise --nodes", self.copies));
+                return Err(BenchError::Check(format!(
+                    "{} copies need as many nodes: lower --copies, or raise --nodes",
+                    self.copies
+                )));
             }
             // Images that are under way at either end would distort the counts.
             let in_flight = self.cameras_of(*case) * self.load.in_flight;
             let seconds_min = IMAGES_MIN.max(in_flight) as f64 / self.allowed(*case);
             if self.load.duration.as_secs_f64() < seconds_min {
-                return Err(format!(
+                return Err(BenchError::Check(format!(
                     "{case} would carry too few images to give a rate: use --seconds {} or more, or raise --bandwidth",
                     seconds_min.ceil()
-                ));
+                )));
             }
             let seconds = (self.warm_up() + self.load.duration).as_secs_f64();
             let bytes = seconds * (case.nodes * self.bits_per_second / 8) as f64;
             if bytes > (free / 2) as f64 {
                 let gib = bytes / f64::from(1 << 30);
-                return Err(format!(
+                return Err(BenchError::Check(format!(
                     "{case} may store {gib:.0} GiB, over half of the free space: lower --bandwidth or --seconds, or choose another --dir"
-                ));
+                )));
             }
         }
         Ok(())
@@ -102,11 +107,11 @@ impl BandwidthTrial {
         self.cameras.unwrap_or(CAMERAS_PER_NODE * case.nodes as usize)
     }
 
-    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<BandwidthMeasurement, String> {
-        let network = Network::make(case.nodes).map_err(text)?;
+    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<BandwidthMeasurement, BenchError> {
+        let network = Network::make(case.nodes).map_err(BenchError::from_cause)?;
         let mut testbed = deployment::start(case, self.copies, program, &self.dir, network.places())?;
         let traffic = BandwidthTraffic::prepare(case, self.cameras_of(case), &self.load, &testbed)?;
-        network.limit(self.bits_per_second).map_err(text)?;
+        network.limit(self.bits_per_second).map_err(BenchError::from_cause)?;
         let measured = traffic.run_beside(|| self.measure(&mut testbed, &network, &traffic));
         testbed.check_alive()?;
         measured
@@ -121,7 +126,7 @@ impl BandwidthTrial {
         testbed: &mut Testbed,
         network: &Network,
         traffic: &BandwidthTraffic<'_>,
-    ) -> Result<BandwidthMeasurement, String> {
+    ) -> Result<BandwidthMeasurement, BenchError> {
         traffic.await_flow();
         thread::sleep(self.warm_up());
         if self.restarts {
@@ -129,11 +134,11 @@ impl BandwidthTrial {
             thread::sleep(AFTER_RESTART);
         }
         let totals = || {
-            Ok::<_, String>(TrafficTotals {
+            Ok::<_, BenchError>(TrafficTotals {
                 at: Instant::now(),
                 accepted: traffic.accepted(),
                 received: traffic.received(),
-                entered_bytes: network.entered_bytes().map_err(text)?,
+                entered_bytes: network.entered_bytes().map_err(BenchError::from_cause)?,
                 written_bytes: testbed.process_ids().into_iter().map(|id| load::figure(id, "io", "write_bytes:")).sum(),
             })
         };
@@ -156,9 +161,9 @@ impl BandwidthTrial {
 }
 
 /// Stops each node in turn, and starts it again when the others have noticed.
-fn restart(testbed: &mut Testbed) -> Result<(), String> {
+fn restart(testbed: &mut Testbed) -> Result<(), BenchError> {
     for number in testbed.cluster.numbers() {
-        testbed.cluster.stop(number).map_err(text)?;
+        testbed.cluster.stop(number).map_err(BenchError::from_cause)?;
         testbed.wait_ready()?;
         testbed.start_node(number, &[])?;
         testbed.wait_ready()?;
