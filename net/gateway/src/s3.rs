@@ -127,8 +127,12 @@ async fn dispatch(call: S3Request, body: Body) -> Result<Response, Fault> {
         }
         return Err(Fault::not_offered("this request"));
     };
-    let body =
-        if operation.takes_body() { body } else { payload::expect_none(&call, body).await.map(|()| Body::empty())? };
+    let body = if operation.takes_body() {
+        body
+    } else {
+        payload::expect_none(&call, body).await?;
+        Body::empty()
+    };
     if matches!(operation, Operation::GetObject | Operation::HeadObject)
         && let Some(marker) = folders::find(&call).await?
     {

@@ -335,7 +335,8 @@ async fn append(context: &UploadRequest, request: Request) -> Result<Response, P
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
     let (guard, outcome) = context.add(guard, body, sum).await?;
-    outcome.map(|()| (StatusCode::NO_CONTENT, context.report(&guard)).into_response())
+    outcome?;
+    Ok((StatusCode::NO_CONTENT, context.report(&guard)).into_response())
 }
 
 /// End an upload; an image that is accepted is still delivered
@@ -442,7 +443,8 @@ fn take_checksum(headers: &mut HeaderMap) -> Result<Option<PatchChecksum>, Probl
         return Err(Problem::bad("Upload-Defer-Length is not supported: give Upload-Length when the upload begins"));
     }
     let sum = PatchChecksum::take(headers)?;
-    check_plain(headers).map(|()| sum)
+    check_plain(headers)?;
+    Ok(sum)
 }
 
 /// Whether the body is declared as bytes of an upload.

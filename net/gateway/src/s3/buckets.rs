@@ -76,13 +76,15 @@ pub async fn create(request: S3Request, body: Body) -> Result<Response, Fault> {
 
 pub async fn head(request: S3Request) -> Result<Response, Fault> {
     request.check_parameters(&[])?;
-    check(&request).await.map(|()| [("x-amz-bucket-region", REGION)].into_response())
+    check(&request).await?;
+    Ok([("x-amz-bucket-region", REGION)].into_response())
 }
 
 /// No text means `REGION`.
 pub async fn location(request: S3Request) -> Result<Response, Fault> {
     request.check_parameters(&["location"])?;
-    check(&request).await.map(|()| Xml::new("LocationConstraint").finish())
+    check(&request).await?;
+    Ok(Xml::new("LocationConstraint").finish())
 }
 
 /// Whether it exists, and the key may send to it or read it.

@@ -33,8 +33,14 @@ enum ChunkState {
 
 impl Chunks {
     pub fn new(chain: Option<Chain>) -> Chunks {
-        let (line, signature, trailers) = Default::default();
-        Chunks { chain, stage: ChunkState::Length, line, signature, sum: Context::new(&SHA256), trailers }
+        Chunks {
+            chain,
+            stage: ChunkState::Length,
+            line: Vec::new(),
+            signature: String::new(),
+            sum: Context::new(&SHA256),
+            trailers: Vec::new(),
+        }
     }
 
     /// Takes from `input` until it has some of the payload, or `input` is empty.

@@ -21,7 +21,8 @@ impl<S: Send + Sync> FromRequest<S> for NoIgnoredInput {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<NoIgnoredInput, Problem> {
-        IgnoredInput::from_request(request, state).await?.0.map(|()| NoIgnoredInput)
+        IgnoredInput::from_request(request, state).await?.0?;
+        Ok(NoIgnoredInput)
     }
 }
 

@@ -132,7 +132,9 @@ impl Spool {
                 Some(disk) => disk,
                 None => OnDisk { file: Arc::new(body_files.file(expected)?), length: 0 },
             };
-            [memory.as_ref(), &piece].into_iter().try_for_each(|bytes| disk.append(bytes)).map(|()| disk)
+            disk.append(memory.as_ref())?;
+            disk.append(&piece)?;
+            io::Result::Ok(disk)
         });
         self.disk = Some(written.await?.map_err(no_space)?);
         Ok(())

@@ -157,7 +157,11 @@ impl UploadGuard {
             self.upload.touch();
         };
         match sum {
-            Some(sum) => outcome.and_then(|()| sum.check()).map(|()| self.progress.kept = kept)?,
+            Some(sum) => {
+                outcome?;
+                sum.check()?;
+                self.progress.kept = kept;
+            }
             None => {
                 self.progress.kept = kept;
                 outcome?;

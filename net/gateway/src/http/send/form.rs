@@ -172,6 +172,7 @@ impl ImageForm<'_> {
                 text.extend(piece.trim_ascii().first());
             }
         }
-        checks.verify().map(|()| text)
+        checks.verify()?;
+        Ok(text)
     }
 }

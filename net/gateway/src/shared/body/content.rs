@@ -61,7 +61,10 @@ impl Content {
                 (None, decompressor) => {
                     self.checks.verify()?;
                     self.checks.note_missing(&self.notes);
-                    return decompressor.as_ref().map_or(Ok(()), Decompressor::finish).map(|()| None);
+                    if let Some(decompressor) = decompressor {
+                        decompressor.finish()?;
+                    }
+                    return Ok(None);
                 }
             }
         };
@@ -78,7 +81,8 @@ impl Content {
             }
             if let Ok(piece) = frame.into_data() {
                 self.checks.update(&piece);
-                return self.check_sent(self.checks.length()).map(|()| Some(piece));
+                self.check_sent(self.checks.length())?;
+                return Ok(Some(piece));
             }
         }
         Ok(None)

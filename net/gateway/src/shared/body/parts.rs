@@ -62,7 +62,8 @@ impl Parts {
         self.need(2).await?;
         if self.buffer.starts_with(b"--") {
             self.skip(2);
-            return self.check_end().await.map(|()| None);
+            self.check_end().await?;
+            return Ok(None);
         }
         let end = loop {
             match memmem::find(&self.buffer[..self.buffer.len().min(HEAD_BYTES_MAX)], b"\r\n\r\n") {
