@@ -119,14 +119,15 @@ fn print(arguments: &CoresArguments, all: &[PinningSeries; 3]) {
     let [default, _, polling] = all;
     let part =
         |of: fn(&PinningSeries) -> &Histogram<u64>| at_us(of(polling), 50.0) / at_us(of(default), 50.0).max(1e-9);
-    let bars = [("commit", part(|series| &series.commits)), ("image", part(|series| &series.images))];
+    let goals = [("commit", part(|series| &series.commits)), ("image", part(|series| &series.images))];
     if arguments.json {
         let series = all.each_ref().map(|series| {
             json!({ "node": series.name, "commit": percentiles_json(&series.commits), "image": percentiles_json(&series.images),
                 "audit": series.audit.json() })
         });
-        let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": GOAL, "met": found <= GOAL }));
-        return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
+        let goals =
+            goals.map(|(what, found)| json!({ "of": what, "found": found, "limit": GOAL, "met": found <= GOAL }));
+        return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": goals }));
     }
     shape::print(shape);
     say!("one node, one request in flight, images of {} bytes; latencies in microseconds", arguments.size);
@@ -139,7 +140,7 @@ fn print(arguments: &CoresArguments, all: &[PinningSeries; 3]) {
         row
     });
     print_table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], rows);
-    for (what, found) in bars {
+    for (what, found) in goals {
         say!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
     }
 }

@@ -82,7 +82,7 @@ enum Victim {
 struct FailoverSeries {
     name: &'static str,
     gaps: Vec<Duration>, // ascending
-    bar: Duration,
+    goal: Duration,
 }
 
 /// Measures and prints.
@@ -98,7 +98,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
     testbed.register(&Vec::from_iter((0..NAMES).map(|number| format!("bench-{number}"))))?;
     let mut audit = DeliveryAudit::default();
     let mut series = Vec::new();
-    for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
+    for (victim, name, goal) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
         for number in 1..=arguments.kills.max(1) {
             progress::stage(format!("the {name}, failure {number} of {}", arguments.kills.max(1)));
@@ -107,7 +107,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), BenchError> {
             audit.add(found);
         }
         gaps.sort_unstable();
-        series.push(FailoverSeries { name, gaps, bar: Duration::from_millis(bar) });
+        series.push(FailoverSeries { name, gaps, goal: Duration::from_millis(goal) });
     }
     let shape = testbed.shape;
     drop(testbed);
@@ -146,7 +146,7 @@ fn python_series(
         audit.add(found);
     }
     gaps.sort_unstable();
-    Ok(FailoverSeries { name: "node of a Python sender (1 in flight)", gaps, bar: Duration::from_secs(4) })
+    Ok(FailoverSeries { name: "node of a Python sender (1 in flight)", gaps, goal: Duration::from_secs(4) })
 }
 
 /// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
@@ -197,7 +197,7 @@ fn print(
     if arguments.json {
         let row = |series: &FailoverSeries| {
             json!({ "killed": series.name, "kills": series.gaps.len(), "median_ms": ms(median(series)),
-                "max_ms": ms(series.gaps[series.gaps.len() - 1]), "bar_ms": ms(series.bar),
+                "max_ms": ms(series.gaps[series.gaps.len() - 1]), "bar_ms": ms(series.goal),
                 "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })
         };
         let series = Vec::from_iter(series.iter().map(row));

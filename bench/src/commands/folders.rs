@@ -88,8 +88,8 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), BenchError> {
     ];
     if arguments.json {
         let mut objects = routes.map(|route| route.json("route"));
-        for (object, bar) in objects.iter_mut().zip(GOALS) {
-            object["bar"] = bar.into();
+        for (object, goal) in objects.iter_mut().zip(GOALS) {
+            object["bar"] = goal.into();
         }
         shape::print_json(turns.testbed.shape, json!({ "routes": objects }));
     } else {

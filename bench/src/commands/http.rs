@@ -103,7 +103,7 @@ struct HttpResult {
     found: f64,
     yardstick: &'static str,
     beside: f64,
-    bar: HttpGoal,
+    goal: HttpGoal,
     audit: DeliveryAudit,
 }
 
@@ -181,7 +181,7 @@ fn measure(
     load: &Workload,
 ) -> Result<HttpResult, BenchError> {
     // `turns` gives that of the yardstick first.
-    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], BenchError>| {
+    let compare = |what: String, goal, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], BenchError>| {
         let mut audit = DeliveryAudit::default();
         let mut run = |number| {
             progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));
@@ -193,7 +193,7 @@ fn measure(
         };
         run(0)?;
         let [beside, found] = rounds::medians((1..=arguments.rounds.max(1)).map(run))?;
-        Ok(HttpResult { route, what, found, yardstick, beside, bar, audit })
+        Ok(HttpResult { route, what, found, yardstick, beside, goal, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {
         compare(what, HttpGoal::Share(share), "bench images", &|| Ok([sending::by_stream(testbed, load)?, turn()?]))
@@ -228,7 +228,7 @@ impl HttpResult {
     }
 
     fn is_met(&self) -> bool {
-        match self.bar {
+        match self.goal {
             HttpGoal::Share(share) => self.found >= share * self.beside,
             HttpGoal::Within(ms) => self.found <= self.beside + ms,
         }
@@ -236,7 +236,7 @@ impl HttpResult {
 
     fn cells(&self) -> Vec<String> {
         let HttpResult { found, beside, audit, .. } = *self;
-        let [found, beside, result] = match self.bar {
+        let [found, beside, result] = match self.goal {
             HttpGoal::Share(_) => {
                 [format!("{found:.0}/s"), format!("{beside:.0}/s"), format!("{:.0} %", found / beside * 100.0)]
             }
@@ -249,13 +249,13 @@ impl HttpResult {
     }
 
     fn json(&self) -> Value {
-        let (unit, bar) = match self.bar {
+        let (unit, goal) = match self.goal {
             HttpGoal::Share(share) => ("images/s", share),
             HttpGoal::Within(ms) => ("ms", ms),
         };
         json!({
             "route": name_of(&self.route), "unit": unit,
-            "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
+            "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": goal,
             "met": self.is_met(), "audit": self.audit.json(),
             "shape": shape::json(self.shape()),
         })

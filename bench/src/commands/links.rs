@@ -54,7 +54,7 @@ struct LinkStep {
     what: String,
     senders: usize,
     outcome: StreamOutcome,
-    bar: Option<f64>,
+    goal: Option<f64>,
 }
 
 /// Measures and prints.
@@ -72,7 +72,7 @@ pub fn run(arguments: &LinksArguments) -> Result<(), BenchError> {
         progress::stage(format!("within a cluster, senders: {senders}"));
         stream::warm_up(options, &plan(senders))?;
         let outcome = stream::run(options, &plan(senders))?;
-        steps.push(LinkStep { what: "local".to_owned(), senders, outcome, bar: None });
+        steps.push(LinkStep { what: "local".to_owned(), senders, outcome, goal: None });
     }
     for (at, round_trip) in [0, arguments.round_trip_ms].into_iter().enumerate() {
         let delay = Duration::from_millis(round_trip) / 2;
@@ -82,12 +82,12 @@ pub fn run(arguments: &LinksArguments) -> Result<(), BenchError> {
         let link = find_link(&there.link, &there.options.nodes[0], "", TIMEOUT).map_err(BenchError::from_cause)?;
         west.client()?.change_link(LinkAction::Add, link).map_err(BenchError::from_cause)?;
         west.register(&Vec::from_iter(receivers.iter().map(|name| format!("{name}@{}", there.link))))?;
-        for (senders, bar) in counts.into_iter().zip([Some(GOALS[at]), None]) {
+        for (senders, goal) in counts.into_iter().zip([Some(GOALS[at]), None]) {
             progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
             let plan = StreamPlan { remote: Some(there.clone()), ..plan(senders) };
             stream::warm_up(options, &plan)?;
             let outcome = stream::run(options, &plan)?;
-            steps.push(LinkStep { what: format!("link, {round_trip} ms"), senders, outcome, bar });
+            steps.push(LinkStep { what: format!("link, {round_trip} ms"), senders, outcome, goal });
         }
     }
     report(arguments, &steps);
@@ -106,7 +106,7 @@ fn report(arguments: &LinksArguments, steps: &[LinkStep]) {
     if arguments.json {
         let steps = steps.iter().map(|step| {
             json!({ "what": step.what, "senders": step.senders, "images_per_second": rate(step), "share_of_local": local(step),
-                "bar": step.bar, "audit": step.outcome.audit.to_string() })
+                "bar": step.goal, "audit": step.outcome.audit.to_string() })
         });
         return shape::print_json(
             shape::plain(1),

@@ -111,51 +111,51 @@ async fn serve(State(s3): State<Arc<S3State>>, http_request: Request) -> Respons
     }
 }
 
-async fn dispatch(call: S3Request, body: Body) -> Result<Response, Fault> {
-    let upload = call.parameter("uploadId").map(str::to_owned);
-    if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.table.other_node_of(id)) {
-        let caller = call.caller.clone();
-        let http_request = Request::from_parts(call.head, body);
+async fn dispatch(request: S3Request, body: Body) -> Result<Response, Fault> {
+    let upload = request.parameter("uploadId").map(str::to_owned);
+    if let Some(node) = upload.as_deref().and_then(|id| request.s3.uploads.table.other_node_of(id)) {
+        let caller = request.caller.clone();
+        let http_request = Request::from_parts(request.head, body);
         return relay::forward_s3(caller, node, http_request)
             .await
             .map_err(|problem| Fault::unavailable(problem.detail()));
     }
-    hosts::check(&call).await?;
-    let Some(operation) = Operation::from_request(&call)? else {
-        if call.head.method != Method::POST || call.parameter("uploads").is_some() {
-            payload::expect_none(&call, body).await?;
+    hosts::check(&request).await?;
+    let Some(operation) = Operation::from_request(&request)? else {
+        if request.head.method != Method::POST || request.parameter("uploads").is_some() {
+            payload::expect_none(&request, body).await?;
         }
         return Err(Fault::not_offered("this request"));
     };
     let body = if operation.takes_body() {
         body
     } else {
-        payload::expect_none(&call, body).await?;
+        payload::expect_none(&request, body).await?;
         Body::empty()
     };
     if matches!(operation, Operation::GetObject | Operation::HeadObject)
-        && let Some(marker) = folders::find(&call).await?
+        && let Some(marker) = folders::find(&request).await?
     {
         return Ok(marker);
     }
     let id = upload.unwrap_or_default();
     match operation {
-        Operation::AbortMultipartUpload => multipart::abort(&call, &id).await,
-        Operation::CompleteMultipartUpload => multipart::complete(call, &id, body).await,
-        Operation::CopyObject => copy::copy(call).await,
-        Operation::CreateBucket => buckets::create(call, body).await,
-        Operation::CreateMultipartUpload => multipart::begin(call).await,
-        Operation::DeleteObject => delete::delete_object(call).await,
-        Operation::DeleteObjects => delete::delete_objects(call, body).await,
-        Operation::GetBucketLocation => buckets::location(call).await,
-        Operation::GetObject => get::get(call).await,
-        Operation::HeadBucket => buckets::head(call).await,
-        Operation::HeadObject => get::head(call).await,
-        Operation::ListBuckets => buckets::list(call).await,
-        Operation::ListMultipartUploads => list_uploads::list(call).await,
-        Operation::ListObjects => list::list(call).await,
-        Operation::ListParts => multipart::list_parts(&call, &id).await,
-        Operation::PutObject => put::put(call, body).await,
-        Operation::UploadPart => multipart::add_part(call, &id, body).await,
+        Operation::AbortMultipartUpload => multipart::abort(&request, &id).await,
+        Operation::CompleteMultipartUpload => multipart::complete(request, &id, body).await,
+        Operation::CopyObject => copy::copy(request).await,
+        Operation::CreateBucket => buckets::create(request, body).await,
+        Operation::CreateMultipartUpload => multipart::begin(request).await,
+        Operation::DeleteObject => delete::delete_object(request).await,
+        Operation::DeleteObjects => delete::delete_objects(request, body).await,
+        Operation::GetBucketLocation => buckets::location(request).await,
+        Operation::GetObject => get::get(request).await,
+        Operation::HeadBucket => buckets::head(request).await,
+        Operation::HeadObject => get::head(request).await,
+        Operation::ListBuckets => buckets::list(request).await,
+        Operation::ListMultipartUploads => list_uploads::list(request).await,
+        Operation::ListObjects => list::list(request).await,
+        Operation::ListParts => multipart::list_parts(&request, &id).await,
+        Operation::PutObject => put::put(request, body).await,
+        Operation::UploadPart => multipart::add_part(request, &id, body).await,
     }
 }

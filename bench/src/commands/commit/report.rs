@@ -116,7 +116,7 @@ impl CommitReport {
                 "direct_write_p50_us": self.costs.map(|costs| round(costs.direct)),
                 "round_trip_p50_us": self.costs.map(|costs| round(costs.round_trip)),
             },
-            "steps": Value::from_iter(steps), "bars": self.bars(),
+            "steps": Value::from_iter(steps), "bars": self.goals(),
         })
     }
 
@@ -226,36 +226,36 @@ impl CommitReport {
     }
 
     /// They apply to closed loops.
-    fn bars(&self) -> Vec<Value> {
+    fn goals(&self) -> Vec<Value> {
         let steps = || self.steps.iter().filter(|step| step.plan.rate.is_none());
-        let mut bars = Vec::new();
+        let mut goals = Vec::new();
         if let Some(step) = steps().find(|step| step.plan.in_flight == 1) {
             // A disturbance makes a cost larger, and that would make the goal easier.
             let [before, after] = self.costs;
             let flush = before.flush.min(after.flush);
             let trip = before.round_trip.min(after.round_trip);
             let base = format!("(flush {flush:.0} + 2 x round trip {trip:.0})");
-            bars.push(latency_bar(step, 50.0, GOAL_FACTOR, &base, flush + 2.0 * trip));
+            goals.push(latency_goal(step, 50.0, GOAL_FACTOR, &base, flush + 2.0 * trip));
         }
         if let Some(step) = steps().find(|step| step.plan.in_flight == GOAL_RATE_IN_FLIGHT) {
             let found = step.cluster.outcome.per_second;
             let text = format!("{}: {found:.0} commits/s >= {GOAL_RATE:.0}", step.plan);
-            bars.push(json!({ "text": text, "limit": GOAL_RATE, "found": round(found), "met": found >= GOAL_RATE }));
+            goals.push(json!({ "text": text, "limit": GOAL_RATE, "found": round(found), "met": found >= GOAL_RATE }));
         }
         for step in steps() {
             let p50 = step.cluster.us(50.0);
-            bars.push(latency_bar(step, 99.0, GOAL_P99_FACTOR, &format!("p50 {p50:.0}"), p50));
+            goals.push(latency_goal(step, 99.0, GOAL_P99_FACTOR, &format!("p50 {p50:.0}"), p50));
             if step.plan.in_flight == 1 {
                 let tail = step.baseline.us(99.9);
                 let base = format!("that of bare durable writes {tail:.0}");
-                bars.push(latency_bar(step, 99.9, GOAL_TAIL_FACTOR, &base, tail));
+                goals.push(latency_goal(step, 99.9, GOAL_TAIL_FACTOR, &base, tail));
             }
         }
-        bars
+        goals
     }
 }
 
-fn latency_bar(step: &CommitStep, percentile: f64, factor: f64, base: &str, base_us: f64) -> Value {
+fn latency_goal(step: &CommitStep, percentile: f64, factor: f64, base: &str, base_us: f64) -> Value {
     let found = step.cluster.us(percentile);
     let limit = factor * base_us;
     let text = format!("{}: p{percentile} {found:.0} us <= {factor} x {base} = {limit:.0} us", step.plan);

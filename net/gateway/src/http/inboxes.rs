@@ -23,7 +23,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::http::receivers;
-use crate::http::rules::Standing;
+use crate::http::rules::InboxSummary;
 use crate::shared::body::content::Content;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::Caller;
@@ -192,7 +192,7 @@ struct Inbox {
     bytes: u64,
     key: Key,
     #[serde(flatten)]
-    standing: Standing,
+    summary: InboxSummary,
     /// Its connected receivers, or the workers of a pool. Only if the request asks for them, and the node that knows them answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -224,7 +224,7 @@ async fn inboxes(
         waiting: inbox.images,
         bytes: inbox.bytes,
         key: Key::from_seal(&inbox.seal),
-        standing: Standing::from_status(inbox),
+        summary: InboxSummary::from_status(inbox),
         receivers: counts.get(&inbox.name).copied(),
         href: format!("/v1/inboxes/{}", inbox.name),
     };
@@ -256,7 +256,7 @@ struct Waiting {
     bytes: u64,
     key: Key,
     #[serde(flatten)]
-    standing: Standing,
+    summary: InboxSummary,
     /// The labels that the request asked for. A gateway that cannot filter leaves this out.
     filter: BTreeMap<String, String>,
     images: Vec<Image>,
@@ -315,7 +315,7 @@ async fn list(
         waiting: inbox.images,
         bytes: inbox.bytes,
         key: Key::from_seal(&inbox.seal),
-        standing: Standing::from_status(&inbox),
+        summary: InboxSummary::from_status(&inbox),
         filter: labels_of(&wanted),
         next_after: next_after.map(|place| place.0),
         images,

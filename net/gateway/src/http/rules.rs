@@ -63,7 +63,8 @@ impl Rules {
 
 /// The rules of an inbox, and what they and workers have done.
 #[derive(Serialize, ToSchema)]
-pub struct Standing {
+#[schema(as = Standing)]
+pub struct InboxSummary {
     rules: Rules,
     /// When its oldest image was accepted, in milliseconds since 1970; null if none waits.
     #[schema(required = true)]
@@ -92,9 +93,9 @@ struct Stages {
     failed: u64,
 }
 
-impl Standing {
+impl InboxSummary {
     /// As the status says.
-    pub fn from_status(inbox: &InboxStatus) -> Standing {
+    pub fn from_status(inbox: &InboxStatus) -> InboxSummary {
         let heliograph::Rules {
             max_images,
             max_bytes,
@@ -108,7 +109,7 @@ impl Standing {
         let keep_for_ms = keep_ms;
         let retry_after_ms = delay_ms;
         let attempt_time_ms = attempt_ms;
-        Standing {
+        InboxSummary {
             rules: Rules {
                 max_images,
                 max_bytes,
@@ -139,7 +140,7 @@ impl Standing {
 struct Configured {
     name: String,
     #[serde(flatten)]
-    standing: Standing,
+    summary: InboxSummary,
     /// What was ignored, if anything.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -199,5 +200,5 @@ async fn configure(
     let mut client = gateway.authenticate(headers)?.client()?;
     client.configure(&name, is_pool, rules, "").await?;
     let inbox = client.inbox(&name).await?;
-    Ok(Json(Configured { standing: Standing::from_status(&inbox), name: inbox.name, notes: notes.texts() }))
+    Ok(Json(Configured { summary: InboxSummary::from_status(&inbox), name: inbox.name, notes: notes.texts() }))
 }

@@ -16,7 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::rules::Standing;
+use crate::http::rules::InboxSummary;
 use crate::shared::description::label_filter;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, Image, InboxView, text_bytes};
@@ -81,7 +81,7 @@ struct Findings {
     /// Whether it takes only sealed images. Their paths and labels cannot be searched.
     is_sealed: bool,
     #[serde(flatten)]
-    standing: Standing,
+    summary: InboxSummary,
     images: Vec<Image>,
     /// The `past` with which the search goes on, even if it has found nothing yet; null at its end.
     #[schema(required = true)]
@@ -130,7 +130,7 @@ async fn search(
                 bytes: found.inbox.bytes,
                 last_place: found.inbox.acked.0 + found.inbox.images,
                 is_sealed: !found.inbox.seal.is_empty(),
-                standing: Standing::from_status(&found.inbox),
+                summary: InboxSummary::from_status(&found.inbox),
                 images,
                 next_past: Some(found.next.0).filter(|place| *place > 0),
                 notes: notes.texts(),

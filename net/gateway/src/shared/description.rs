@@ -17,7 +17,7 @@ use heliograph::files::utc;
 use heliograph::{Description, Details};
 use percent_encoding::percent_decode_str;
 
-pub use self::response::{Shown, labels_of, write_headers};
+pub use self::response::{DetailsJson, labels_of, write_headers};
 use crate::shared::problem::{Notes, Problem, quoted};
 
 /// The parameters of a query that describe an image.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::shared::callers::Caller;
-use crate::shared::description::Shown;
+use crate::shared::description::DetailsJson;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::shared::problem::{Problem, quoted};
@@ -74,7 +74,7 @@ pub struct Facts {
     from: String,
     name: String,
     #[serde(flatten)]
-    details: Shown,
+    details: DetailsJson,
     bytes: u64,
     /// Its CRC-64, in hex.
     checksum: String,
@@ -90,7 +90,7 @@ impl Facts {
             id: image.image.to_string(),
             from: image.sender.clone(),
             name: image.name.clone(),
-            details: Shown::from_details(&image.details),
+            details: DetailsJson::from_details(&image.details),
             bytes: image.fingerprint.length,
             checksum: format!("{:016x}", image.fingerprint.checksum),
             accepted_ms: image.accepted_ms,

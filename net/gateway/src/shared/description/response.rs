@@ -20,7 +20,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'
 
 /// What the sender said about an image. A sealed image has it inside, and nothing here.
 #[derive(Serialize, ToSchema)]
-pub struct Shown {
+#[schema(as = Shown)]
+pub struct DetailsJson {
     /// Its relative path, which ends with its name.
     #[schema(required = true)]
     path: Option<String>,
@@ -36,11 +37,11 @@ pub struct Shown {
     origin: Option<String>,
 }
 
-impl Shown {
-    pub fn from_details(details: &Details) -> Shown {
+impl DetailsJson {
+    pub fn from_details(details: &Details) -> DetailsJson {
         let path = details.path().map(str::to_owned);
         let content_type = details.content_type().map(str::to_owned);
-        Shown {
+        DetailsJson {
             path,
             modified: modified_of(details),
             content_type,
