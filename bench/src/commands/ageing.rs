@@ -65,9 +65,12 @@ pub struct AgeingArguments {
 struct AgeingRun<'a> {
     store: &'a mut AgeingCluster,
     traffic: &'a AgeingTraffic,
-    capacity_bytes: u64, // of all nodes when they were empty
-    recovery_polls: u32, // until the last fault is over
-    alarms: Vec<String>, // health issues without a fault
+    /// The free space of all nodes when they were empty.
+    capacity_bytes: u64,
+    /// Counts the polls until the last fault is over.
+    recovery_polls: u32,
+    /// Health issues without a fault.
+    alarms: Vec<String>,
 }
 
 /// Measures and prints.

@@ -89,16 +89,20 @@ struct SenderSample {
 }
 
 struct CopiesReport {
-    disk: (f64, f64),                                // bytes per second that it writes, and that it copies
-    idle_bytes: f64,                                 // per second
-    steps: Vec<(usize, SenderSample, SenderSample)>, // in flight, alone, beside the copying
+    /// Bytes per second that it writes, and that it copies.
+    disk: (f64, f64),
+    /// Bytes that are copied per second without a load.
+    idle_bytes: f64,
+    /// In flight, alone, beside the copying.
+    steps: Vec<(usize, SenderSample, SenderSample)>,
 }
 
 /// A cluster that has just lost a node with images.
 struct NodeLoss {
     testbed: Testbed,
     lost: NodeId,
-    target: u64, // the node that will get the copies
+    /// The node that will get the copies.
+    target: u64,
 }
 
 /// Measures and prints.

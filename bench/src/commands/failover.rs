@@ -81,7 +81,8 @@ enum Victim {
 
 struct FailoverSeries {
     name: &'static str,
-    gaps: Vec<Duration>, // ascending
+    /// Ascending.
+    gaps: Vec<Duration>,
     goal: Duration,
 }
 

@@ -55,7 +55,8 @@ struct FolderTrials {
 struct SourceFolder {
     path: PathBuf,
     files: u64,
-    bytes: usize, // of each
+    /// The size of each file.
+    bytes: usize,
 }
 
 /// Measures and prints.

@@ -139,8 +139,10 @@ struct PhysicalCosts {
     image_write: f64,
     log_write: f64,
     hop: f64,
-    model: f64,              // the mean time of the ceiling, with one in flight
-    disk_mb_per_second: f64, // not a latency: what the disk writes durably
+    /// The mean time of the ceiling, with one in flight.
+    model: f64,
+    /// Not a latency: what the disk writes durably.
+    disk_mb_per_second: f64,
 }
 
 struct ImagesStep {
@@ -150,8 +152,10 @@ struct ImagesStep {
     spent: KernelCounters,
     threads: ThreadTimes,
     leader: Option<leader::LeaderCost>,
-    system_calls: Option<f64>, // of the nodes, for each image
-    ceiling: f64,              // images a second
+    /// The nodes' system calls for each image.
+    system_calls: Option<f64>,
+    /// Images a second.
+    ceiling: f64,
     fresh_ceiling: Option<f64>,
     load: CpuLoad,
 }

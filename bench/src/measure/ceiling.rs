@@ -93,7 +93,8 @@ struct CeilingHolder {
     blocks: Blocks,
     memory: Vec<u8>,
     piece: usize,
-    buffer_bytes: usize, // whole pieces
+    /// Whole pieces.
+    buffer_bytes: usize,
 }
 
 impl CeilingHolder {

@@ -18,7 +18,8 @@ pub struct ThreadTimes(BTreeMap<(usize, u32), ThreadTime>);
 
 #[derive(Clone, Debug)]
 struct ThreadTime {
-    name: String, // the kernel keeps 15 bytes, and a thread without a name has that of the one that started it
+    /// The kernel keeps 15 bytes, and a thread without a name has that of the one that started it.
+    name: String,
     nanoseconds: u64,
 }
 

@@ -63,7 +63,8 @@ impl std::fmt::Display for DeliveryAudit {
 /// What has arrived.
 #[derive(Default)]
 pub struct ArrivalTally {
-    numbers: BTreeMap<usize, BTreeSet<u64>>, // by sender
+    /// By sender.
+    numbers: BTreeMap<usize, BTreeSet<u64>>,
     audit: DeliveryAudit,
 }
 

@@ -9,8 +9,10 @@ use crate::harness::testbed::TIMEOUT;
 /// A keep-alive HTTP connection to a gateway, without pipelining.
 pub struct GatewayConnection {
     stream: BufReader<TcpStream>,
-    headers: String, // of every request
-    body: Vec<u8>,   // of the last answer
+    /// The headers that every request has.
+    headers: String,
+    /// The body of the last response.
+    body: Vec<u8>,
 }
 
 impl GatewayConnection {

@@ -160,7 +160,8 @@ type InFlightImage = (u64, usize, Duration, PendingImage);
 
 struct SenderResult {
     latencies: Histogram<u64>,
-    accepted: Vec<(u64, usize, Duration)>, // the number, the receiver, and when
+    /// The number, the receiver, and when.
+    accepted: Vec<(u64, usize, Duration)>,
     bytes: u64,
     failed: u64,
 }

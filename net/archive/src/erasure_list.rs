@@ -24,7 +24,8 @@ const UNFINISHED: &str = "erased/unfinished";
 #[derive(Clone, Debug, Default)]
 pub struct ErasedSet {
     lists: BTreeSet<String>,
-    names: Vec<ObjectName>, // ascending
+    /// Ascending.
+    names: Vec<ObjectName>,
 }
 
 impl ErasedSet {

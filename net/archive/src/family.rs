@@ -31,9 +31,12 @@ pub struct Family<'a> {
     takes_results: bool,
     labels: Details,
     members: Vec<FamilyMember>,
-    positions: HashMap<u64, usize>, // by `PictureStage::name`
-    rows: Vec<HashSet<u64>>,        // the members that each archive has
-    offered: HashSet<u64>,          // the same for the cluster, as far as it was asked
+    /// By `PictureStage::name`.
+    positions: HashMap<u64, usize>,
+    /// The members that each archive has.
+    rows: Vec<HashSet<u64>>,
+    /// The members that the cluster has, as far as it was asked.
+    offered: HashSet<u64>,
     lookalikes: Vec<BTreeSet<ObjectName>>,
     damage: Vec<Damage>,
     taken_keys: TakenKeys,
@@ -45,12 +48,17 @@ pub struct Family<'a> {
 #[derive(Default)]
 struct TakenKeys {
     contents: HashSet<u64>,
-    checksums: HashSet<u64>, // a copy may be in another cluster
-    records: HashSet<u64>,   // with their cluster
-    ids: HashSet<u64>,       // also of their originals
+    /// Kept apart from `contents`, since a copy may be in another cluster.
+    checksums: HashSet<u64>,
+    /// Digests of a cluster and a record.
+    records: HashSet<u64>,
+    /// Their own ids, and those of their originals.
+    ids: HashSet<u64>,
     inputs: HashSet<u64>,
-    sources: HashSet<u64>,   // origin and file time, which results inherit
-    forwarded: HashSet<u64>, // the inputs of forwards: mostly stages, which need not be archived
+    /// Origin and file time, which results inherit.
+    sources: HashSet<u64>,
+    /// The inputs of forwards: mostly stages, which need not be archived.
+    forwarded: HashSet<u64>,
 }
 
 /// An image that is to be erased.

@@ -39,8 +39,10 @@ const SUMMARY_KEY: &str = "heliograph";
 /// Our part of the footer, as JSON.
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct FooterSummary {
-    nonce: u64,  // so that no two writers choose the same name
-    erased: u64, // the `ErasedSet::digest` of lists that name none of its rows
+    /// So that no two writers choose the same name.
+    nonce: u64,
+    /// The `ErasedSet::digest` of lists that name none of its rows.
+    erased: u64,
     has_sealed: bool,
     groups: Vec<GroupSummary>,
     filter: LabelFilter,
@@ -98,7 +100,8 @@ pub fn unsettled(day: Day) -> Error {
 pub struct IndexWriter {
     file: SerializedFileWriter<Vec<u8>>,
     summary: FooterSummary,
-    labels: Vec<Vec<u64>>, // the hashes of each group
+    /// The hashes of each group.
+    labels: Vec<Vec<u64>>,
     group: Vec<IndexRow>,
     group_bytes: usize,
     last: Option<ObjectName>,

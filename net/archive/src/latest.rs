@@ -22,8 +22,10 @@ use crate::stages::PictureStage;
 
 /// Selects each picture's stage that counts for a query, by partitioning the rows. It takes eight bytes for each row that it has found.
 pub struct LatestStages {
-    checksums: Option<HashSet<u64>>, // of all that were found, if they are few
-    parts: Vec<Box<[u64]>>,          // of `PictureStage::name`, ascending
+    /// The checksums of all rows that were found, if they are few.
+    checksums: Option<HashSet<u64>>,
+    /// For each partition, the `PictureStage::name` of its chosen rows, ascending.
+    parts: Vec<Box<[u64]>>,
     unseen: Vec<String>,
     damage: Damage,
 }

@@ -24,8 +24,10 @@ pub struct Merger<'a> {
     store: &'a dyn ArchiveStore,
     day: Day,
     erased: ErasedSet,
-    finished: BTreeSet<String>, // these lists are not read
-    damage: Damage,             // these files are left alone
+    /// These lists are not read.
+    finished: BTreeSet<String>,
+    /// These files are left alone.
+    damage: Damage,
 }
 
 impl<'a> Merger<'a> {

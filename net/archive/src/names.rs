@@ -64,7 +64,8 @@ pub struct ObjectName {
     cluster: u128,
     image: ImageId,
     checksum: u64,
-    extension: [u8; EXTENSION_BYTES_MAX], // padded with zeros
+    /// Padded with zeros.
+    extension: [u8; EXTENSION_BYTES_MAX],
 }
 
 impl ObjectName {

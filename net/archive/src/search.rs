@@ -20,10 +20,13 @@ pub struct IndexSearch<'a> {
     query: Query,
     keys: Vec<LookupKey>,
     is_wanted: Box<dyn Fn(&IndexRow) -> bool + Sync + 'a>,
-    days: VecDeque<Day>, // the first one is being read
-    is_listed: bool,     // the cursor has the files of that day
+    /// The first one is being read.
+    days: VecDeque<Day>,
+    /// The cursor has the files of that day.
+    is_listed: bool,
     cursor: MergeCursor<'a>,
-    erased: Option<ErasedSet>, // read at the day's first hit
+    /// Read at the day's first hit.
+    erased: Option<ErasedSet>,
     shows_erased: bool,
     needs_details: bool,
     has_sealed: bool,

@@ -64,8 +64,10 @@ struct Verification<'a> {
     archive: &'a Archive,
     query: &'a Query,
     report: &'a mut dyn FnMut(VerifyFinding),
-    erased_before: ErasedSet, // when the check of the day began
-    erased_now: ErasedSet,    // what a later erasure removes is no fault
+    /// What was erased when the check of the day began.
+    erased_before: ErasedSet,
+    /// What is erased by now. An image that a later erasure removes is no fault.
+    erased_now: ErasedSet,
     doubtful: VecDeque<IndexRow>,
     damage: Damage,
 }

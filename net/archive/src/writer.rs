@@ -43,9 +43,12 @@ pub type WriteOutcomes = BTreeMap<ObjectName, WriteOutcome>;
 /// What the batches of a process share.
 #[derive(Default)]
 pub struct BatchWriter {
-    erased: Mutex<Option<(Day, ErasedSet)>>, // of the day that was last written to
-    confirmed: Mutex<BTreeSet<ObjectName>>,  // the newest; a batch may fail after its uploads
-    suspects: Mutex<BTreeSet<ObjectName>>,   // the newest whose upload has failed
+    /// A cache of the erasure lists of the day that was last written to.
+    erased: Mutex<Option<(Day, ErasedSet)>>,
+    /// The newest objects that the store has confirmed. A batch may still fail after its uploads.
+    confirmed: Mutex<BTreeSet<ObjectName>>,
+    /// The newest whose upload has failed.
+    suspects: Mutex<BTreeSet<ObjectName>>,
     canary: Mutex<Option<Canary>>,
 }
 
@@ -54,7 +57,8 @@ pub struct BatchWriter {
 struct Canary {
     image: (IndexRow, Bytes),
     stored_at: Instant,
-    refusals: usize, // since then
+    /// Images that were refused since it was stored.
+    refusals: usize,
 }
 
 impl BatchWriter {

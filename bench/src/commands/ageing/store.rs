@@ -28,7 +28,8 @@ const OVERHEAD_BYTES: u64 = RESERVE_BYTES + (64 << 20);
 /// The nodes and their drives. The fields are dropped in this order.
 pub struct AgeingCluster {
     pub testbed: Testbed,
-    ended_written: u64, // by processes that were killed
+    /// Bytes that killed processes had written.
+    ended_written: u64,
     _mounts: Vec<Mounted>,
     folder: TempDir,
 }

@@ -30,8 +30,10 @@ pub struct AgeingTraffic {
     turnover_bytes: u64,
     pub is_over: AtomicBool,
     next: AtomicU64,
-    open: Mutex<(BTreeSet<u64>, u64)>, // images that were begun and are not received, and their bytes
-    alone: RwLock<()>,                 // a refused image is repeated while no other one takes the space
+    /// Images that were begun and are not received, and their bytes.
+    open: Mutex<(BTreeSet<u64>, u64)>,
+    /// A refused image is repeated while no other one takes the space.
+    alone: RwLock<()>,
     counts: Mutex<AcceptedCounts>,
 }
 

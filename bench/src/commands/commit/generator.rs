@@ -122,10 +122,12 @@ struct Generator {
     open: BTreeMap<u64, Duration>,
     retries: VecDeque<Duration>,
     paused_until: Duration,
-    waiting_since: Duration, // for the next commit
+    /// Since when the next commit has been awaited.
+    waiting_since: Duration,
     refused: u64,
     last_refusal: Option<String>,
-    send_delays: Histogram<u64>, // one for each request so far
+    /// One for each request so far.
+    send_delays: Histogram<u64>,
     recorder: Recorder,
 }
 

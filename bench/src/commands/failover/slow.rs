@@ -68,7 +68,8 @@ struct SlowPhase {
 struct SlowSeries {
     victim: &'static str,
     slowdown: String,
-    is_marked: bool, // the status names the node as slow, and no other
+    /// The status names the node as slow, and no other.
+    is_marked: bool,
     healthy: SlowPhase,
     slowed: SlowPhase,
 }

@@ -31,8 +31,10 @@ const IDLE: Duration = Duration::from_secs(5);
 pub struct WaitingCost {
     clients: u32,
     threads: u64,
-    memory_bytes: u64, // the most so far
-    served: Duration,  // from the first image until each client has heard of one
+    /// The most so far.
+    memory_bytes: u64,
+    /// From the first image until each client has heard of one.
+    served: Duration,
 }
 
 impl WaitingCost {

@@ -9,11 +9,15 @@ use crate::measure::load::{TICK_US, ticks};
 /// What the machine did during a step.
 #[derive(Clone, Copy, Default)]
 pub(super) struct KernelCounters {
-    pub cpu_ticks: u64,    // of the nodes
-    pub client_ticks: u64, // of this process, which sends and receives
-    pub writes: u64,       // of the disk
+    /// CPU time of the nodes.
+    pub cpu_ticks: u64,
+    /// CPU time of this process, which sends and receives.
+    pub client_ticks: u64,
+    /// Write requests to the disk.
+    pub writes: u64,
     pub flushes: u64,
-    pub packets: u64, // over loopback
+    /// Packets over loopback.
+    pub packets: u64,
 }
 
 impl KernelCounters {

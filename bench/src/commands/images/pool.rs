@@ -78,7 +78,8 @@ struct PoolTrial<'a> {
     options: &'a Options,
     contents: &'a [Arc<Vec<u8>>],
     name: &'a str,
-    workers: u16, // 0: an ordered receiver
+    /// 0: an ordered receiver.
+    workers: u16,
 }
 
 impl PoolTrial<'_> {

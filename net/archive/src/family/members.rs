@@ -18,11 +18,14 @@ pub struct FamilyMember {
     pub records: Option<LineageRecords>,
     pub stage: PictureStage,
     pub first_sender: u64,
-    pub is_result: bool, // of a taken picture
+    /// Whether it is a result of a taken picture.
+    pub is_result: bool,
     pub taken_in: Option<u32>,
-    source: LookupKey, // the rows with its file time, or else with its input
+    /// The rows with its file time, or else with its input.
+    source: LookupKey,
     has_origin: bool,
-    has_labels: bool, // that the erasure asks for
+    /// Whether it has the labels that the erasure asks for.
+    has_labels: bool,
     contradiction: Option<Box<Contradiction>>,
 }
 
@@ -128,8 +131,10 @@ impl FamilyMember {
 /// The pictures that members form.
 pub struct Pictures<'a> {
     members: &'a [FamilyMember],
-    roots: Vec<usize>,   // for each member, one that stands for its picture
-    is_taken: Vec<bool>, // by leader
+    /// For each member, one that stands for its picture.
+    roots: Vec<usize>,
+    /// Indexed by a picture's root.
+    is_taken: Vec<bool>,
 }
 
 impl<'a> Pictures<'a> {

@@ -15,7 +15,8 @@ const BLOCK_CANDIDATES: usize = 1024;
 
 pub struct Partitions {
     held: Vec<Vec<StageCandidate>>,
-    offsets: Vec<Vec<u64>>, // of each part's blocks in the file
+    /// Where each partition's blocks are in the file.
+    offsets: Vec<Vec<u64>>,
     file: Option<File>,
 }
 

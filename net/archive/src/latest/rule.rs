@@ -18,14 +18,18 @@ const UNLISTED: u32 = u32::MAX;
 
 /// A query, and the labels that choose a stage.
 pub struct StageRule<'a> {
-    criteria: Vec<Criterion<'a>>, // at least one
-    has_list: bool,               // the first criterion is the user's list, or has no labels
-    rest: Query,                  // all else that the query asks
+    /// At least one.
+    criteria: Vec<Criterion<'a>>,
+    /// The first criterion is the user's list, or has no labels.
+    has_list: bool,
+    /// All else that the query asks.
+    rest: Query,
 }
 
 struct Criterion<'a> {
     keys: Vec<&'a str>,
-    values: Vec<&'a str>, // what the query asks of these labels
+    /// What the query asks of these labels.
+    values: Vec<&'a str>,
 }
 
 /// What is kept of a row, for one criterion.

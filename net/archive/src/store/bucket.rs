@@ -50,16 +50,20 @@ const ENTRIES_PER_NAME: usize = 4;
 const ENTRIES_MAX: usize = 1000;
 
 pub struct Bucket {
-    reader: AmazonS3, // ends a request whose answer stands still
-    writer: AmazonS3, // leaves that to `limiter`
+    /// Ends a request whose answer stands still.
+    reader: AmazonS3,
+    /// Has no read timeout: `limiter` decides when to give up.
+    writer: AmazonS3,
     checksum_writer: AmazonS3,
-    takes_checksums: OnceLock<bool>, // known from the first upload that succeeds
+    /// Known from the first upload that succeeds.
+    takes_checksums: OnceLock<bool>,
     deletes_in_bulk: bool,
     limiter: UploadLimiter,
     runtime: Runtime,
     name: String,
     server: String,
-    prefix: String, // empty, or with a slash at its end
+    /// Empty, or with a slash at its end.
+    prefix: String,
     has_versions: AtomicBool,
 }
 

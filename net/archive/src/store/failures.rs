@@ -67,7 +67,8 @@ const TABLE: &[(&str, &[StoreVerb], FailureClass, &str)] = &[
 /// A request that has not succeeded.
 #[derive(Debug)]
 pub struct FailedResponse {
-    status: String, // empty without an answer, and for one object of a bulk deletion
+    /// Empty without an answer, and for one object of a bulk deletion.
+    status: String,
     code: String,
     cause: String,
 }

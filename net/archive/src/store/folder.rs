@@ -29,7 +29,8 @@ const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct FolderStore {
     root: PathBuf,
-    folder: Mutex<Option<Arc<OpenFolder>>>, // none while it is unmounted or replaced
+    /// None while it is unmounted or replaced.
+    folder: Mutex<Option<Arc<OpenFolder>>>,
     timeout: Duration,
 }
 

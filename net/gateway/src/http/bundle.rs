@@ -29,7 +29,8 @@ pub struct Bundle {
     content: Content,
     rest: Bytes,
     body_files: Arc<BodyFiles>,
-    list: InMemory, // kept, so that the items count against the memory for bodies
+    /// Kept, so that the items count against the memory for bodies.
+    list: InMemory,
 }
 
 /// One for each item, in order. If there are fewer, repeat the other items.

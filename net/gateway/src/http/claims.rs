@@ -55,7 +55,8 @@ enum ClaimEvent {
 #[derive(Clone, Copy)]
 struct InboxFill {
     waiting: u64,
-    last: InboxSeq, // the place of the newest image, received or not
+    /// The place of the newest image, received or not.
+    last: InboxSeq,
 }
 
 impl InboxFill {

@@ -54,8 +54,10 @@ struct EventStream {
     wanted: Details,
     coverage: Option<AckCoverage>,
     images: VecDeque<WaitingImage>,
-    admitted_at: Instant, // when the cluster last let the key see them
-    pages: InboxWatch,    // with the images after those
+    /// When the cluster last let the key see them.
+    admitted_at: Instant,
+    /// Yields the images that follow `images`.
+    pages: InboxWatch,
 }
 
 impl EventStream {

@@ -53,7 +53,8 @@ pub struct PoolHandle {
     caller: Arc<Caller>,
     name: String,
     pub inbox: InboxId,
-    id: String, // as answers show it
+    /// The inbox's id as responses show it.
+    id: String,
     worker: Option<WorkerInfo>,
 }
 

@@ -15,11 +15,14 @@ const TRAILER_LINES_MAX: usize = 16;
 
 /// Is fed the body as it arrives. Its bytes may be used once `finish` has succeeded.
 pub struct Chunks {
-    chain: Option<Chain>, // if the chunks must be signed
+    /// If the chunks must be signed.
+    chain: Option<Chain>,
     stage: ChunkState,
     line: Vec<u8>,
-    signature: String, // of the present chunk
-    sum: Context,      // of its bytes
+    /// The signature of the current chunk.
+    signature: String,
+    /// The SHA-256 of the current chunk so far.
+    sum: Context,
     trailers: Vec<String>,
 }
 

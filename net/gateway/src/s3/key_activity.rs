@@ -24,7 +24,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub struct KeyActivities {
     requests: GenerationalCache<KeyActivity>,
-    shown: GenerationalCache<Option<ImageProof>>, // apart, so that a long list displaces no download
+    /// Kept separately, so that a long listing evicts no download.
+    shown: GenerationalCache<Option<ImageProof>>,
 }
 
 /// An approximate LRU cache of two generations.
@@ -34,7 +35,8 @@ struct GenerationalCache<T>(Mutex<[HashMap<u128, T>; 2]>);
 /// What one client has done under one key.
 #[derive(Default)]
 pub struct KeyActivity {
-    downloads: Vec<DownloadProgress>, // the latest is last
+    /// The latest is last.
+    downloads: Vec<DownloadProgress>,
     /// Whole downloads of the latest image that no DELETE has followed. Several processes may share credentials.
     pub deletes_due: u32,
     /// Whether a list or HEAD has shown the key since the last download or DELETE.
@@ -62,7 +64,8 @@ pub enum DeleteOutcome {
 struct DownloadProgress {
     image: ImageProof,
     is_whole: bool,
-    ranges: Vec<Range<u64>>, // ascending and apart; sent since it last became whole
+    /// Ascending and apart; sent since it last became whole.
+    ranges: Vec<Range<u64>>,
 }
 
 impl KeyActivities {

@@ -51,8 +51,10 @@ pub struct KeyIndex {
 
 #[derive(Default)]
 struct RefreshTimes {
-    at: Option<Instant>,           // the last refresh that succeeded began then
-    full_read_at: Option<Instant>, // a large inbox may be read anew from then on
+    /// When the last successful refresh began.
+    at: Option<Instant>,
+    /// A large inbox may be read anew from then on.
+    full_read_at: Option<Instant>,
 }
 
 /// The content of a `KeyIndex`.
@@ -63,12 +65,16 @@ pub struct IndexedImages {
     pub inbox: InboxStatus,
     /// Whether all its images waited at the last refresh.
     pub is_exact: bool,
-    dropped: u64,   // of the inbox, when it was last read from its start
-    last: InboxSeq, // of all that it has had
+    /// The inbox's count of dropped images when it was last read from its start.
+    dropped: u64,
+    /// The highest place that was ever indexed.
+    last: InboxSeq,
     by_place: BTreeMap<InboxSeq, (Arc<str>, WaitingImage)>,
     by_key: BTreeSet<(Arc<str>, InboxSeq)>,
-    by_sender: BTreeSet<(u128, InboxSeq)>, // the hash of sender and key
-    deleted: VecDeque<InboxSeq>,           // by their own senders
+    /// The hash of sender and key.
+    by_sender: BTreeSet<(u128, InboxSeq)>,
+    /// Places that their own senders have deleted, the newest first.
+    deleted: VecDeque<InboxSeq>,
     bytes: usize,
 }
 

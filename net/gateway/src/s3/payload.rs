@@ -36,9 +36,12 @@ struct S3Payload {
     input: Bytes,
     chunks: Option<Chunks>,
     sums: BTreeMap<String, RunningChecksum>,
-    claims: Vec<(String, String)>, // algorithm and base64
-    trailing: Vec<String>,         // algorithms
-    signed: Option<String>,        // SHA-256 in hex
+    /// The checksums in the headers: an algorithm, and a value in base64.
+    claims: Vec<(String, String)>,
+    /// The algorithms whose checksums come as trailers.
+    trailing: Vec<String>,
+    /// The SHA-256 that the signature covers, in hex.
+    signed: Option<String>,
     announced: Option<u64>,
     length: u64,
     bytes_max: u64,

@@ -61,7 +61,8 @@ pub struct S3Request {
     /// If the cluster has keys.
     pub chain: Option<Chain>,
     query: BTreeMap<String, String>,
-    secret: Option<Arc<S3Secret>>, // that has opened its credentials
+    /// The secret that has decrypted its credentials.
+    secret: Option<Arc<S3Secret>>,
 }
 
 impl S3State {

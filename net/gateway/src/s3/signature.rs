@@ -35,7 +35,8 @@ pub struct SignatureV4 {
     region: String,
     amz_date: String,
     time: SystemTime,
-    expires: Option<Duration>, // if it is in the address
+    /// Only a presigned URL has it.
+    expires: Option<Duration>,
     headers: Vec<String>,
     signature: String,
 }

@@ -51,7 +51,8 @@ pub struct MultipartUpload {
     pub finished: Option<CompletedUpload>,
     used: Instant,
     idle_max: Duration,
-    busy: Arc<()>, // has a clone for each request that is under way
+    /// Has a clone for each request that is under way.
+    busy: Arc<()>,
 }
 
 /// What a repeated completion is answered with.

@@ -27,7 +27,8 @@ const SURVEY_INTERVAL_MIN: Duration = Duration::from_millis(250);
 pub struct StopCheck {
     report: ReportSource,
     node: Option<NodeId>,
-    last: Mutex<Option<(Instant, Value)>>, // with the time at which it was begun
+    /// When the last survey began, and the nodes that could stop.
+    last: Mutex<Option<(Instant, Value)>>,
 }
 
 #[derive(Deserialize, IntoParams)]

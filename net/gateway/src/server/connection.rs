@@ -26,7 +26,8 @@ pub struct HttpConnection {
     stream: TcpStream,
     idle_timeout: Duration,
     waits: Mutex<ClientWaits>,
-    has_events: watch::Sender<bool>, // whether the last answer is a stream of events
+    /// Whether the last answer is a stream of events.
+    has_events: watch::Sender<bool>,
     evicted: Notify,
     pub hangup: Hangup,
 }
@@ -36,8 +37,10 @@ pub struct HttpConnection {
 struct ClientWaits {
     read: Option<Instant>,
     write: Option<Instant>,
-    request: Option<Instant>, // for a whole head; single bytes do not end this wait
-    is_handling: bool,        // a request has come, and has no answer yet
+    /// The wait for a whole request head. Single bytes do not end it.
+    request: Option<Instant>,
+    /// A request has come, and has no answer yet.
+    is_handling: bool,
     has_timed_out: bool,
 }
 

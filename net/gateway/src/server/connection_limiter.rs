@@ -15,11 +15,14 @@ use crate::shared::wait_budget::WaitBudget;
 
 /// Bounds the open connections, and evicts idle or stalled ones.
 pub struct ConnectionLimiter {
-    served: Vec<Weak<HttpConnection>>, // at most `served_max` and those that wait; some may have ended
-    surplus: VecDeque<Weak<HttpConnection>>, // at most `SURPLUS_MAX`, the oldest first
+    /// At most `served_max` and those that wait; some may have ended.
+    served: Vec<Weak<HttpConnection>>,
+    /// At most `SURPLUS_MAX`, the oldest first.
+    surplus: VecDeque<Weak<HttpConnection>>,
     served_max: usize,
     waiting: Arc<WaitBudget>,
-    sockets: Arc<Semaphore>, // also counts those that are evicted and not closed yet
+    /// Also counts those that are evicted and not closed yet.
+    sockets: Arc<Semaphore>,
 }
 
 /// The right to stay connected.

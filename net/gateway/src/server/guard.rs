@@ -50,7 +50,8 @@ const EXPOSED_HEADERS: &[&str] = &[
 
 /// Knows which hosts and pages are allowed.
 pub struct OriginGuard {
-    names: Vec<String>, // as `host_name` returns them
+    /// As `host_name` returns them.
+    names: Vec<String>,
     certificates: Arc<Certificates>,
     domains: Domains,
     has_keys: bool,

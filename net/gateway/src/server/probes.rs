@@ -34,9 +34,11 @@ use crate::shared::problem::{Problem, Query};
 pub struct Readiness {
     options: Options,
     report: ReportSource,
-    voters: Option<Mutex<Vec<String>>>, // of a gateway without a node: whom it may ask beside those of `options`
+    /// Only in a gateway without a node: the addresses that it may ask beside those in `options`.
+    voters: Option<Mutex<Vec<String>>>,
     cached: watch::Sender<CachedVerdict>,
-    cluster: OnceLock<ClusterId>, // a running node never changes it
+    /// A running node never changes it.
+    cluster: OnceLock<ClusterId>,
     has_caught_up: AtomicBool,
 }
 

@@ -25,13 +25,15 @@ const DRIVE_FREE_BYTES_MIN: u64 = 8 << 20;
 pub struct BodyFiles {
     first: BodyFolder,
     drives: Vec<BodyFolder>,
-    reserve_file_bytes: u64, // for images of the default size; 0 without a reserve file
+    /// For images of the default size; 0 without a reserve file.
+    reserve_file_bytes: u64,
     reserve: Mutex<ReserveFile>,
 }
 
 struct BodyFolder {
     folder: PathBuf,
-    free_bytes_min: u64, // bodies leave so much free
+    /// Bodies leave so much free.
+    free_bytes_min: u64,
 }
 
 #[derive(Default)]
@@ -45,7 +47,8 @@ struct ReserveFile {
 pub struct BodyFile {
     file: File,
     free_bytes_min: u64,
-    lender: Option<Arc<BodyFiles>>, // if it is on the drive of the reserve file
+    /// If it is on the drive of the reserve file.
+    lender: Option<Arc<BodyFiles>>,
     borrowed: AtomicU64,
 }
 

@@ -33,7 +33,8 @@ static S3_INDEX_BYTES: AtomicUsize = AtomicUsize::new(INDEX_BYTES);
 /// Permits whose number never falls.
 pub struct ProcessBudget {
     pub permits: Semaphore,
-    size: AtomicUsize, // permits, free or not
+    /// Permits, free or not.
+    size: AtomicUsize,
 }
 
 impl ProcessBudget {

@@ -39,7 +39,8 @@ use crate::shared::sizes::GatewaySizes;
 /// An LRU cache of callers, by token.
 pub struct Callers {
     context: Arc<CallerContext>,
-    entries: Mutex<BTreeMap<Option<String>, CallerEntry>>, // by token
+    /// By token.
+    entries: Mutex<BTreeMap<Option<String>, CallerEntry>>,
     entries_max: usize,
 }
 
@@ -48,36 +49,48 @@ type CallerEntry = (Arc<Caller>, Instant);
 
 /// What all keys share.
 struct CallerContext {
-    options: Options, // with the gateway's own key
+    /// With the gateway's own key.
+    options: Options,
     affinity: Option<Arc<ClusterAffinity>>,
-    limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when that was fetched
+    /// The largest image, and when that was fetched.
+    limit: Mutex<Option<(Instant, u64)>>,
     sizes: GatewaySizes,
     send_window: Arc<SharedWindow>,
     spare_senders: Arc<Semaphore>,
     spare_clients: Arc<Semaphore>,
-    own_key: Mutex<Option<(Instant, KeySource)>>, // what its file said, and when
+    /// When the gateway's key file was last read, and its text.
+    own_key: Mutex<Option<(Instant, KeySource)>>,
 }
 
 /// The connections of one key.
 pub struct Caller {
     context: Arc<CallerContext>,
     key: Option<Mutex<TokenKey>>,
-    senders: Mutex<IdlePool<PooledSender>>,   // requests share them
-    overflow: Mutex<IdlePool<PooledSender>>,  // the same, while the first one of a name is busy
-    opening: Semaphore,                       // one of those is opened at a time
-    exclusive: Mutex<IdlePool<PooledSender>>, // a request takes one for itself
+    /// Sessions that concurrent requests share, one for each sender's name.
+    senders: Mutex<IdlePool<PooledSender>>,
+    /// Further shared sessions, for when the first one of a name is busy.
+    overflow: Mutex<IdlePool<PooledSender>>,
+    /// Lets only one overflow session be opened at a time.
+    opening: Semaphore,
+    /// Idle sessions that a request checks out for itself.
+    exclusive: Mutex<IdlePool<PooledSender>>,
     queries: Mutex<QueryConnections>,
-    waits: Mutex<QueryConnections>, // for requests that wait at a node
+    /// For requests that wait at a node.
+    waits: Mutex<QueryConnections>,
     watches: SharedWatches,
-    pub fetches: Semaphore,              // a permit for each chunk that is being read
-    admission: tokio::sync::Mutex<()>,   // held while the cluster is asked for that
-    admitted_at: Mutex<Option<Instant>>, // when the cluster last did what it asked
+    /// A permit for each chunk that is being read.
+    pub fetches: Semaphore,
+    /// Held while the cluster is asked whether it admits this key.
+    admission: tokio::sync::Mutex<()>,
+    /// When the cluster last carried out a request of this key.
+    admitted_at: Mutex<Option<Instant>>,
 }
 
 /// A token, together with the authorities in the gateway's key file.
 struct TokenKey {
     token: String,
-    own: KeySource, // what that file said
+    /// The text of the gateway's key file from which `source` was made.
+    own: KeySource,
     source: KeySource,
 }
 

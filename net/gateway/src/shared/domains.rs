@@ -11,7 +11,8 @@ const BUILT_IN: [&str; 2] = ["localhost", "s3.localhost"];
 #[derive(Clone, Default)]
 pub struct Domains {
     domains: Vec<String>,
-    servers: Vec<String>, // names that never have a bucket
+    /// Names that never have a bucket.
+    servers: Vec<String>,
 }
 
 impl Domains {

@@ -126,7 +126,8 @@ pub struct ImagePage {
 pub struct InboxView {
     pub caller: Arc<Caller>,
     pub name: String,
-    pub expected: ExpectedInbox, // after the first page, always its inbox
+    /// After the first page, always its inbox.
+    pub expected: ExpectedInbox,
 }
 
 impl InboxView {

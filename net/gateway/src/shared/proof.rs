@@ -80,7 +80,8 @@ impl ProofParams {
 /// The places of an ordered inbox that a client was shown without a gap. Acknowledging one removes all before it.
 pub struct AckCoverage {
     acked: InboxSeq,
-    left_out: InboxSeq, // the places after this one, up to `last`, were shown
+    /// The places after this one, up to `last`, were shown.
+    left_out: InboxSeq,
     last: InboxSeq,
 }
 

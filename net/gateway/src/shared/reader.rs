@@ -40,12 +40,15 @@ pub enum ReadScope {
 
 /// Reads a range of one image.
 pub struct ImageReader {
-    view: InboxView, // has found the image
+    /// The view that has found the image.
+    view: InboxView,
     image: WaitingImage,
     scope: ReadScope,
-    at: u64, // the first byte that was not returned yet
+    /// The first byte that was not returned yet.
+    at: u64,
     end: u64,
-    checksum: Option<u64>, // of the bytes up to `at`, if the range is the whole image
+    /// The CRC-64 of the bytes before `at`, if the range is the whole image.
+    checksum: Option<u64>,
 }
 
 /// The image was received or lost while it was read.

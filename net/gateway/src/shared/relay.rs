@@ -209,8 +209,10 @@ async fn until_silent(caller: Arc<Caller>, node: NodeId, progress: &Mutex<BodyPr
 
 /// How the body of a request moves.
 struct BodyProgress {
-    awaits_node_since: Option<Instant>, // `None` while the client is waited for
-    fault: Option<Problem>,             // of the client
+    /// `None` while the client is waited for.
+    awaits_node_since: Option<Instant>,
+    /// Set if the client's body has failed.
+    fault: Option<Problem>,
 }
 
 /// A body that notes its flow.

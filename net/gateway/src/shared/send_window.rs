@@ -16,7 +16,8 @@ use crate::shared::limits::{WINDOW_INITIAL, WINDOW_MIN, WINDOW_SLOT_TIMEOUT};
 
 /// A window that limits the images in flight from all requests of a gateway.
 pub struct SharedWindow {
-    queue: tokio::sync::Mutex<()>, // it is fair, so images begin in the order in which they came
+    /// It is fair, so images begin in the order in which they came.
+    queue: tokio::sync::Mutex<()>,
     in_flight: Mutex<InFlightImages>,
     ended: Notify,
 }

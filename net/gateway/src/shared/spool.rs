@@ -60,11 +60,16 @@ impl SpooledImage {
 /// Takes the images of one request, one after the other.
 pub struct Spool {
     body_files: Arc<BodyFiles>,
-    expected: u64,            // bytes that are probably coming; 0 if that is not known
-    disk: Option<OnDisk>,     // the first bytes
-    memory: InMemory,         // those after them
-    images: Vec<Fingerprint>, // those that have ended
-    image: Fingerprint,       // of the bytes since then
+    /// Bytes that are probably coming; 0 if that is not known.
+    expected: u64,
+    /// The first bytes, once the spool has spilled.
+    disk: Option<OnDisk>,
+    /// The bytes after those in `disk`.
+    memory: InMemory,
+    /// The images that have ended.
+    images: Vec<Fingerprint>,
+    /// The current image so far.
+    image: Fingerprint,
 }
 
 impl Spool {
@@ -145,7 +150,8 @@ impl Spool {
 #[derive(Default)]
 pub struct InMemory {
     bytes: Vec<u8>,
-    permits: Vec<SemaphorePermit<'static>>, // together as many as `bytes` has capacity
+    /// Together as many as `bytes` has capacity.
+    permits: Vec<SemaphorePermit<'static>>,
 }
 
 impl InMemory {
@@ -193,7 +199,8 @@ impl AsRef<[u8]> for InMemory {
 /// A file that counts towards `DISK_BYTES`.
 struct OnDisk {
     file: Arc<BodyFile>,
-    length: u64, // of what was appended
+    /// Bytes that were appended.
+    length: u64,
 }
 
 impl OnDisk {

@@ -37,10 +37,14 @@ pub struct Submission {
     receivers: Vec<String>,
     described: ResolvedDescription,
     key: Option<String>,
-    after: Option<ImageId>,          // the last image under that key
-    input: Option<PoolPlace>,        // whose result it is
-    image_proof: Option<ImageProof>, // of that image
-    output: Option<NonZeroU32>,      // or which further output
+    /// The previous image under the idempotency key.
+    after: Option<ImageId>,
+    /// The image of a pool whose result or output this is.
+    input: Option<PoolPlace>,
+    /// The proof of that input.
+    image_proof: Option<ImageProof>,
+    /// The output's number; `None` for the result.
+    output: Option<NonZeroU32>,
     bytes_max: u64,
 }
 

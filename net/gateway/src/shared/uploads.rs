@@ -18,7 +18,8 @@ pub trait Expiring {
 
 /// The unfinished uploads of one API, tus or S3, by name.
 pub struct UploadTable<T> {
-    pub node: u64, // 0 for a gateway without one
+    /// 0 for a gateway without one.
+    pub node: u64,
     by_id: Mutex<BTreeMap<String, T>>,
 }
 

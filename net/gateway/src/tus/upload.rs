@@ -34,14 +34,18 @@ pub struct TusUpload {
     pub token: Option<String>,
     pub spec: UploadSpec,
     used: Mutex<Instant>,
-    offset: AtomicU64,          // bytes in the file; the length only once the image is accepted
-    newest: watch::Sender<u64>, // the number of the last request
+    /// Bytes in the file; the length only once the image is accepted.
+    offset: AtomicU64,
+    /// The number of the last request.
+    newest: watch::Sender<u64>,
     progress: Arc<tokio::sync::Mutex<UploadProgress>>,
 }
 
 struct UploadProgress {
-    file: Option<Arc<BodyFile>>, // until the image is accepted
-    kept: Fingerprint,           // kept.length < length
+    /// `None` once the image is accepted.
+    file: Option<Arc<BodyFile>>,
+    /// `kept.length < length`.
+    kept: Fingerprint,
     receipt: Option<Receipt>,
 }
 

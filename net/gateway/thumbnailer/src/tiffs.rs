@@ -27,10 +27,13 @@ const ASSOCIATED_ALPHA: u16 = 1;
 pub struct Tiff {
     head: TiffHead,
     layout: SampleLayout,
-    shown: Vec<usize>, // for each channel of `layout`, its position among the samples of a pixel
-    bits: usize,       // of a sample
+    /// For each channel of `layout`, its position among the samples of a pixel.
+    shown: Vec<usize>,
+    /// Bits of one sample.
+    bits: usize,
     is_signed: bool,
-    interleaved: usize, // samples of a pixel in one chunk: all, or 1 if each channel has a plane
+    /// Samples of a pixel in one chunk: all, or 1 if each channel has a plane.
+    interleaved: usize,
     chunk_width: usize,
     chunk_height: usize,
 }

@@ -36,9 +36,12 @@ pub struct ToneSurvey {
     least: f64,
     greatest: f64,
     picked: Vec<f64>,
-    steps: Vec<f64>, // how far each picked sample is from its neighbour
-    gap: usize,      // samples between two picked ones
-    skip: usize,     // samples before the next one
+    /// How far each picked sample is from its neighbour.
+    steps: Vec<f64>,
+    /// Samples between two picked ones.
+    gap: usize,
+    /// Samples before the next one.
+    skip: usize,
 }
 
 impl ToneSurvey {

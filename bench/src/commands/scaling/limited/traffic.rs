@@ -32,7 +32,8 @@ pub struct BandwidthTraffic<'a> {
     load: &'a Workload,
     options: Options,
     gateways: Vec<String>,
-    keys: Vec<PathBuf>, // of each camera
+    /// One for each camera.
+    keys: Vec<PathBuf>,
     queues: Vec<ReaderQueue>,
     accepted: AtomicU64,
     received: AtomicU64,
@@ -44,7 +45,8 @@ pub struct BandwidthTraffic<'a> {
 /// An inbox or a pool.
 struct ReaderQueue {
     name: String,
-    backlog: AtomicU64, // submitted and not yet received
+    /// Submitted and not yet received.
+    backlog: AtomicU64,
 }
 
 impl<'a> BandwidthTraffic<'a> {

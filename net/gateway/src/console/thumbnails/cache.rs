@@ -22,8 +22,10 @@ pub struct ThumbnailCache {
 #[derive(Default)]
 struct CacheEntries {
     entries: BTreeMap<ThumbnailKey, Decoded>,
-    order: VecDeque<(ThumbnailKey, usize)>, // the same keys with their bytes, oldest first
-    bytes: usize,                           // sum over `order`
+    /// The same keys with their bytes, oldest first.
+    order: VecDeque<(ThumbnailKey, usize)>,
+    /// Sum over `order`.
+    bytes: usize,
 }
 
 impl ThumbnailCache {

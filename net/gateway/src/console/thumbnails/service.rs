@@ -16,7 +16,8 @@ use crate::shared::sizes::GatewaySizes;
 /// Makes and keeps the thumbnails of one gateway.
 pub struct Thumbnails {
     decoder: Option<ThumbnailDecoder>,
-    decoder_permits: Semaphore, // a permit for each decoder that runs
+    /// A permit for each decoder that runs.
+    decoder_permits: Semaphore,
     cache: ThumbnailCache,
 }
 

@@ -16,8 +16,10 @@ const WINDOW_BITS: u8 = 15;
 /// Decompresses one body.
 pub struct Decompressor {
     is_gzip: bool,
-    stream: Option<Decompress>, // from the first byte of a compressed stream to its end
-    has_ended: bool,            // a stream has
+    /// From the first byte of a compressed stream to its end.
+    stream: Option<Decompress>,
+    /// Whether a compressed stream has ended.
+    has_ended: bool,
     input: Bytes,
 }
 

@@ -20,7 +20,8 @@ pub struct Content {
     checks: BodyChecks,
     decompressor: Option<Decompressor>,
     notes: Notes,
-    length: u64, // of what `next` has returned
+    /// Bytes that `next` has returned.
+    length: u64,
     bytes_max: u64,
     too_large: fn(u64) -> Problem,
 }

@@ -40,9 +40,12 @@ pub fn is_digest(field: &str) -> bool {
 /// What was said about a body, and what its bytes have been so far.
 #[derive(Default)]
 pub struct BodyChecks {
-    digests: Vec<(String, Algorithm, Vec<u8>)>, // each with the name of its field
-    lengths: Vec<(&'static str, u64)>,          // the same
-    awaited: Vec<String>,                       // fields with digests that are announced as trailers
+    /// Each with the name of its field.
+    digests: Vec<(String, Algorithm, Vec<u8>)>,
+    /// Each with the name of its field.
+    lengths: Vec<(&'static str, u64)>,
+    /// Fields with digests that are announced as trailers.
+    awaited: Vec<String>,
     hashers: Vec<(Algorithm, RunningChecksum)>,
     length: u64,
 }

@@ -9,8 +9,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// One key's pool of idle connections to the cluster.
 pub struct IdlePool<T> {
-    items: Vec<T>,                      // the one kept last at the end
-    permits: Vec<OwnedSemaphorePermit>, // one for each item but the first
+    /// The most recently used one is last.
+    items: Vec<T>,
+    /// One for each item but the first.
+    permits: Vec<OwnedSemaphorePermit>,
     spare: Arc<Semaphore>,
     items_max: usize,
 }

@@ -9,10 +9,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Each key may have one. Further ones need a permit, and all keys share those.
 pub struct QueryConnections {
     connections: Vec<(SharedConnection, Option<OwnedSemaphorePermit>)>,
-    key: Option<KeySource>, // with which they connect
+    /// The key with which they connect.
+    key: Option<KeySource>,
     spare: Arc<Semaphore>,
     connections_max: usize,
-    load: usize, // a further one is opened when each has so many clients
+    /// A further one is opened when each has so many clients.
+    load: usize,
 }
 
 impl QueryConnections {

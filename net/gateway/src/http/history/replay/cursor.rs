@@ -22,7 +22,8 @@ pub struct ReplayCursor {
     pub plan: ReplayPlan,
     /// Images from this record on came after the replay began.
     before: u64,
-    missed_earlier: u64, // `plan.missing` has only those of this request
+    /// `plan.missing` has only those of this request.
+    missed_earlier: u64,
 }
 
 impl ReplayCursor {
