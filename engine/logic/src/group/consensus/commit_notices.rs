@@ -49,9 +49,19 @@ impl Audience {
 pub(super) struct CommitNotices {
     held: SmallMap<NodeId, RaftMessage>,
     answered: (Term, LogIndex, LogIndex), // as follower: term, index and commit of the last answer to an append
+    has_ticked: bool,
 }
 
 impl CommitNotices {
+    pub fn on_tick(&mut self) {
+        self.has_ticked = true;
+    }
+
+    /// Whether a tick has passed since the last call. Then no notice may wait any longer.
+    pub fn take_tick(&mut self) -> bool {
+        std::mem::take(&mut self.has_ticked)
+    }
+
     /// Returns the messages to send now, in order, and holds back the notices. Only notices to followers known to be in
     /// step (`is_in_step`) are held back: to any other follower, an empty append is a question.
     pub fn hold(&mut self, messages: Vec<RaftMessage>, is_in_step: impl Fn(NodeId) -> bool) -> Vec<RaftMessage> {

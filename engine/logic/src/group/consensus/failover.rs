@@ -56,7 +56,8 @@ impl FastFailover {
     pub fn advance(
         &mut self,
         raw: &mut RawNode<LogStore>,
-        (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        voters: &BTreeSet<NodeId>,
+        slow: &BTreeSet<NodeId>,
         slack_ticks: u8,
     ) {
         let raft = &raw.raft;

@@ -77,7 +77,7 @@ impl LogRepair {
 
     /// `leader` relies on an entry that `node` acknowledged and does not have. The disk does not show such a loss: somebody
     /// may have put an old copy of the log in its place. The node heals as after any other loss.
-    pub fn after_loss(nonce: u64, node: NodeId, leader: NodeId, (counted, last): (LogIndex, LogIndex)) -> LogRepair {
+    pub fn after_loss(nonce: u64, node: NodeId, leader: NodeId, counted: LogIndex, last: LogIndex) -> LogRepair {
         tracing::error!(
             %node, %leader, counted = counted.0, last = last.0,
             "the log lacks entries that this node had acknowledged: was it replaced by an old copy? Recovering them from peers; \
@@ -172,7 +172,7 @@ impl LogRepair {
 
     /// Whether raft may receive a message. `own`: how far this node's log goes, and who votes by it; a leader may still assume
     /// that it goes further.
-    pub fn admits(&mut self, from: NodeId, message: &mut RaftMessage, own: (LogEnd, &BTreeSet<NodeId>)) -> bool {
+    pub fn admits(&mut self, from: NodeId, message: &mut RaftMessage, own: LogEnd, voters: &BTreeSet<NodeId>) -> bool {
         if self.heard.len() < VOTERS_MAX {
             self.heard.insert(from);
         }
@@ -180,17 +180,17 @@ impl LogRepair {
             Some(MessageType::MsgRequestVote | MessageType::MsgRequestPreVote) => {
                 // raft would use these to commit entries that are missing here.
                 (message.commit, message.commit_term) = (LogIndex(0), Term(0));
-                self.may_elect((message.log_term, message.index), own) || Mutant::VoteWhileHealing.is_planted()
+                self.may_elect((message.log_term, message.index), own, voters) || Mutant::VoteWhileHealing.is_planted()
             }
-            Some(MessageType::MsgTimeoutNow) => self.may_elect(own.0, own),
-            Some(MessageType::MsgHeartbeat) => message.commit <= own.0.1,
+            Some(MessageType::MsgTimeoutNow) => self.may_elect(own, own, voters),
+            Some(MessageType::MsgHeartbeat) => message.commit <= own.1,
             _ => true,
         }
     }
 
     /// Whether the node may vote for a log that goes so far, its own included. The furthest log says who must have answered: it has
     /// every change of the voters that was committed.
-    pub fn may_elect(&self, log_end: LogEnd, (own, voters): (LogEnd, &BTreeSet<NodeId>)) -> bool {
+    pub fn may_elect(&self, log_end: LogEnd, own: LogEnd, voters: &BTreeSet<NodeId>) -> bool {
         let furthest = self.replies.values().max_by_key(|answer| answer.log_end).filter(|answer| answer.log_end > own);
         let voters: Vec<NodeId> =
             furthest.map_or_else(|| voters.iter().copied().collect(), |answer| answer.voters.clone());
@@ -234,7 +234,7 @@ pub(super) fn reply_to_query(
 mod tests {
     use super::*;
 
-    fn repair(lost: LogLoss) -> LogRepair {
+    fn after_losing(lost: LogLoss) -> LogRepair {
         LogRepair::new(lost, 7, NodeId(1))
     }
 
@@ -252,88 +252,88 @@ mod tests {
 
     #[test]
     fn log_is_complete_once_everything_its_leader_had_is_committed_here() {
-        let mut healing = repair(LogLoss::Corruption);
-        assert!(!healing.is_complete(Term(3), Some(NodeId(2)), LogIndex(100)));
-        healing.on_reply(NodeId(2), 6, answer(3, log_end(3, 9), true));
-        assert!(!healing.is_complete(Term(3), Some(NodeId(2)), LogIndex(100)), "the answer is to an earlier question");
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
-        assert!(!healing.is_complete(Term(3), Some(NodeId(2)), LogIndex(8)));
-        assert!(healing.is_complete(Term(3), Some(NodeId(2)), LogIndex(9)));
-        assert!(!healing.is_complete(Term(4), Some(NodeId(3)), LogIndex(9)), "the new leader has not answered yet");
-        healing.on_reply(NodeId(3), 7, answer(4, log_end(4, 12), true));
-        assert!(!healing.is_complete(Term(4), Some(NodeId(3)), LogIndex(11)));
-        assert!(healing.is_complete(Term(4), Some(NodeId(3)), LogIndex(12)));
+        let mut repair = after_losing(LogLoss::Corruption);
+        assert!(!repair.is_complete(Term(3), Some(NodeId(2)), LogIndex(100)));
+        repair.on_reply(NodeId(2), 6, answer(3, log_end(3, 9), true));
+        assert!(!repair.is_complete(Term(3), Some(NodeId(2)), LogIndex(100)), "the answer is to an earlier question");
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
+        assert!(!repair.is_complete(Term(3), Some(NodeId(2)), LogIndex(8)));
+        assert!(repair.is_complete(Term(3), Some(NodeId(2)), LogIndex(9)));
+        assert!(!repair.is_complete(Term(4), Some(NodeId(3)), LogIndex(9)), "the new leader has not answered yet");
+        repair.on_reply(NodeId(3), 7, answer(4, log_end(4, 12), true));
+        assert!(!repair.is_complete(Term(4), Some(NodeId(3)), LogIndex(11)));
+        assert!(repair.is_complete(Term(4), Some(NodeId(3)), LogIndex(12)));
     }
 
     #[test]
     fn later_answer_of_the_same_leader_does_not_move_the_goal() {
-        let mut healing = repair(LogLoss::Corruption);
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(3, 90), true));
-        assert!(healing.is_complete(Term(3), Some(NodeId(2)), LogIndex(9)));
+        let mut repair = after_losing(LogLoss::Corruption);
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(3, 90), true));
+        assert!(repair.is_complete(Term(3), Some(NodeId(2)), LogIndex(9)));
     }
 
     #[test]
     fn uncertain_node_votes_without_a_leader_once_every_voter_has_answered() {
-        let mut healing = repair(LogLoss::Uncertain);
+        let mut repair = after_losing(LogLoss::Uncertain);
         let all = voters(&[1, 2, 3]);
-        let own = (log_end(2, 5), &all);
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(2, 8), false));
-        assert!(!healing.may_elect(log_end(2, 8), own));
-        healing.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
-        assert!(healing.may_elect(log_end(2, 8), own) && healing.may_elect(log_end(3, 1), own));
-        assert!(!healing.may_elect(log_end(2, 7), own) && !healing.may_elect(own.0, own));
-        let mut is_corrupt = repair(LogLoss::Corruption);
-        is_corrupt.on_reply(NodeId(2), 7, answer(3, log_end(2, 8), false));
-        is_corrupt.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
-        assert!(!is_corrupt.may_elect(log_end(2, 8), own), "what it lost was durable");
+        let own = log_end(2, 5);
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(2, 8), false));
+        assert!(!repair.may_elect(log_end(2, 8), own, &all));
+        repair.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
+        assert!(repair.may_elect(log_end(2, 8), own, &all) && repair.may_elect(log_end(3, 1), own, &all));
+        assert!(!repair.may_elect(log_end(2, 7), own, &all) && !repair.may_elect(own, own, &all));
+        let mut corrupt = after_losing(LogLoss::Corruption);
+        corrupt.on_reply(NodeId(2), 7, answer(3, log_end(2, 8), false));
+        corrupt.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
+        assert!(!corrupt.may_elect(log_end(2, 8), own, &all), "what it lost was durable");
     }
 
     /// Seed 890803185: the leader died before its last entries were durable, and no log reached its first answer.
     #[test]
     fn uncertain_node_does_not_wait_for_entries_that_a_voter_no_longer_has() {
-        let mut healing = repair(LogLoss::Uncertain);
+        let mut repair = after_losing(LogLoss::Uncertain);
         let all = voters(&[1, 2, 3]);
-        let own = (log_end(1, 30), &all);
-        healing.on_reply(NodeId(2), 7, answer(1, log_end(1, 39), true));
-        healing.on_reply(NodeId(3), 7, answer(1, log_end(1, 9), false));
-        assert!(!healing.may_elect(own.0, own));
-        healing.on_reply(NodeId(2), 7, answer(1, log_end(1, 26), false));
-        assert!(healing.may_elect(own.0, own));
+        let own = log_end(1, 30);
+        repair.on_reply(NodeId(2), 7, answer(1, log_end(1, 39), true));
+        repair.on_reply(NodeId(3), 7, answer(1, log_end(1, 9), false));
+        assert!(!repair.may_elect(own, own, &all));
+        repair.on_reply(NodeId(2), 7, answer(1, log_end(1, 26), false));
+        assert!(repair.may_elect(own, own, &all));
     }
 
     /// MEMBERS, schedule V7: this node lost the round with the changes, and knows only the voters before them.
     #[test]
     fn uncertain_node_waits_for_the_voters_that_the_furthest_log_names() {
-        let mut healing = repair(LogLoss::Uncertain);
-        let former = voters(&[1, 2, 3]);
-        let own = (log_end(2, 5), &former);
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(2, 5), false));
+        let mut repair = after_losing(LogLoss::Uncertain);
+        let all = voters(&[1, 2, 3]);
+        let own = log_end(2, 5);
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(2, 5), false));
         let changed = RepairReply { voters: [1, 4, 5].map(NodeId).to_vec(), ..answer(3, log_end(2, 7), false) };
-        healing.on_reply(NodeId(3), 7, changed.clone());
-        assert!(!healing.may_elect(log_end(9, 9), own));
-        assert_eq!(healing.peers_to_query(&former, None), [2, 3, 4, 5].map(NodeId));
-        healing.on_reply(NodeId(4), 7, RepairReply { log_end: log_end(2, 6), ..changed.clone() });
-        assert!(!healing.may_elect(log_end(9, 9), own));
-        healing.on_reply(NodeId(5), 7, RepairReply { log_end: log_end(2, 8), ..changed });
-        assert!(healing.may_elect(log_end(2, 8), own) && !healing.may_elect(log_end(2, 7), own));
+        repair.on_reply(NodeId(3), 7, changed.clone());
+        assert!(!repair.may_elect(log_end(9, 9), own, &all));
+        assert_eq!(repair.peers_to_query(&all, None), [2, 3, 4, 5].map(NodeId));
+        repair.on_reply(NodeId(4), 7, RepairReply { log_end: log_end(2, 6), ..changed.clone() });
+        assert!(!repair.may_elect(log_end(9, 9), own, &all));
+        repair.on_reply(NodeId(5), 7, RepairReply { log_end: log_end(2, 8), ..changed });
+        assert!(repair.may_elect(log_end(2, 8), own, &all) && !repair.may_elect(log_end(2, 7), own, &all));
     }
 
     #[test]
     fn node_reports_now_and_then_what_it_waits_for() {
-        let mut healing = repair(LogLoss::Corruption);
+        let mut repair = after_losing(LogLoss::Corruption);
         let all = voters(&[1, 2, 3]);
-        assert_eq!(healing.report(LogIndex(4), &all), None);
-        let _ = (0..REPORT_TICKS).filter_map(|_| healing.on_tick()).count();
-        healing.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
-        let said = healing.report(LogIndex(4), &all).expect("it is time");
+        assert_eq!(repair.report(LogIndex(4), &all), None);
+        let _ = (0..REPORT_TICKS).filter_map(|_| repair.on_tick()).count();
+        repair.on_reply(NodeId(3), 7, answer(3, log_end(2, 4), false));
+        let said = repair.report(LogIndex(4), &all).expect("it is time");
         assert!(said.contains("no answer from n2:"), "{said}");
-        healing.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
+        repair.on_reply(NodeId(2), 7, answer(3, log_end(3, 9), true));
         assert_eq!(
-            healing.report(LogIndex(4), &all).as_deref(),
+            repair.report(LogIndex(4), &all).as_deref(),
             Some("n2 leads and had index 9, this node has entries up to 4")
         );
-        healing.on_tick();
-        assert_eq!(healing.report(LogIndex(4), &all), None);
+        repair.on_tick();
+        assert_eq!(repair.report(LogIndex(4), &all), None);
     }
 }

@@ -15,65 +15,38 @@
 //! - the leader's own flush runs beside replication: an entry is committed when a majority has it, with or without the
 //!   leader's disk, and handed out when it is also durable here (Ongaro's thesis, section 10.2.1);
 //! - committed entries are handed out once each, in order, without gap;
-//! - nothing a peer sends can stop the process (`validate`).
-//!
-//! Who votes is in the log: the newest record that says it counts for a node as soon as the node has it, committed or not
-//! (Ongaro's thesis, section 4.1). To raft it is a record like all others. `docs/design/membership.md#voters` explains why.
+//! - nothing a peer sends can stop the process (`validation`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::codec::voters_in;
 use proto::ids::{LogIndex, NodeId, Term};
-use proto::limits::NODES_MAX;
 use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
-use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType};
+use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
 use crate::group::consensus::commit_notices::{Audience, CommitNotices};
+use crate::group::consensus::commit_queue::{CommitQueue, CommittedEntry};
+use crate::group::consensus::disk_queue::DiskQueue;
 use crate::group::consensus::durability::Durability;
-use crate::group::consensus::failover::FastFailover;
+use crate::group::consensus::elections::Elections;
 use crate::group::consensus::fan_out::{self, Children, Upstream};
-use crate::group::consensus::latency::LatencySlack;
-use crate::group::consensus::leader_transfer::{LeaderTransfer, LogSpace};
+use crate::group::consensus::inbound::InboundMessages;
+use crate::group::consensus::leader_transfer::LogSpace;
 use crate::group::consensus::log_repair::{self, LogRepair, RepairReply};
 use crate::group::consensus::observers::Observers;
-use crate::group::consensus::random::SplitMix64;
 use crate::group::consensus::recovery_plan::{self, RecoveryPlan};
-use crate::group::consensus::role::{self, FollowerRole, RaftRole, RequestSink, RoleBehavior, RoutedRequest};
-use crate::group::consensus::settings::{
-    COMMITTED_ENTRIES_MAX, FRAMING_BYTES, ManagerConfig, UNCOMMITTED_BYTES_MAX, raft_config,
-};
+use crate::group::consensus::role::{RequestRouter, RequestSink, RoutedRequest};
+use crate::group::consensus::settings::{FRAMING_BYTES, ManagerConfig, UNCOMMITTED_BYTES_MAX, raft_config};
 use crate::group::consensus::status::{DroppedMessages, RaftStatus};
 use crate::group::consensus::validation::{self, InvalidMessage, LocalView};
+use crate::group::consensus::voter_set::VoterSet;
 use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{LogLoss, Vote};
-use crate::group::log::{FetchId, LogFetch, LogRead, LogStore, SnapshotId};
+use crate::group::log::{LogStore, SnapshotId};
 use crate::io::events::{DiskError, Effect, Now, SegmentId, Ticket};
 use crate::io::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK};
 use crate::io::mutant::Mutant;
-use crate::io::small_map::SmallMap;
-
-/// Only tickets of the manager have this bit, so they never equal those of the shard.
-pub const TICKET_SPACE: u64 = 1 << 62;
-/// Ticks until a segment that the disk refused is requested again.
-const PREPARE_AGAIN_TICKS: u32 = 20;
-
-/// A committed entry.
-#[derive(Clone, Debug, PartialEq)]
-pub struct CommittedEntry {
-    /// Its index.
-    pub index: LogIndex,
-    /// The term in which it was proposed. Index and term together identify a proposal.
-    pub term: Term,
-    entry: Entry,
-}
-
-impl CommittedEntry {
-    /// The record; empty for the first entry of a term, which changes nothing.
-    pub fn data(&self) -> &[u8] {
-        &self.entry.data
-    }
-}
 
 /// The position of a proposed batch, whose records have the indexes from `first` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,59 +68,25 @@ pub enum ProposeError {
     Busy,
 }
 
-/// A running operation of the disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum DiskOperation {
-    Vote,
-    /// Repairs the log after the start and carries no entry.
-    Fixup {
-        round: u64,
-    },
-    Flush {
-        round: u64,
-    },
-    /// For a lagging follower; the log bounds how many.
-    Fetch(FetchId),
-    /// For the scrub.
-    Scrub,
-}
-
 /// Raft's leader election and log replication for this node.
 pub struct RaftManager {
     config: ManagerConfig,
-    // Who votes by the newest record in the log, and by the newest that was handed out.
-    voters: BTreeSet<NodeId>,
-    voters_handed: BTreeSet<NodeId>,
-    voters_pending: bool,   // such a record is in the log, and not handed out yet
-    slow: BTreeSet<NodeId>, // they lead, or pass the log on, only if no other node does
     raw: RawNode<LogStore>,
-    random: SplitMix64,
-    // The election timeout in ticks, with the term and role for which it was drawn.
-    timeout: Option<((u64, StateRole), usize)>,
-    newest_connections: SmallMap<NodeId, u64>, // newest link heard from each member
+    voters: VoterSet,
+    elections: Elections,
+    router: RequestRouter,
+    inbound: InboundMessages,
     durability: Durability,
-    pending_io: BTreeMap<Ticket, DiskOperation>, // operations of the disk that have not finished
-    ticket_last: u64,
-    refused_ticks: u32, // since the disk refused a segment
+    disk: DiskQueue,
+    committed: CommitQueue,
     notices: CommitNotices,
-    notices_due: bool, // a tick has passed: they wait no longer
-    beat_due: bool,    // observers may have to hear from this leader
-    transfer: LeaderTransfer,
-    succession: FastFailover,
-    latency: LatencySlack,
     observers: Observers,
     children: Children,
     upstream: Upstream,
-    log_repair: Option<LogRepair>, // while the log lacks entries that it lost
-    // Handed out by raft, not yet taken. Consecutive; ends at `handed`.
-    committed: Vec<CommittedEntry>,
-    // applied <= handed <= what raft knows to be committed
-    handed: LogIndex,
-    role: Box<dyn RoleBehavior>,
-    announced_leader: Option<NodeId>, // the leader the role was last told of
-    dropped: DroppedMessages,
-    messages_stepped: u64,
-    is_paused: bool, // a snapshot of another node is about to replace the log
+    /// Set while the log lacks entries that it lost.
+    log_repair: Option<LogRepair>,
+    /// A snapshot of another node is about to replace the log.
+    is_paused: bool,
 }
 
 impl RaftManager {
@@ -163,45 +102,33 @@ impl RaftManager {
         let voters = config.voter_set();
         let conf_state = ConfState {
             voters: voters.iter().map(|node| node.0).collect(),
-            learners: Some(config.node.0).filter(|_| !voters.contains(&config.node)).into_iter().collect(),
+            learners: if voters.contains(&config.node) { Vec::new() } else { vec![config.node.0] },
             ..ConfState::default()
         };
         let others = voters.iter().chain(&config.observers).copied().filter(|node| *node != config.node);
         let observers = Observers::new(others);
         log.set_initial_state(vote.term, vote.voted, conf_state);
         let nonce = config.seed ^ vote.counter.rotate_left(32);
-        let log_repair = (vote.log_loss != LogLoss::Nothing).then(|| LogRepair::new(vote.log_loss, nonce, config.node));
+        let log_repair = match vote.log_loss {
+            LogLoss::Nothing => None,
+            loss => Some(LogRepair::new(loss, nonce, config.node)),
+        };
         let raw = RawNode::new(&raft_config(&config, applied), log, &report::logger())
             .expect("the configuration was checked, and the log answers");
         let mut manager = RaftManager {
-            voters_handed: voters.clone(),
-            voters,
-            voters_pending: false,
-            slow: BTreeSet::new(),
             raw,
-            random: SplitMix64::new(config.seed),
-            timeout: None,
-            newest_connections: SmallMap::new(),
+            voters: VoterSet::new(voters),
+            elections: Elections::new(&config),
+            router: RequestRouter::new(config.node),
+            inbound: InboundMessages::default(),
             durability: Durability::new(vote),
-            pending_io: BTreeMap::new(),
-            ticket_last: TICKET_SPACE,
-            refused_ticks: 0,
+            disk: DiskQueue::default(),
+            committed: CommitQueue::new(applied),
             notices: CommitNotices::default(),
-            notices_due: false,
-            beat_due: false,
-            transfer: LeaderTransfer::default(),
-            succession: FastFailover::default(),
-            latency: LatencySlack::default(),
             observers,
             children: Children::default(),
             upstream: Upstream::default(),
             log_repair,
-            committed: Vec::new(),
-            handed: applied,
-            role: Box::new(FollowerRole::default()),
-            announced_leader: None,
-            dropped: DroppedMessages::default(),
-            messages_stepped: 0,
             is_paused: false,
             config,
         };
@@ -215,133 +142,38 @@ impl RaftManager {
         if !self.is_participating() {
             return;
         }
-        if self.log().is_full() {
-            self.refused_ticks += 1;
-            if self.refused_ticks >= PREPARE_AGAIN_TICKS {
-                self.refused_ticks = 0;
-                self.raw.mut_store().retry_prepare();
-            }
-        }
-        if self.voters.len() == 1 && self.raw.raft.state != StateRole::Leader && !self.is_all_durable() {
+        self.disk.on_tick(self.raw.mut_store());
+        if self.voters.current().len() == 1 && self.raw.raft.state != StateRole::Leader && !self.is_all_durable() {
             // The only voter would lead within this tick, and raft asserts that a new leader's log is durable.
             return;
         }
-        self.notices_due = true;
+        self.notices.on_tick();
         self.children.on_tick();
-        self.beat_due = true;
+        self.observers.request_beats();
         if !self.may_campaign() {
             return; // Ticks only make a follower campaign, which this node must not do.
         }
-        self.set_election_timeout();
-        if self.latency.skips_tick(self.config.election_ticks_min, self.slack_ticks()) {
-            self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_sub(1);
-        }
-        self.raw.tick();
-        self.advance_succession();
-        if let Some(transferee) = self.transfer.on_tick(&self.raw.raft, &self.slow) {
-            self.raw.transfer_leader(transferee);
-        }
-        let raft = &self.raw.raft;
-        if raft.state != StateRole::Leader && raft.election_elapsed == 0 {
-            // This node has just campaigned. It draws a new timeout, so that two nodes do not campaign at the same time
-            // again and again.
-            self.timeout = None;
-        }
+        self.elections.tick(&mut self.raw, self.voters.current());
         self.sync_role();
-    }
-
-    /// Takes this node's turn to follow a leader that died, if it may lead.
-    fn advance_succession(&mut self) {
-        if self.may_campaign() && self.is_participating() && self.why_unfit().is_none() {
-            self.succession.advance(&mut self.raw, (&self.voters, &self.slow), self.latency.own_ticks());
-        }
-    }
-
-    /// Ticks by which this node waits longer for its leader, or as leader for a majority.
-    fn slack_ticks(&self) -> u8 {
-        if self.raw.raft.state != StateRole::Leader {
-            return self.latency.own_ticks();
-        }
-        let others = self.voters.iter().filter(|node| **node != self.config.node);
-        others.map(|node| self.latency.ticks_of(*node)).max().unwrap_or(0)
     }
 
     /// How much longer than on a local network a follower or the leader may be silent.
     pub fn slack_us(&self, node: NodeId) -> u64 {
-        let leads = self.raw.raft.state == StateRole::Leader;
-        proto::time::micros(TICK)
-            * u64::from(if leads { self.latency.ticks_of(node) } else { self.latency.own_ticks() })
+        proto::time::micros(TICK) * u64::from(self.elections.slack_ticks_for(&self.raw.raft, node))
     }
 
-    /// Sets the election timeout before each tick. raft draws its own at each change of role, which must never be used.
-    fn set_election_timeout(&mut self) {
-        let term_and_role = (self.raw.raft.term, self.raw.raft.state);
-        let (low, high) = (self.config.election_ticks_min, self.config.election_ticks_max);
-        let drawn = self.timeout.filter(|(of, _)| *of == term_and_role).map(|(_, ticks)| ticks);
-        let ticks = drawn.unwrap_or_else(|| self.random.within(low as u64, high as u64) as usize);
-        self.timeout = Some((term_and_role, ticks));
-        let ticks = if self.slow.contains(&self.config.node) { (high - 1 - ticks % 2).max(low) } else { ticks };
-        // An unfit node waits longest, so that another one leads.
-        self.raw.raft.set_randomized_election_timeout(if self.why_unfit().is_some() { high - 1 } else { ticks });
-    }
-
-    /// A message of another node's consensus group. `from` and `connection` are those of `Input::Peer`.
-    pub fn on_message(&mut self, now: Now, from: NodeId, connection: u64, message: RaftMessage) {
-        let newest = self.newest_connections.get(&from).copied().unwrap_or(0);
-        if connection < newest && !Mutant::OldConnection.is_planted() {
-            self.dropped.stale += 1;
-            tracing::debug!(node = %self.config.node, %from, link = connection, newest, "message of an older link dropped");
+    /// Handles a message of another node's consensus group. `from` and `connection` are those of `Input::Peer`.
+    pub fn on_message(&mut self, now: Now, from: NodeId, connection: u64, mut message: RaftMessage) {
+        if !self.admit_message(from, connection, &mut message) {
             return;
         }
-        if !self.is_participating() {
-            self.dropped.overloaded += 1;
-            return;
-        }
-        self.succession.on_message(&self.raw, from, connection, &message);
-        let mut message = message;
-        // A leader that hands over does not know who is unfit.
-        let is_unfit_transferee =
-            convert::kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) && self.why_unfit().is_some();
-        let own = log_repair::log_end(&self.raw.raft);
-        let is_muted = |repair: &mut LogRepair| !repair.admits(from, &mut message, (own, &self.voters));
-        if is_unfit_transferee || self.log_repair.as_mut().is_some_and(is_muted) {
-            self.dropped.stale += 1;
-            return;
-        }
-        match self.validate(from, &message) {
-            Ok(()) => {}
-            Err(invalid) if invalid.is_ordinary() => {
-                self.dropped.stale += 1;
-                tracing::debug!(node = %self.config.node, %from, %invalid, "message dropped");
-                return;
-            }
-            Err(InvalidMessage::BeyondLog { index, last })
-                if convert::kind_of(message.kind) == Some(MessageType::MsgHeartbeat) =>
-            {
-                self.dropped.invalid += 1;
-                if self.log_repair.is_none() {
-                    self.durability.set_log_loss(LogLoss::Corruption);
-                    let nonce = self.random.within(1, POSITION_MAX);
-                    self.log_repair = Some(LogRepair::after_loss(nonce, self.config.node, from, (index, last)));
-                }
-                return;
-            }
-            Err(invalid) => {
-                self.dropped.invalid += 1;
-                tracing::warn!(node = %self.config.node, %from, %invalid, "message refused");
-                return;
-            }
-        }
-        self.messages_stepped += 1;
-        if self.newest_connections.len() < 2 * NODES_MAX || self.newest_connections.contains_key(&from) {
-            self.newest_connections.insert(from, connection);
-        }
+        self.inbound.on_stepped(from, connection);
         if convert::kind_of(message.kind) == Some(MessageType::MsgHeartbeatResponse) {
             self.observers.on_answer(from, message.commit.0);
         }
-        self.latency.on_message(&mut message, &self.voters, now);
+        self.elections.latency.on_message(&mut message, self.voters.current(), now);
         let changes_voters = message.entries.iter().any(|entry| voters_in(&entry.data).is_some());
-        let may_replace = !message.entries.is_empty() && self.voters_pending;
+        let may_replace = !message.entries.is_empty() && self.voters.is_changing();
         let message = convert::from_wire(message).expect("its kind was checked");
         // `RawNode::step` would drop the answers of observers, which may know of a newer term.
         if let Err(error) = self.raw.raft.step(message) {
@@ -353,23 +185,75 @@ impl RaftManager {
         self.sync_role();
     }
 
+    /// Whether raft may receive the message. Otherwise it is counted as dropped.
+    fn admit_message(&mut self, from: NodeId, connection: u64, message: &mut RaftMessage) -> bool {
+        let node = self.config.node;
+        let newest = self.inbound.newest_connection(from);
+        if connection < newest && !Mutant::OldConnection.is_planted() {
+            self.inbound.dropped.stale += 1;
+            tracing::debug!(%node, %from, link = connection, newest, "message of an older link dropped");
+            return false;
+        }
+        if !self.is_participating() {
+            self.inbound.dropped.overloaded += 1;
+            return false;
+        }
+        self.elections.failover.on_message(&self.raw, from, connection, message);
+
+        // A leader that transfers its leadership does not know who is unfit.
+        let kind = convert::kind_of(message.kind);
+        let is_unfit_transferee = kind == Some(MessageType::MsgTimeoutNow) && !self.elections.is_fit(self.log());
+        let own = log_repair::log_end(&self.raw.raft);
+        let is_muted = |repair: &mut LogRepair| !repair.admits(from, message, own, self.voters.current());
+        if is_unfit_transferee || self.log_repair.as_mut().is_some_and(is_muted) {
+            self.inbound.dropped.stale += 1;
+            return false;
+        }
+
+        match self.validate(from, message) {
+            Ok(()) => return true,
+            Err(invalid) if invalid.is_ordinary() => {
+                self.inbound.dropped.stale += 1;
+                tracing::debug!(%node, %from, %invalid, "message dropped");
+            }
+            Err(InvalidMessage::BeyondLog { index, last }) if kind == Some(MessageType::MsgHeartbeat) => {
+                self.inbound.dropped.invalid += 1;
+                if self.log_repair.is_none() {
+                    self.durability.set_log_loss(LogLoss::Corruption);
+                    let nonce = self.elections.random.within(1, POSITION_MAX);
+                    self.log_repair = Some(LogRepair::after_loss(nonce, node, from, index, last));
+                }
+            }
+            Err(invalid) => {
+                self.inbound.dropped.invalid += 1;
+                tracing::warn!(%node, %from, %invalid, "message refused");
+            }
+        }
+        false
+    }
+
     /// A connection to that node was refused, or closed and refused again.
     pub fn report_unreachable(&mut self, now: Now, node: NodeId) {
-        if node != self.config.node {
-            self.raw.report_unreachable(node.0);
-            if self.succession.on_unreachable(&mut self.raw, node) {
-                if let Some((from, connection, request)) = self.succession.take_early_pre_vote() {
-                    self.on_message(now, from, connection, request);
-                }
-                self.advance_succession();
-            }
+        if node == self.config.node {
+            return;
+        }
+        self.raw.report_unreachable(node.0);
+        let was_leader = self.elections.failover.on_unreachable(&mut self.raw, node);
+        if !was_leader {
+            return;
+        }
+        if let Some((from, connection, request)) = self.elections.failover.take_early_pre_vote() {
+            self.on_message(now, from, connection, request);
+        }
+        if self.may_campaign() && self.is_participating() {
+            self.elections.fail_over(&mut self.raw, self.voters.current());
         }
     }
 
     /// A request for the leader has come, from a core of this node or from another node. The role decides.
     pub fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
         self.announce_leader(sink);
-        self.role.on_request(now, request, sink);
+        self.router.on_request(now, request, sink);
     }
 
     /// Proposes records, all of them or none. Call it at most once a turn, with everything that has gathered: each call
@@ -392,12 +276,12 @@ impl RaftManager {
         let framed = bytes + batch.len() as u64 * FRAMING_BYTES;
         if bytes > self.propose_bytes()
             || !self.durability.has_capacity()
-            || !self.transfer.has_space(log, framed, space)
+            || !self.elections.transfer.has_space(log, framed, space)
         {
             return Err(ProposeError::Busy);
         }
         let changes_voters = batch.iter().any(|record| voters_in(record).is_some());
-        if changes_voters && self.voters_pending && !Mutant::VotersTwice.is_planted() {
+        if changes_voters && self.voters.is_changing() && !Mutant::VotersTwice.is_planted() {
             return Err(ProposeError::Busy); // Two changes at once could make two majorities that share no node.
         }
         let record_bytes_max = log.payload_bytes_max() as usize;
@@ -426,9 +310,9 @@ impl RaftManager {
         if self.log().needs_fixup() {
             // The vote file must say that the log lost entries before the log is changed.
             if self.log_repair.is_none() || self.durability.is_vote_durable() {
-                self.start_fixup(effects);
+                self.disk.start_fixup(self.config.node, self.raw.mut_store(), effects);
             } else {
-                self.write_vote(effects);
+                self.disk.start_vote(&mut self.durability, effects);
             }
             return;
         }
@@ -436,32 +320,30 @@ impl RaftManager {
             return;
         }
         let is_serving = self.is_serving();
-        if self
-            .log_repair
-            .take_if(|repair| repair.try_finish(&self.raw.raft, is_serving, &mut self.durability))
-            .is_some()
+        if let Some(repair) = &self.log_repair
+            && repair.try_finish(&self.raw.raft, is_serving, &mut self.durability)
         {
+            self.log_repair = None;
             self.persist_others_vote();
         }
         loop {
             self.release(effects);
-            let has_capacity = self.durability.has_capacity() && self.committed.len() < COMMITTED_ENTRIES_MAX;
+            let has_capacity = self.durability.has_capacity() && self.committed.has_capacity();
             if !has_capacity || !self.raw.has_ready() {
                 break;
             }
             self.take_ready(now, effects);
         }
-        if std::mem::take(&mut self.notices_due) {
+        if self.notices.take_tick() {
             self.announce(&Audience::All, effects);
         }
         // Before the term is durable, nobody may see it.
-        if self.beat_due && self.durability.is_vote_durable() {
-            self.beat_due = false;
-            self.observers.send_beats(&self.raw.raft, (&self.voters, &self.slow), effects);
+        if self.durability.is_vote_durable() {
+            self.observers.send_due_beats(&self.raw.raft, self.voters.current(), self.elections.slow(), effects);
         }
-        self.start_disk_io(effects);
+        self.disk.start_all(self.raw.mut_store(), &mut self.durability, effects);
         self.announce_leader(sink);
-        self.role.on_tick(now, sink);
+        self.router.on_tick(now, sink);
     }
 
     /// Passes committed entries on to the children. As leader, tells these nodes now how far the log is committed. The others learn it
@@ -478,69 +360,50 @@ impl RaftManager {
 
     /// Committed entries in order, each once. Bounded: `turn` stops at `COMMITTED_ENTRIES_MAX` plus one Ready.
     pub fn take_committed(&mut self) -> Vec<CommittedEntry> {
-        std::mem::take(&mut self.committed)
+        self.committed.take()
     }
 
     /// Everything up to `index` was applied.
     pub fn set_applied(&mut self, index: LogIndex) {
         let applied = self.applied();
-        assert!(applied <= index && index <= self.handed, "{applied} to {index} of {}", self.handed);
+        let last = self.committed.last();
+        assert!(applied <= index && index <= last, "{applied} to {index} of {last}");
         self.raw.advance_apply_to(index.0);
         self.raw.mut_store().set_applied(index.0);
     }
 
     /// Completion of a `LogFlush` of this manager.
     pub fn on_log_flushed(&mut self, ticket: Ticket) {
-        match self.pending_io.remove(&ticket) {
-            Some(DiskOperation::Fixup { round }) => {
-                self.raw.mut_store().on_flushed(round);
-            }
-            Some(DiskOperation::Flush { round }) => {
-                self.durability.on_flushed(self.raw.mut_store().on_flushed(round).upto.0)
-            }
-            other => panic!("{ticket:?} is no flush: {other:?}"),
-        }
+        self.disk.on_flushed(ticket, self.raw.mut_store(), &mut self.durability);
     }
 
     /// Completion of a `VoteWrite` of this manager.
     pub fn on_vote_written(&mut self, ticket: Ticket) {
-        assert_eq!(self.pending_io.remove(&ticket), Some(DiskOperation::Vote));
-        self.durability.on_vote_written();
+        self.disk.on_vote_written(ticket, &mut self.durability);
     }
 
     /// Completion of a `SegmentPrepare` of this manager.
     pub fn on_segment_prepared(&mut self, segment: SegmentId, result: Result<(), DiskError>) {
-        self.refused_ticks = 0;
-        self.raw.mut_store().on_prepared(segment, result);
-        self.transfer.on_segment(result.is_ok());
+        self.disk.on_prepared(self.raw.mut_store(), segment, result);
+        self.elections.transfer.on_segment(result.is_ok());
     }
 
     /// Completion of a `LogRead` of this manager.
     pub fn on_log_read(&mut self, ticket: Ticket, result: Result<Vec<u8>, DiskError>) {
         let bytes = result.as_deref().map_err(|error| *error);
-        match self.pending_io.remove(&ticket) {
-            Some(DiskOperation::Scrub) => self.raw.mut_store().on_scrubbed(bytes),
-            Some(DiskOperation::Fetch(fetch)) => {
-                // The log remembers what cannot be read. Followers that lack it wait for a snapshot.
-                let contexts = self.raw.mut_store().on_fetched(fetch, bytes).unwrap_or_default();
-                contexts.into_iter().for_each(|context| self.raw.on_entries_fetched(context));
-            }
-            other => panic!("{ticket:?} is no read: {other:?}"),
+        for context in self.disk.on_read(ticket, self.raw.mut_store(), bytes) {
+            self.raw.on_entries_fetched(context);
         }
     }
 
     /// For which records the log has room.
     pub fn log_space(&self) -> LogSpace {
-        self.transfer.space(self.log(), self.voters.len().saturating_sub(1))
+        self.elections.transfer.space(self.log(), self.voters.current().len().saturating_sub(1))
     }
 
     /// Whether entries wait that not even the reserve of the log has room for.
     pub fn is_log_exhausted(&self) -> bool {
         self.log_space() != LogSpace::Enough && self.log().free_bytes() < self.log().waiting_bytes()
-    }
-
-    fn why_unfit(&self) -> Option<&'static str> {
-        self.transfer.why_unfit(self.log())
     }
 
     /// Whether messages and ticks reach raft. They do not while the log is being repaired or replaced, or too much
@@ -573,36 +436,20 @@ impl RaftManager {
 
     /// Adopts the role that raft has after a step. Called after each step, so that no transition is missed.
     fn sync_role(&mut self) {
-        let kind = report::kind_of(self.raw.raft.state);
-        while self.role.kind() != kind {
-            // Within one step the only voter of a group becomes candidate and leader, and a leader that stepped down may
-            // campaign again.
-            let next = match self.role.kind() {
-                from if role::may_become(from, kind) => kind,
-                RaftRole::Leader => RaftRole::Follower,
-                _ => RaftRole::Candidate,
-            };
-            let role = std::mem::replace(&mut self.role, Box::new(FollowerRole::default()));
-            self.role = role::change(self.config.node, role, next);
-            self.beat_due = true; // A new leader makes itself known at once.
-            self.announced_leader = None;
-        }
-        if self.announced_leader.is_some_and(|announced_leader| announced_leader.0 != self.raw.raft.leader_id) {
-            self.role.on_leader_lost();
-            self.announced_leader = None;
+        let has_changed = self.router.sync(report::kind_of(self.raw.raft.state), self.leader());
+        if has_changed {
+            self.observers.request_beats(); // A new leader makes itself known at once.
         }
     }
 
     /// Tells the role about a leader that it does not know yet. This node itself counts only once it serves.
     fn announce_leader(&mut self, sink: &mut dyn RequestSink) {
-        let leader = NodeId(self.raw.raft.leader_id);
-        if leader.0 == 0 || self.announced_leader == Some(leader) || (leader == self.config.node && !self.is_serving())
-        {
+        let Some(leader) = self.leader() else { return };
+        if self.router.knows(leader) || (leader == self.config.node && !self.is_serving()) {
             return;
         }
         tracing::info!(node = %self.config.node, %leader, term = self.raw.raft.term, "leader known");
-        self.announced_leader = Some(leader);
-        self.role.on_leader_known(leader, sink);
+        self.router.on_leader_known(leader, sink);
     }
 
     /// Tells raft what has become durable, and sends the messages that waited for it.
@@ -626,7 +473,7 @@ impl RaftManager {
         let mut messages = ready.take_messages();
         outgoing::shorten_probes(&mut messages, is_in_step);
         let mut at_once = outgoing::prepare(messages);
-        self.latency.stamp(&mut at_once, now);
+        self.elections.latency.stamp(&mut at_once, now);
         let mut promised = outgoing::prepare(ready.take_persisted_messages());
         if self.durability.is_vote_durable() {
             outgoing::send(self.notices.hold(at_once, is_in_step), effects);
@@ -641,69 +488,14 @@ impl RaftManager {
             self.durability.add_entries(append_seq.0);
         }
         self.raw.mut_store().set_commit(commit);
-        self.hand_out(ready.take_committed_entries());
-        self.raw.advance_append_async(ready);
-        self.durability.enqueue(number, promised);
-    }
-
-    fn hand_out(&mut self, entries: Vec<Entry>) {
-        let mut changes_voters = false;
-        for entry in entries {
-            assert_eq!(entry.index, self.handed.0 + 1, "committed entries come without gap");
-            self.handed = LogIndex(entry.index);
-            if let Some(voters) = voters_in(&entry.data) {
-                (self.voters_handed, changes_voters) = (voters.into_iter().collect(), true);
-            }
-            self.committed.push(CommittedEntry { index: self.handed, term: Term(entry.term), entry });
-        }
+        let committed = ready.take_committed_entries();
+        let changes_voters = self.voters.on_committed(&committed);
+        self.committed.extend(committed);
         if changes_voters {
             self.read_voters();
         }
-    }
-
-    /// The log must be repaired, durably, before anything else happens.
-    fn start_fixup(&mut self, effects: &mut Vec<Effect>) {
-        if let Some(flush) = self.raw.mut_store().take_flush() {
-            tracing::info!(node = %self.config.node, "repairing the log");
-            let ticket = self.issue_ticket(DiskOperation::Fixup { round: flush.round });
-            effects.push(Effect::LogFlush { ticket, drop_from: flush.drop_from, writes: flush.writes });
-        }
-    }
-
-    /// Starts what the disk may do now.
-    fn start_disk_io(&mut self, effects: &mut Vec<Effect>) {
-        self.write_vote(effects);
-        if self.durability.may_flush()
-            && let Some(flush) = self.raw.mut_store().take_flush()
-        {
-            self.durability.start_flush();
-            let ticket = self.issue_ticket(DiskOperation::Flush { round: flush.round });
-            effects.push(Effect::LogFlush { ticket, drop_from: None, writes: flush.writes });
-        }
-        if let Some((segment, header)) = self.raw.mut_store().take_prepare() {
-            effects.push(Effect::SegmentPrepare { segment, header });
-        }
-        while let Some(LogFetch { id, segment, offset, length }) = self.raw.mut_store().take_fetch() {
-            let ticket = self.issue_ticket(DiskOperation::Fetch(id));
-            effects.push(Effect::LogRead { ticket, segment, offset, length });
-        }
-        if let Some(LogRead { segment, offset, length }) = self.raw.mut_store().take_scrub() {
-            let ticket = self.issue_ticket(DiskOperation::Scrub);
-            effects.push(Effect::LogRead { ticket, segment, offset, length });
-        }
-    }
-
-    fn write_vote(&mut self, effects: &mut Vec<Effect>) {
-        if let Some(vote) = self.durability.start_vote() {
-            let ticket = self.issue_ticket(DiskOperation::Vote);
-            effects.push(Effect::VoteWrite { ticket, sector: vote.encode() });
-        }
-    }
-
-    fn issue_ticket(&mut self, asked: DiskOperation) -> Ticket {
-        self.ticket_last += 1;
-        self.pending_io.insert(Ticket(self.ticket_last), asked);
-        Ticket(self.ticket_last)
+        self.raw.advance_append_async(ready);
+        self.durability.enqueue(number, promised);
     }
 }
 
@@ -712,21 +504,21 @@ impl RaftManager {
     /// A tick has passed. If this node heals, it asks the others from time to time how far their logs go.
     pub fn tick_log_repair(&mut self, effects: &mut Vec<Effect>) {
         if let Some(repair) = self.log_repair.as_mut().filter(|_| !self.raw.store().needs_fixup()) {
-            repair.query_peers(&self.raw.raft, &self.voters, effects);
+            repair.query_peers(&self.raw.raft, self.voters.current(), effects);
         }
     }
 
     fn may_campaign(&self) -> bool {
         self.log_repair.as_ref().is_none_or(|repair| {
             let own = log_repair::log_end(&self.raw.raft);
-            repair.may_elect(own, (own, &self.voters))
+            repair.may_elect(own, own, self.voters.current())
         })
     }
 
     /// A member whose log ends at `last` asks how far this log goes. Returns the answer.
     pub fn on_repair_query(&mut self, from: NodeId, nonce: u64, last: LogIndex) -> Option<PeerMessage> {
         (!self.log().needs_fixup())
-            .then(|| log_repair::reply_to_query(&mut self.raw.raft, &self.voters, from, nonce, last))
+            .then(|| log_repair::reply_to_query(&mut self.raw.raft, self.voters.current(), from, nonce, last))
     }
 
     /// A voter answered `tick_log_repair`.
@@ -783,22 +575,22 @@ impl RaftManager {
     }
 
     fn is_idle(&self) -> bool {
-        self.pending_io.is_empty() && self.log().is_idle()
+        self.disk.is_idle() && self.log().is_idle()
     }
 
     /// Starts anew after a snapshot of another node, as after a restart. No operation is running, and the snapshot is
     /// durable.
     pub fn restart_after(&mut self, snapshot: SnapshotId, voters: Vec<NodeId>, observers: Vec<NodeId>) {
-        assert!(self.is_idle(), "{:?}", self.pending_io);
+        assert!(self.is_idle(), "{:?}", self.disk);
         assert!(self.is_behind(snapshot) && self.knows_term_of(snapshot), "{snapshot:?}");
         let log = self.log().install(snapshot);
         let config = ManagerConfig { voters, observers, ..self.config.clone() };
         let begun = RaftManager::new(config, log, self.durability.vote(), snapshot.index);
         let before = std::mem::replace(self, begun);
-        // Tickets and random numbers must never repeat, and old links stay old.
-        (self.ticket_last, self.random, self.newest_connections) =
-            (before.ticket_last, before.random, before.newest_connections);
-        self.dropped = before.dropped;
+        // Tickets and random numbers must never repeat, and old connections stay old.
+        self.disk = before.disk.restarted();
+        self.elections.random = before.elections.random;
+        self.inbound = before.inbound.restarted();
     }
 }
 
@@ -806,45 +598,27 @@ impl RaftManager {
 impl RaftManager {
     /// Who votes, by the log of this node.
     pub fn voters(&self) -> &BTreeSet<NodeId> {
-        &self.voters
+        self.voters.current()
     }
 
     /// Whether a record that says who votes is in the log and not handed out yet. Until it is, no other may be proposed.
     pub fn is_changing_voters(&self) -> bool {
-        self.voters_pending
+        self.voters.is_changing()
     }
 
     /// Reads who votes from the log. Call it whenever a record that says it may have been added or replaced.
     fn read_voters(&mut self) {
-        let pending = self.unapplied_range(self.handed.0 + 1, self.raw.raft.raft_log.last_index() + 1);
-        let newest = pending.iter().rev().find_map(|entry| voters_in(&entry.data));
-        self.voters_pending = newest.is_some();
-        let voters = newest.map_or_else(|| self.voters_handed.clone(), |voters| voters.into_iter().collect());
-        if voters == self.voters {
-            return;
+        let pending = self.unapplied_range(self.committed.last().0 + 1, self.raw.raft.raft_log.last_index() + 1);
+        if self.voters.update(&pending, &mut self.raw) {
+            self.children.forget_voters(self.voters.current());
+            self.persist_others_vote();
         }
-        tracing::info!(node = %self.config.node, ?voters, "other nodes vote from now on");
-        // The new ones first: one must always be left.
-        let (new, old): (Vec<NodeId>, Vec<NodeId>) =
-            (&voters ^ &self.voters).into_iter().partition(|node| voters.contains(node));
-        new.into_iter().for_each(|node| self.apply_conf_change(node, ConfChangeType::AddNode));
-        for node in old {
-            // raft never forgets the node on which it runs.
-            let is_own = node == self.config.node;
-            self.apply_conf_change(
-                node,
-                if is_own { ConfChangeType::AddLearnerNode } else { ConfChangeType::RemoveNode },
-            );
-        }
-        self.children.forget_voters(&voters);
-        self.voters = voters;
-        self.persist_others_vote();
     }
 
     /// A log that lost entries may have lost the one that says who votes.
     fn persist_others_vote(&mut self) {
         if self.durability.log_loss() != LogLoss::Corruption {
-            self.durability.set_others_vote(self.voters.iter().any(|node| *node != self.config.node));
+            self.durability.set_others_vote(self.voters.current().iter().any(|node| *node != self.config.node));
         }
     }
 
@@ -860,12 +634,6 @@ impl RaftManager {
         self.observers.remove(node);
     }
 
-    fn apply_conf_change(&mut self, node: NodeId, kind: ConfChangeType) {
-        let mut change = ConfChange { node_id: node.0, ..ConfChange::default() };
-        change.set_change_type(kind);
-        self.raw.apply_conf_change(&change).expect("at most one voter changes, and one is left");
-    }
-
     /// As leader: whether a node has nearly everything that this one has, so that it can vote at once.
     pub fn is_in_step(&self, node: NodeId) -> bool {
         let has = match self.raw.raft.prs().get(node.0) {
@@ -877,22 +645,24 @@ impl RaftManager {
 
     /// This node will end, and does not lead any more. Returns whether it still does, and somebody else could.
     pub fn resign(&mut self) -> bool {
-        self.transfer.is_shutting_down = true;
-        self.raw.raft.state == StateRole::Leader && self.voters.len() > 1
+        self.elections.transfer.is_shutting_down = true;
+        self.raw.raft.state == StateRole::Leader && self.voters.current().len() > 1
     }
 
     /// Whether this node would take leadership if it were offered, and keep it.
     pub fn can_lead(&self) -> bool {
         let node = &self.config.node;
-        self.voters.contains(node)
-            && !self.slow.contains(node)
+        self.voters.current().contains(node)
+            && !self.elections.slow().contains(node)
             && self.log_repair.is_none()
-            && self.why_unfit().is_none()
+            && self.elections.is_fit(self.log())
     }
 
     /// As leader: lets a voter lead that more nodes hear.
     pub fn transfer_to(&mut self, transferee: NodeId) {
-        if self.is_serving() && self.is_participating() && self.transfer.should_transfer_to(&self.raw.raft, transferee)
+        if self.is_serving()
+            && self.is_participating()
+            && self.elections.transfer.should_transfer_to(&self.raw.raft, transferee)
         {
             self.raw.transfer_leader(transferee.0);
         }
@@ -900,12 +670,12 @@ impl RaftManager {
 
     /// These nodes are slow, and no others.
     pub fn set_slow(&mut self, slow: BTreeSet<NodeId>) {
-        self.slow = slow;
+        self.elections.set_slow(slow);
     }
 
     /// As leader: whether another voter should lead, because this node's vote is to be taken.
     pub fn set_retiring(&mut self, retires: bool) {
-        self.transfer.is_retiring = retires;
+        self.elections.transfer.is_retiring = retires;
     }
 }
 
@@ -957,10 +727,10 @@ impl RaftManager {
         };
         let changes_voters = entries.iter().any(|entry| voters_in(&entry.data).is_some());
         if let Err(invalid) = fan_out::append(&mut self.raw.raft, entries) {
-            self.dropped.invalid += 1;
+            self.inbound.dropped.invalid += 1;
             return tracing::warn!(node = %self.config.node, %from, %invalid, "entries refused");
         }
-        if changes_voters || self.voters_pending {
+        if changes_voters || self.voters.is_changing() {
             self.read_voters();
         }
         self.sync_role();
@@ -1017,12 +787,12 @@ impl RaftManager {
 
     /// Number of messages from peers that raft has received since it began. For the simulator.
     pub fn messages_stepped(&self) -> u64 {
-        self.messages_stepped
+        self.inbound.stepped()
     }
 
     /// Numbers of messages from peers that raft never received.
     pub fn dropped(&self) -> DroppedMessages {
-        self.dropped
+        self.inbound.dropped
     }
 
     /// Whether entries that are not applied yet matter for who may have sent this message. They do for votes, and for

@@ -1,24 +1,31 @@
-//! Consensus: the crate `raft` and everything around it that is decision, not I/O.
+//! Raft consensus: `RaftManager` drives the crate raft, without doing any I/O itself.
 //!
-//! - `manager`: `RaftManager`, leader election and log replication in the order that the disk demands;
-//! - `role`: what a follower, candidate and leader do with a request for the leader (State pattern);
-//! - `durability`: which message waits for which write;
-//! - `log_repair`: a node whose log lost entries; `leader_transfer`: a leader whose log is damaged or has no room;
-//! - `failover`: who follows a leader that died; `recovery_plan`: what the next start will do;
-//! - `observers`: members without a vote, and who passes the log on to whom; `fan_out`: how;
-//! - `latency`: how much longer distant voters are waited for;
-//! - `validation`: the gate before raft, which panics on impossible input;
-//! - `outgoing`: raft's messages on their way out;
-//! - `commit_notices`: which of them can wait, because they only say how far is committed;
-//! - `convert`: raft's messages and those of our wire;
-//! - `settings`: raft's configuration with reasons; `random`: election timeouts; `report`: raft's log lines;
-//! - `status`: the state of consensus, for status and tests.
+//! | file | decides |
+//! |---|---|
+//! | `manager` | drives raft in the order that the disk demands, and joins the parts below |
+//! | `role` | what a follower, candidate and leader do with a request for the leader |
+//! | `elections`, `random` | when this node campaigns; its reproducible random numbers |
+//! | `latency`, `failover` | longer timeouts for distant voters; a quick election after the leader's process died |
+//! | `leader_transfer` | when a leader that is unfit or slow hands over, and to whom |
+//! | `voter_set` | who votes |
+//! | `durability`, `disk_queue` | which message waits for which write; the disk operations in flight |
+//! | `commit_queue` | committed entries that wait to be applied |
+//! | `log_repair`, `recovery_plan` | how a log that lost entries gets them back; what the next start will do |
+//! | `observers`, `fan_out` | members without a vote, and the tree in which they get the log; how it is passed on |
+//! | `inbound`, `validation` | stale connections; the checks before raft, which panics on impossible input |
+//! | `outgoing`, `commit_notices` | prepares raft's messages for sending; delays those that only announce a commit |
+//! | `convert` | between raft's messages and those of our wire format |
+//! | `settings`, `status`, `report` | raft's configuration; its state for others; its log lines |
 
 mod commit_notices;
+mod commit_queue;
 mod convert;
+mod disk_queue;
 mod durability;
+mod elections;
 mod failover;
 mod fan_out;
+mod inbound;
 mod latency;
 mod leader_transfer;
 mod log_repair;
@@ -32,12 +39,15 @@ mod role;
 mod settings;
 mod status;
 mod validation;
+mod voter_set;
 
 pub(crate) use self::convert::{is_from_follower, is_from_leader};
 pub use commit_notices::Audience;
+pub use commit_queue::CommittedEntry;
+pub use disk_queue::TICKET_SPACE;
 pub use leader_transfer::LogSpace;
 pub use log_repair::RepairReply;
-pub use manager::{CommittedEntry, ProposeError, ProposedBatch, RaftManager, TICKET_SPACE};
+pub use manager::{ProposeError, ProposedBatch, RaftManager};
 pub(crate) use outgoing::group_address;
 pub use recovery_plan::RecoveryPlan;
 pub use role::{

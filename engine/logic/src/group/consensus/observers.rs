@@ -44,6 +44,7 @@ pub(super) struct Observers {
     parents: SmallMap<NodeId, NodeId>,
     order: FanOutOrder, // from which `parents` came
     ticks: u32,         // as leader
+    are_beats_due: bool,
 }
 
 impl Observers {
@@ -73,13 +74,22 @@ impl Observers {
         self.others.get(&node).map(|progress| progress.committed)
     }
 
-    /// A tick has passed. As leader, tells the observers whose turn it is who leads, and whom to follow.
-    pub fn send_beats(
+    /// A tick has passed, or this node's role has changed.
+    pub fn request_beats(&mut self) {
+        self.are_beats_due = true;
+    }
+
+    /// After `request_beats`, as leader: tells the observers whose turn it is who leads, and whom to follow.
+    pub fn send_due_beats(
         &mut self,
         raft: &Raft<LogStore>,
-        (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        voters: &BTreeSet<NodeId>,
+        slow: &BTreeSet<NodeId>,
         effects: &mut Vec<Effect>,
     ) {
+        if !std::mem::take(&mut self.are_beats_due) {
+            return;
+        }
         if raft.state != StateRole::Leader {
             // If this node leads again, all others count as up until they are silent.
             if self.ticks > 0 {

@@ -243,6 +243,63 @@ pub fn change(node: NodeId, mut role: Box<dyn RoleBehavior>, to: RaftRole) -> Bo
     }
 }
 
+/// Routes requests for the leader by this node's role, and keeps that role equal to raft's.
+#[derive(Debug)]
+pub(super) struct RequestRouter {
+    node: NodeId,
+    role: Box<dyn RoleBehavior>,
+    /// The leader that `role` knows.
+    leader: Option<NodeId>,
+}
+
+impl RequestRouter {
+    /// Begins as a follower without a leader.
+    pub fn new(node: NodeId) -> RequestRouter {
+        RequestRouter { node, role: Box::new(FollowerRole::default()), leader: None }
+    }
+
+    /// Adopts raft's role, and forgets a leader that raft no longer knows. Returns whether the role has changed.
+    pub fn sync(&mut self, kind: RaftRole, leader: Option<NodeId>) -> bool {
+        let has_changed = self.role.kind() != kind;
+        while self.role.kind() != kind {
+            // Within one step the only voter of a group becomes candidate and leader, and a leader that stepped down
+            // may campaign again.
+            let next = match self.role.kind() {
+                from if may_become(from, kind) => kind,
+                RaftRole::Leader => RaftRole::Follower,
+                _ => RaftRole::Candidate,
+            };
+            let role = std::mem::replace(&mut self.role, Box::new(FollowerRole::default()));
+            self.role = change(self.node, role, next);
+            self.leader = None;
+        }
+        if self.leader.is_some() && self.leader != leader {
+            self.role.on_leader_lost();
+            self.leader = None;
+        }
+        has_changed
+    }
+
+    pub fn knows(&self, leader: NodeId) -> bool {
+        self.leader == Some(leader)
+    }
+
+    /// Releases the held requests to a leader that serves.
+    pub fn on_leader_known(&mut self, leader: NodeId, sink: &mut dyn RequestSink) {
+        self.leader = Some(leader);
+        self.role.on_leader_known(leader, sink);
+    }
+
+    pub fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
+        self.role.on_request(now, request, sink);
+    }
+
+    /// Refuses the requests that have waited too long.
+    pub fn on_tick(&mut self, now: Now, sink: &mut dyn RequestSink) {
+        self.role.on_tick(now, sink);
+    }
+}
+
 #[cfg(test)]
 #[path = "role_test.rs"]
 mod tests;

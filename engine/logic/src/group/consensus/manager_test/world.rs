@@ -11,7 +11,8 @@ use raft::eraftpb::MessageType;
 use raft::{GetEntriesContext, StateRole, Storage};
 
 use super::disk::RaftTestDisk;
-use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager, TICKET_SPACE};
+use crate::group::consensus::TICKET_SPACE;
+use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager};
 use crate::group::consensus::random::SplitMix64;
 use crate::group::consensus::{Audience, ManagerConfig, RequestSink, RoutedRequest, convert};
 use crate::group::log::layout::SegmentHeader;
