@@ -34,6 +34,7 @@ pub mod snapshot;
 pub mod state;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
@@ -44,6 +45,7 @@ use proto::peer::{self, PeerMessage};
 use proto::reasons::Reason;
 use proto::refusal::Refusal;
 use proto::ring::Member;
+use proto::time::Timestamp;
 use proto::versions::{Version, VersionRange};
 
 use self::divergence_guard::{MessageSource, TEXT_OF_DIVERGED};
@@ -91,9 +93,9 @@ pub(crate) struct Group {
     last_heard: LastHeard,
     pub path_monitor: PathMonitor,
     pub faults: MachineFaults,
-    handshake_due_us: u64,             // when the next greeting, or request to return, is due
-    session_expiry_due_us: u64,        // when the next look for ended sessions is due
-    shutdown_deadline_us: Option<u64>, // this node is to end, at this time at the latest
+    handshake_due: Timestamp,             // when the next greeting, or request to return, is due
+    session_expiry_due: Timestamp,        // when the next look for ended sessions is due
+    shutdown_deadline: Option<Timestamp>, // this node is to end, at this time at the latest
 }
 
 enum GroupPhase {
@@ -153,9 +155,9 @@ impl Group {
             reports,
             last_heard: LastHeard::new(now),
             faults: MachineFaults::default(),
-            handshake_due_us: 0,
-            session_expiry_due_us: now.mono.as_micros() + proto::time::micros(EXPIRY_INTERVAL),
-            shutdown_deadline_us: None,
+            handshake_due: Timestamp::ZERO,
+            session_expiry_due: now.mono + EXPIRY_INTERVAL,
+            shutdown_deadline: None,
         })
     }
 
@@ -502,25 +504,23 @@ impl Group {
 
     /// The operator wants this node to end.
     pub fn on_shutdown(&mut self, cx: &mut Context<'_>) {
-        let shutdown_deadline_us = *self
-            .shutdown_deadline_us
-            .get_or_insert(cx.now.mono.as_micros() + proto::time::micros(SHUTDOWN_TRANSFER_TIMEOUT));
+        let shutdown_deadline = *self.shutdown_deadline.get_or_insert(cx.now.mono + SHUTDOWN_TRANSFER_TIMEOUT);
         let leads = if let GroupPhase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
-        if !leads || cx.now.mono.as_micros() >= shutdown_deadline_us {
+        if !leads || cx.now.mono >= shutdown_deadline {
             cx.out.push(Effect::End { is_removed: false, text: "this node ends, as it was asked to".to_owned() });
         }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
-        if self.shutdown_deadline_us.is_some() {
+        if self.shutdown_deadline.is_some() {
             self.on_shutdown(cx);
         }
         self.last_heard.on_tick(cx.now);
         self.path_monitor.on_tick(cx);
-        let is_due = cx.now.mono.as_micros() >= self.handshake_due_us;
+        let is_due = cx.now.mono >= self.handshake_due;
         if is_due {
-            self.handshake_due_us = cx.now.mono.as_micros() + proto::time::micros(BOOTSTRAP_RETRY);
+            self.handshake_due = cx.now.mono + BOOTSTRAP_RETRY;
         }
         match &mut self.phase {
             GroupPhase::Bootstrapping(bootstrap) if is_due => {
@@ -536,7 +536,7 @@ impl Group {
             ),
             GroupPhase::Running(running) => {
                 running.on_tick(cx, &self.last_heard);
-                self.reports.broadcast_pace(cx, &running.state, running.last_accepted_us);
+                self.reports.broadcast_pace(cx, &running.state, running.last_accepted_at.map(Timestamp::as_micros));
                 self.reports.on_tick(cx, &running.state);
                 let drives = self.reports.disk_usage().filter(|_| !running.claims.is_walking());
                 running.capacity_reporter.on_tick(cx, &running.state, self.config.memory_bytes, drives);
@@ -546,12 +546,16 @@ impl Group {
                 if is_due {
                     running.request_return(cx, &self.config);
                 }
-                if cx.now.mono.as_micros() >= self.session_expiry_due_us {
-                    self.session_expiry_due_us = cx.now.mono.as_micros() + proto::time::micros(EXPIRY_INTERVAL);
+                if cx.now.mono >= self.session_expiry_due {
+                    self.session_expiry_due = cx.now.mono + EXPIRY_INTERVAL;
                     if leader::may_propose(&running.state, &running.manager)
-                        && running.duties.expire_sessions(&running.state, cx.now, self.config.session_idle_ms)
+                        && running.duties.expire_sessions(
+                            &running.state,
+                            cx.now,
+                            Duration::from_millis(self.config.session_idle_ms),
+                        )
                     {
-                        self.session_expiry_due_us = cx.now.mono.as_micros() + proto::time::micros(EXPIRY_CONTINUE);
+                        self.session_expiry_due = cx.now.mono + EXPIRY_CONTINUE;
                     }
                 }
                 let min_version = running.gate.due_min_version(&running.state);

@@ -3,47 +3,52 @@
 //! An event may get further steps, so its line waits until the trail is quiet. One that goes on for long has several
 //! lines, and so may one that a restart applies again. They have the same `event`, and the last has the whole count.
 
+use std::time::Duration;
+
 use proto::audit::{EVENTS_MAX, LOG_TARGET};
 use proto::ids::LogIndex;
+use proto::time::{Timestamp, millis};
 
 use crate::group::state::AuditTrail;
 
 /// The trail is quiet after so long without a step.
-const QUIET_US: u64 = 1_000_000;
+const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// No line waits longer.
-const WAIT_US_MAX: u64 = 10_000_000;
+const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Nor do more events, so that each has its line before the trail forgets it.
 const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 
 /// The audit logger: it writes each event of the trail into the node's log.
 #[derive(Debug, Default)]
 pub(super) struct AuditLogger {
-    written: LogIndex,               // the newest step that has a line
-    written_events: u64,             // how many had begun by then
-    newest: (LogIndex, u64),         // the newest one of all, and when it was seen
-    unwritten_since_us: Option<u64>, // since when one waits
+    written: LogIndex,   // the newest step that has a line
+    written_events: u64, // how many had begun by then
+    newest: LogIndex,    // the newest step of all
+    newest_seen_at: Timestamp,
+    unwritten_since: Option<Timestamp>, // since when one waits
 }
 
 impl AuditLogger {
     /// The node may have stopped before it wrote the last lines.
     pub fn resume(trail: &AuditTrail) -> AuditLogger {
         let last_ms = trail.events().map(|event| event.last_ms).max().unwrap_or(0);
-        let recent = trail.events().filter(|event| last_ms - event.last_ms <= WAIT_US_MAX / 1000);
+        let recent = trail.events().filter(|event| last_ms - event.last_ms <= millis(WAIT_MAX));
         let first = recent.map(|event| event.last_record).min().unwrap_or_default();
         AuditLogger { written: LogIndex(first.0.saturating_sub(1)), ..AuditLogger::default() }
     }
 
-    pub fn on_tick(&mut self, trail: &AuditTrail, now_us: u64) {
+    pub fn on_tick(&mut self, trail: &AuditTrail, now: Timestamp) {
         let last = trail.last_record();
         if last <= self.written {
             return;
         }
-        if last != self.newest.0 {
-            self.newest = (last, now_us);
+        if last != self.newest {
+            self.newest = last;
+            self.newest_seen_at = now;
         }
         let events = trail.forgotten().0.saturating_add(trail.len());
-        let due_us = (self.newest.1 + QUIET_US).min(*self.unwritten_since_us.get_or_insert(now_us) + WAIT_US_MAX);
-        if now_us < due_us && events.saturating_sub(self.written_events) < UNWRITTEN_MAX {
+        let due = (self.newest_seen_at + QUIET_AFTER).min(*self.unwritten_since.get_or_insert(now) + WAIT_MAX);
+        if now < due && events.saturating_sub(self.written_events) < UNWRITTEN_MAX {
             return;
         }
         for event in trail.events().filter(|event| event.last_record > self.written) {
@@ -60,7 +65,7 @@ impl AuditLogger {
                 "audit"
             );
         }
-        (self.written, self.unwritten_since_us) = (last, None);
+        (self.written, self.unwritten_since) = (last, None);
         self.written_events = events;
     }
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use proto::history::HistoryAction;
 use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
+use proto::time::Timestamp;
 
 use crate::group::state::{ApplyOutcome, ImageTable, State};
 use crate::io::context::Context;
@@ -28,7 +29,7 @@ pub(super) struct ClaimNotifier {
     replaced: VecDeque<(ImageTable, LogIndex)>, // of states whose claims may have ended, and where to continue in them
     unsent: SmallMap<CoreId, Vec<ClaimChange>>,
     cores_awaited: u16, // cores that have not taken the last batch
-    broadcast_due_us: u64,
+    broadcast_due: Timestamp,
     /// A record at or after the last erasure, unless the cores know it.
     erasure: Option<LogIndex>,
 }
@@ -52,7 +53,7 @@ impl ClaimNotifier {
             replaced,
             unsent,
             cores_awaited: 0,
-            broadcast_due_us: 0,
+            broadcast_due: Timestamp::ZERO,
             erasure,
         };
         claims.request_capacity(out);
@@ -155,8 +156,8 @@ impl ClaimNotifier {
 
     /// Also cores that no record concerns hear how far the log is. A new leader needs that in their reports of copies.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono.as_micros() >= self.broadcast_due_us {
-            self.broadcast_due_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
+        if cx.now.mono >= self.broadcast_due {
+            self.broadcast_due = cx.now.mono + REPORT_INTERVAL;
             for core in 0..self.cores {
                 self.unsent.entry(CoreId(core)).or_default();
             }

@@ -5,11 +5,13 @@
 //! wait here for one round trip. See `docs/design/log.md#two-histories`.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId};
 use proto::log_checksum::LogComparison;
 use proto::peer::{PeerMessage, RaftMessage};
+use proto::time::Timestamp;
 
 use crate::group::consensus::{group_address, is_from_leader};
 use crate::group::state::{LogMatch, State};
@@ -18,15 +20,15 @@ use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
 /// A comparison is repeated after this long, while the other node sends entries.
-const RENEW_INTERVAL_US: u64 = 2_000_000;
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// It counts for this long.
-const VALIDITY_US: u64 = 8_000_000;
+const VALIDITY: Duration = Duration::from_secs(8);
 /// An unanswered question is repeated after this long.
-const QUERY_RETRY_US: u64 = 50_000;
+const QUERY_RETRY: Duration = Duration::from_millis(50);
 /// Messages that wait for a comparison. Raft repeats those that are dropped.
 const HELD_MAX: usize = 64;
 /// They wait for this long after the last one. On a thin line, the answer queues behind appends that each take seconds.
-const HOLD_TIMEOUT_US: u64 = 30_000_000;
+const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a contradicted node does not run.
 pub(super) const TEXT_OF_DIVERGED: &str = "most voters have applied other log entries than this node: somebody has \
@@ -47,15 +49,15 @@ pub(super) struct DivergenceGuard {
     peers: SmallMap<NodeId, ComparedPeer>,
     diverged_peers: SmallMap<NodeId, Incarnation>,
     held: VecDeque<(MessageSource, PeerMessage)>,
-    poll_due_us: u64, // when to ask all voters again, while somebody contradicts
+    poll_due: Timestamp, // when to ask all voters again, while somebody contradicts
 }
 
 /// A node that was asked.
 #[derive(Debug, Default)]
 struct ComparedPeer {
-    next_query_us: u64,    // no question before this time
-    trusted_until_us: u64, // it may be followed until then,
-    connection: u64,       // on connections up to this one. A later one may lead to another process
+    next_query: Timestamp,    // no question before this time
+    trusted_until: Timestamp, // it may be followed until then,
+    connection: u64,          // on connections up to this one. A later one may lead to another process
 }
 
 impl DivergenceGuard {
@@ -76,14 +78,14 @@ impl DivergenceGuard {
         if state.checksum_chain().last().is_none() || !leads && cx.view.leader == cx.me.node {
             return Some(message);
         }
-        let now_us = cx.now.mono.as_micros();
+        let now = cx.now.mono;
         let peer = self.peers.entry(from.address.node).or_default();
-        let left_us = if from.connection <= peer.connection { peer.trusted_until_us.saturating_sub(now_us) } else { 0 };
-        if left_us <= VALIDITY_US - RENEW_INTERVAL_US && now_us >= peer.next_query_us {
-            peer.next_query_us = now_us + QUERY_RETRY_US;
+        let left = if from.connection <= peer.connection { peer.trusted_until - now } else { Duration::ZERO };
+        if left <= VALIDITY - RENEW_INTERVAL && now >= peer.next_query {
+            peer.next_query = now + QUERY_RETRY;
             send_query(cx, state, from.address.node);
         }
-        if left_us > 0 || !leads || Mutant::FollowUncompared.is_planted() {
+        if !left.is_zero() || !leads || Mutant::FollowUncompared.is_planted() {
             return Some(message);
         }
         if self.held.len() == HELD_MAX {
@@ -131,7 +133,7 @@ impl DivergenceGuard {
         let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.connection <= from.connection) else {
             return Vec::new();
         };
-        peer.trusted_until_us = cx.now.mono.as_micros() + VALIDITY_US;
+        peer.trusted_until = cx.now.mono + VALIDITY;
         peer.connection = from.connection;
         let (mut released, others): (Vec<_>, Vec<_>) =
             self.held.drain(..).partition(|(source, _)| source.address.node == node);
@@ -144,14 +146,14 @@ impl DivergenceGuard {
 
     /// Time passes. While somebody contradicts this node, it asks the voters who is right.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
-        let now_us = cx.now.mono.as_micros();
-        self.peers.retain(|_, peer| now_us < peer.trusted_until_us.max(peer.next_query_us + HOLD_TIMEOUT_US));
+        let now = cx.now.mono;
+        self.peers.retain(|_, peer| now < peer.trusted_until.max(peer.next_query + HOLD_TIMEOUT));
         self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
         self.diverged_peers.retain(|node, incarnation| {
             state.members().incarnation_of(*node) <= *incarnation && !state.members().is_removed(*node)
         });
-        if !self.diverged_peers.is_empty() && now_us >= self.poll_due_us {
-            self.poll_due_us = now_us + RENEW_INTERVAL_US;
+        if !self.diverged_peers.is_empty() && now >= self.poll_due {
+            self.poll_due = now + RENEW_INTERVAL;
             let me = cx.me.node;
             voters.iter().filter(|node| **node != me).for_each(|node| send_query(cx, state, *node));
         }

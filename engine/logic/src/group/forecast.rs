@@ -2,6 +2,7 @@
 //! itself, so the start reports the same in the same words.
 
 use proto::ids::{CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::time::micros;
 use proto::timelines::TimelinePosition;
 use proto::versions::Version;
 
@@ -114,7 +115,7 @@ pub(crate) fn offline_config(node: NodeId, cores: u16) -> ShardConfig {
         segment_bytes: SEGMENT_BYTES_DEFAULT,
         cache_bytes: 1 << 20,
         reserve_bytes: 0,
-        upload_idle_us: proto::time::micros(TICK),
+        upload_idle_us: micros(TICK),
         session_idle_ms: 1,
         drives_only: false,
         scrub_stretches: false,

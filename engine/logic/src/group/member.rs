@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::{NodeStatus, RaftRole};
 use proto::codec::decode_record;
@@ -17,6 +18,7 @@ use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId, ObjectId};
 use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::reasons::Reason;
 use proto::record::RecordBody;
+use proto::time::{Timestamp, micros};
 use proto::timelines::TimelinePosition;
 use proto::versions::VersionRange;
 
@@ -68,15 +70,15 @@ pub(super) struct GroupMember {
     pub queries: Queries,
     pub snapshots: SnapshotManager,
     pub gate: VersionGate,
-    pub last_accepted_us: Option<u64>, // when the record of a new image was applied last
+    pub last_accepted_at: Option<Timestamp>, // when the record of a new image was applied last
     pub lag_reporter: LagReporter,
     pub catch_up: CatchUp,
     pub capacity_reporter: CapacityReporter,
     pub copy_sampler: CopySampler,
     pub reachability: Reachability,
     pub divergence: DivergenceGuard,
-    leader_contact_us: Option<u64>, // when it last had contact with a leader, or began to run
-    log_exhausted_since_us: Option<u64>, // since when its log takes no more entries
+    leader_contact_at: Option<Timestamp>, // when it last had contact with a leader, or began to run
+    log_exhausted_since: Option<Timestamp>, // since when its log takes no more entries
     pub claims: ClaimNotifier,
     pending_revocations: PendingRevocations,
     is_removed: bool, // this node: its process ends
@@ -118,14 +120,14 @@ impl GroupMember {
             snapshots,
             gate: VersionGate::new(VersionRange { min_version: identity.min_version, running: config.version }),
             lag_reporter: LagReporter::default(),
-            catch_up: CatchUp::Due(0),
+            catch_up: CatchUp::Due(Timestamp::ZERO),
             capacity_reporter: CapacityReporter::default(),
             copy_sampler: CopySampler::default(),
             reachability: Reachability::default(),
             divergence: DivergenceGuard::default(),
-            leader_contact_us: None,
-            log_exhausted_since_us: None,
-            last_accepted_us: None,
+            leader_contact_at: None,
+            log_exhausted_since: None,
+            last_accepted_at: None,
             is_removed: false,
             restore_detector: RestoreDetector::new(config.directory),
         };
@@ -225,9 +227,10 @@ impl GroupMember {
                 cx.discard(DiscardReason::Invalid)
             }
             PeerMessage::CopiesReply { applied, asked_us, reads_all } => {
-                duties.proposer.copy_checks.on_reply(from.node, applied, asked_us, reads_all, cx.now);
+                let asked_at = Timestamp::from_micros(asked_us);
+                duties.proposer.copy_checks.on_reply(from.node, applied, asked_at, reads_all, cx.now);
             }
-            PeerMessage::Lag { lag_us } => duties.on_lag(from.node, lag_us, cx.now),
+            PeerMessage::Lag { lag_us } => duties.on_lag(from.node, Duration::from_micros(lag_us), cx.now),
             PeerMessage::Ping { unreached } => {
                 reachability.on_ping(cx, from.node, unreached, manager.can_lead(), self.lag_reporter.port.peaks());
             }
@@ -262,7 +265,7 @@ impl GroupMember {
 
     /// Whether the leader is near, or for the leader, whether most voters are. `None` without a leader.
     fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
-        let is_near = |node: NodeId| self.manager.slack_us(node) == 0;
+        let is_near = |node: NodeId| self.manager.slack(node).is_zero();
         let voters = self.manager.voters();
         let are_most_near =
             || 2 * voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count() > voters.len();
@@ -309,14 +312,13 @@ impl GroupMember {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
         self.gate.on_tick(cx, &self.state);
-        self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono.as_micros());
+        self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono);
         self.reachability.on_tick(cx, &self.state);
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
-        self.leader_contact_us =
-            self.leader_contact_us.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono.as_micros()));
+        self.leader_contact_at = self.leader_contact_at.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono));
         self.update_own_health(cx, last_heard);
-        self.log_exhausted_since_us =
-            self.manager.is_log_exhausted().then(|| self.log_exhausted_since_us.unwrap_or(cx.now.mono.as_micros()));
+        self.log_exhausted_since =
+            self.manager.is_log_exhausted().then(|| self.log_exhausted_since.unwrap_or(cx.now.mono));
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
@@ -331,14 +333,15 @@ impl GroupMember {
 
     /// Whether this node has caught up, and how often it was down.
     fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
-        let is_leaderless = self.leader_contact_us.is_some_and(|leader_contact_us| {
-            cx.now.mono.as_micros() >= leader_contact_us + proto::time::micros(ISOLATED_AFTER)
-        });
+        let is_leaderless =
+            self.leader_contact_at.is_some_and(|leader_contact_at| cx.now.mono >= leader_contact_at + ISOLATED_AFTER);
         self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
         match self.state.ring().member(cx.me.node) {
-            Some(member) if !member.up => {
-                self.lag_reporter.flaps.on_down(cx.now, last_heard.awake_since_us(), self.lag_reporter.port.silent_us())
-            }
+            Some(member) if !member.up => self.lag_reporter.flaps.on_down(
+                cx.now,
+                last_heard.awake_since(),
+                self.lag_reporter.port.last_silent_at(),
+            ),
             Some(_) if self.catch_up.is_done(self.state.applied()) => self.lag_reporter.flaps.on_serving(),
             Some(_) | None => {}
         }
@@ -561,7 +564,7 @@ impl GroupMember {
         self.claims.on_record(&self.state, index, (record, outcome));
         self.queries.on_applied(cx, &self.state, outcome);
         if outcome.accepted().is_some() {
-            self.last_accepted_us = Some(cx.now.mono.as_micros());
+            self.last_accepted_at = Some(cx.now.mono);
         }
         if matches!(record, RecordBody::Timeline { id, .. } if *id == self.state.timelines().restored()) {
             tracing::warn!(
@@ -626,8 +629,7 @@ impl GroupMember {
         // Any node passes the request on. Those that voted last are asked, and one other after the other.
         let (origin, request, hops) = (cx.me, cx.requests.next_id(), REQUEST_HOPS);
         let members = self.state.ring().members();
-        let other =
-            members[(cx.now.mono.as_micros() / proto::time::micros(BOOTSTRAP_RETRY)) as usize % members.len()].node;
+        let other = members[(cx.now.mono.as_micros() / micros(BOOTSTRAP_RETRY)) as usize % members.len()].node;
         let asked: BTreeSet<NodeId> = self.manager.voters().iter().copied().chain([other]).collect();
         for node in asked.into_iter().filter(|node| *node != origin.node) {
             cx.send(
@@ -718,20 +720,18 @@ impl GroupMember {
     ) -> Option<View> {
         let raft_status = self.manager.status();
         let leader = raft_status.leader.unwrap_or_default();
-        let until_us = last_heard.last_us(leader) + proto::time::micros(DOWN_AFTER) + self.manager.slack_us(leader);
-        let is_heard = raft_status.leader.is_some() && cx.now.mono.as_micros() < until_us;
+        let until = last_heard.last_message_at(leader) + DOWN_AFTER + self.manager.slack(leader);
+        let is_heard = raft_status.leader.is_some() && cx.now.mono < until;
         let has_leader = raft_status.role == RaftRole::Leader || is_heard;
         let unreached = self.reachability.unreached();
         let is_leaderless = !has_leader
-            && self.leader_contact_us.is_some_and(|leader_contact_us| {
-                cx.now.mono.as_micros() >= leader_contact_us + proto::time::micros(ISOLATED_AFTER)
-            });
+            && self
+                .leader_contact_at
+                .is_some_and(|leader_contact_at| cx.now.mono >= leader_contact_at + ISOLATED_AFTER);
         // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that
         // often lasts only until a snapshot has freed a segment.
         let is_left_behind = raft_status.role != RaftRole::Leader
-            && self
-                .log_exhausted_since_us
-                .is_some_and(|since_us| cx.now.mono.as_micros() >= since_us + proto::time::micros(ISOLATED_AFTER));
+            && self.log_exhausted_since.is_some_and(|since| cx.now.mono >= since + ISOLATED_AFTER);
         let is_isolated = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()

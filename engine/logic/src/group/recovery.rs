@@ -191,7 +191,7 @@ impl FoundSnapshots {
                     has_state = true;
                     let files =
                         loaded.as_ref().map_or_else(|| files_of(bytes), |loaded| loaded.catalog.files().collect());
-                    found.kept.insert(0, KeptSnapshot { id, bytes: bytes.len() as u64, files, last_read_us: 0 });
+                    found.kept.insert(0, KeptSnapshot { id, bytes: bytes.len() as u64, files, last_read_at: None });
                     if let Some(loaded) = loaded {
                         found.state = loaded.state;
                         found.catalog = loaded.catalog;

@@ -7,9 +7,11 @@
 //! both wait longer for each other. On a local network that is 0.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use proto::ids::NodeId;
 use proto::peer::RaftMessage;
+use proto::time::{Timestamp, micros};
 use raft::eraftpb::MessageType;
 
 use crate::group::consensus::convert::kind_of;
@@ -20,9 +22,9 @@ use crate::io::small_map::SmallMap;
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
 pub(super) struct LatencySlack {
-    round_trips_us: SmallMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one
-    own_ticks: u8,                                   // by the last leader
-    skipped: usize,                                  // see `skips_tick`
+    round_trips: SmallMap<NodeId, VecDeque<Duration>>, // of voters; the last ones, at least one
+    own_ticks: u8,                                     // by the last leader
+    skipped: usize,                                    // see `skips_tick`
 }
 
 impl LatencySlack {
@@ -33,11 +35,11 @@ impl LatencySlack {
 
     /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the last leader.
     pub fn ticks_of(&self, node: NodeId) -> u8 {
-        let shortest_us = self.round_trips_us.get(&node).and_then(|all| all.iter().min());
-        let ticks = |us: &u64| {
-            (us.saturating_mul(SLACK_ROUND_TRIPS) / proto::time::micros(TICK)).min(SLACK_TICKS_MAX.into()) as u8
+        let Some(&shortest) = self.round_trips.get(&node).and_then(|all| all.iter().min()) else {
+            return self.own_ticks;
         };
-        shortest_us.map_or(self.own_ticks, ticks)
+        let ticks = micros(shortest).saturating_mul(SLACK_ROUND_TRIPS) / micros(TICK);
+        ticks.min(SLACK_TICKS_MAX.into()) as u8
     }
 
     /// Gives the heartbeats among `messages` their context.
@@ -55,10 +57,10 @@ impl LatencySlack {
         } else if kind == Some(MessageType::MsgHeartbeatResponse) {
             let context = std::mem::take(&mut message.context);
             let Some(sent) = context.first_chunk() else { return };
-            let all = self.round_trips_us.entry(message.from).or_default();
+            let all = self.round_trips.entry(message.from).or_default();
             all.truncate(ROUND_TRIPS_KEPT - 1);
-            all.push_front(now.mono.as_micros().saturating_sub(u64::from_le_bytes(*sent)));
-            self.round_trips_us.retain(|node, _| voters.contains(node));
+            all.push_front(now.mono - Timestamp::from_micros(u64::from_le_bytes(*sent)));
+            self.round_trips.retain(|node, _| voters.contains(node));
         }
     }
 
@@ -88,7 +90,7 @@ mod tests {
             leader.stamp(&mut beat, now);
             let [mut beat] = beat;
             follower.on_message(&mut beat, &voters, now);
-            now.mono += std::time::Duration::from_micros(ms * 1000);
+            now.mono += Duration::from_millis(*ms);
             let mut answer = RaftMessage { kind: number_of(MessageType::MsgHeartbeatResponse), from: FOLLOWER, ..beat };
             leader.on_message(&mut answer, &voters, now);
             assert!(answer.context.is_empty());

@@ -18,6 +18,7 @@
 //! - nothing a peer sends can stop the process (`validation`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::codec::voters_in;
 use proto::ids::{LogIndex, NodeId, Term};
@@ -158,8 +159,8 @@ impl RaftManager {
     }
 
     /// How much longer than on a local network a follower or the leader may be silent.
-    pub fn slack_us(&self, node: NodeId) -> u64 {
-        proto::time::micros(TICK) * u64::from(self.elections.slack_ticks_for(&self.raw.raft, node))
+    pub fn slack(&self, node: NodeId) -> Duration {
+        TICK * u32::from(self.elections.slack_ticks_for(&self.raw.raft, node))
     }
 
     /// Handles a message of another node's consensus group. `from` and `connection` are those of `Input::Peer`.

@@ -51,7 +51,7 @@ pub use manager::{ProposeError, ProposedBatch, RaftManager};
 pub(crate) use outgoing::group_address;
 pub use recovery_plan::RecoveryPlan;
 pub use role::{
-    CandidateRole, FollowerRole, HOLD_US, HeldRequests, LeaderRole, REQUESTS_HELD_MAX, RaftRole, RequestSink,
+    CandidateRole, FollowerRole, HOLD_TIMEOUT, HeldRequests, LeaderRole, REQUESTS_HELD_MAX, RaftRole, RequestSink,
     RoleBehavior, RoutedRequest, may_become,
 };
 pub use settings::{

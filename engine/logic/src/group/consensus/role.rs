@@ -19,18 +19,20 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::time::Duration;
 
 pub use proto::client::RaftRole;
 use proto::ids::{CoreAddress, NodeId, RequestId};
 use proto::peer::LeaderRequest;
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::io::events::Now;
 use crate::io::limits::REQUEST_HOPS;
 
 /// How long a request waits for a leader before it is refused. Longer than an election usually takes, since the sender
 /// would only retry; shorter than a person's patience.
-pub const HOLD_US: u64 = 2_000_000;
+pub const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests held while no leader is known. Most take about 300 bytes; one for an image with 64 receivers takes 8 KiB.
 pub const REQUESTS_HELD_MAX: usize = 2048;
 
@@ -86,9 +88,7 @@ pub trait RoleBehavior: fmt::Debug {
     fn held(&mut self) -> &mut HeldRequests;
     /// Time passes: requests that waited too long are refused.
     fn on_tick(&mut self, now: Now, sink: &mut dyn RequestSink) {
-        while let Some((_, request)) =
-            self.held().queue.pop_front_if(|(deadline_us, _)| *deadline_us <= now.mono.as_micros())
-        {
+        while let Some((_, request)) = self.held().queue.pop_front_if(|(deadline, _)| *deadline <= now.mono) {
             sink.refuse(request, Refusal::NoLeader, NO_LEADER);
         }
     }
@@ -97,8 +97,8 @@ pub trait RoleBehavior: fmt::Debug {
 /// Requests that wait for a leader, oldest first, each with its deadline.
 #[derive(Debug, Default)]
 pub struct HeldRequests {
-    // Deadlines ascend: each is the time of arrival plus `HOLD_US`, and time never runs backwards.
-    queue: VecDeque<(u64, RoutedRequest)>,
+    // Deadlines ascend: each is the time of arrival plus `HOLD_TIMEOUT`, and time never runs backwards.
+    queue: VecDeque<(Timestamp, RoutedRequest)>,
 }
 
 impl HeldRequests {
@@ -107,7 +107,7 @@ impl HeldRequests {
             sink.refuse(request, Refusal::Busy, "too many requests already wait for a leader");
             return;
         }
-        self.queue.push_back((now.mono.as_micros().saturating_add(HOLD_US), request));
+        self.queue.push_back((now.mono + HOLD_TIMEOUT, request));
         assert!(self.queue.len() <= REQUESTS_HELD_MAX);
     }
 

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use proto::ids::CoreId;
+use proto::time::WallTime;
 
 use super::*;
 
@@ -34,7 +35,7 @@ fn request(id: u64, hops: u8) -> RoutedRequest {
 }
 
 fn at(us: u64) -> Now {
-    Now { mono: proto::time::Timestamp::from_micros(us), wall: proto::time::WallTime::from_millis(0) }
+    Now { mono: Timestamp::from_micros(us), wall: WallTime::from_millis(0) }
 }
 
 /// Plays a script against a role that begins as a follower without a leader, and checks what the desk saw.

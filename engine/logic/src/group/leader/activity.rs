@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::activity::{ACTIVITY_PAGE, ActivityPage, BATCH_GRACE_MS, POOL_WORKERS_MAX, PoolActivity};
 use proto::ids::{InboxId, InboxSeq};
@@ -13,6 +14,7 @@ use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::record::RecordBody;
 use proto::snapshot::AttemptedItem;
+use proto::time::{LogTime, micros, millis};
 use proto::workers::WorkerInfo;
 
 use super::job_timer::{JobEnd, JobTimer};
@@ -21,7 +23,7 @@ use crate::group::state::{ApplyOutcome, State};
 use crate::io::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
 /// How often leases are looked for that have ended without a word of their worker.
-const SWEEP_MS: u64 = 1000;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 type JobKey = (InboxId, InboxSeq);
 
@@ -32,8 +34,8 @@ pub(super) struct ActivityTracker {
     named: usize,                               // workers in all pools; at most `TIMED_WORKERS_MAX`
     jobs: BTreeMap<JobKey, TimedJob>,           // at most `TIMED_JOBS_MAX`
     places: BTreeMap<(InboxId, u64), InboxSeq>, // the same jobs by lease
-    now_ms: u64,                                // never falls
-    sweep_ms: u64,
+    now: LogTime,                               // never falls
+    sweep_due: LogTime,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,7 @@ struct TimedJob {
 impl ActivityTracker {
     /// This node begins to lead, and takes over the jobs that run.
     pub fn begin(&mut self, state: &State) {
-        self.now_ms = state.log_time_ms();
+        self.now = LogTime::from_millis(state.log_time_ms());
         let mut former: Option<(&AttemptedItem, u64)> = None;
         for out in state.leases().leased().take(TIMED_JOBS_MAX) {
             let is_same_batch = |(other, _): &(&AttemptedItem, u64)| {
@@ -69,15 +71,15 @@ impl ActivityTracker {
 
     /// A worker asks for the next image of a pool.
     pub fn on_lease_request(&mut self, inbox: InboxId, worker: Option<&WorkerInfo>) {
-        let now_ms = self.now_ms;
+        let now = self.now;
         let (_, timer) = self.worker(inbox, worker.map_or("", |worker| &worker.name));
-        timer.heard_ms = now_ms;
-        timer.rests_until_ms = 0;
+        timer.heard_at = now;
+        timer.rests_until = LogTime::ZERO;
     }
 
     /// A record was applied.
     pub fn on_record(&mut self, state: &State, record: &RecordBody, outcome: &ApplyOutcome) {
-        self.now_ms = self.now_ms.max(state.log_time_ms());
+        self.now = self.now.max(LogTime::from_millis(state.log_time_ms()));
         for &inbox in outcome.accepted().unwrap_or_default().iter().filter(|inbox| state.inboxes().is_pool(**inbox)) {
             self.count(inbox, JobCounts { arrived: 1, ..JobCounts::default() });
         }
@@ -92,27 +94,27 @@ impl ActivityTracker {
     }
 
     /// Time passes. Ends the jobs whose leases have run out or whose images were deleted, and forgets what is gone.
-    pub fn on_tick(&mut self, state: &State, log_ms: u64) {
-        self.now_ms = self.now_ms.max(log_ms);
-        let now_ms = self.now_ms;
-        if now_ms < self.sweep_ms {
+    pub fn on_tick(&mut self, state: &State, log_time: LogTime) {
+        self.now = self.now.max(log_time);
+        let now = self.now;
+        if now < self.sweep_due {
             return;
         }
-        self.sweep_ms = now_ms + SWEEP_MS;
+        self.sweep_due = now + SWEEP_INTERVAL;
         let leases = state.leases();
         let over = self.jobs.iter().filter(|(place, job)| leases.get(**place).is_none_or(|out| out.lease != job.lease));
         for place in Vec::from_iter(over.map(|(place, _)| *place)) {
             self.end_job(place, if leases.is_dispatched(place) { JobEnd::Expired } else { JobEnd::Untouched });
         }
         self.pools.retain(|inbox, _| state.inboxes().is_pool(*inbox));
-        self.pools.values_mut().for_each(|pool| pool.workers.retain(|_, timer| !timer.is_gone(now_ms)));
+        self.pools.values_mut().for_each(|pool| pool.workers.retain(|_, timer| !timer.is_gone(now)));
         self.named = self.pools.values().map(PoolStats::named).sum();
     }
 
     /// The pool of each worker that pauses between two batches, as an archiver does.
     pub fn resting(&self) -> impl Iterator<Item = InboxId> {
         self.pools.iter().flat_map(|(&inbox, pool)| {
-            pool.workers.values().filter(|timer| timer.is_resting(self.now_ms)).map(move |_| inbox)
+            pool.workers.values().filter(|timer| timer.is_resting(self.now)).map(move |_| inbox)
         })
     }
 
@@ -120,7 +122,7 @@ impl ActivityTracker {
     pub fn pool_activity(&self, state: &State, inbox: InboxId) -> PoolActivity {
         let mut activity = self.summary(state, inbox);
         let workers = self.pools.get(&inbox).into_iter().flat_map(|pool| &pool.workers);
-        activity.workers = workers.map(|(name, timer)| timer.activity(name, self.now_ms)).collect();
+        activity.workers = workers.map(|(name, timer)| timer.activity(name, self.now)).collect();
         // A worker that hangs is slow, whatever its former jobs took. Only whole seconds count, or the order flickers.
         activity.workers.sort_by_key(|worker| Reverse(worker.job_us.max(worker.running_ms / 1000 * 1_000_000)));
         activity
@@ -138,14 +140,14 @@ impl ActivityTracker {
         state.inboxes().name_of(inbox).unwrap_or_default().clone_into(&mut activity.name);
         activity.inbox = inbox;
         let Some(pool) = self.pools.get(&inbox) else { return activity };
-        let (sums, span_ms) = pool.minute.total(self.now_ms);
-        activity.span_ms = span_ms;
+        let (sums, span) = pool.minute.total(self.now);
+        activity.span_ms = millis(span);
         activity.arrived = sums.arrived;
         activity.finished = sums.finished;
         activity.jobs_total = pool.total.jobs;
-        activity.job_ms_total = pool.total.job_ms;
+        activity.job_ms_total = millis(pool.total.job_time);
         activity.failures_total = pool.total.failures;
-        activity.slowest_job_us = pool.workers.values().map(|worker| worker.job_us(self.now_ms)).max().unwrap_or(0);
+        activity.slowest_job_us = pool.workers.values().map(|worker| worker.job_time(self.now)).max().map_or(0, micros);
         activity
     }
 
@@ -208,9 +210,9 @@ impl ActivityTracker {
         if !out.reviewer.is_empty() || self.jobs.len() >= TIMED_JOBS_MAX {
             return;
         }
-        let since_ms = out.since_ms.min(self.now_ms);
+        let since = LogTime::from_millis(out.since_ms).min(self.now);
         let (worker, timer) = self.worker(inbox, &out.worker);
-        timer.begin(request, is_ahead, since_ms);
+        timer.begin(request, is_ahead, since);
         self.jobs.insert((inbox, place), TimedJob { worker, lease, request, is_shared });
         self.places.insert((inbox, lease), place);
     }
@@ -220,21 +222,21 @@ impl ActivityTracker {
         self.places.remove(&(place.0, job.lease));
         let pool = self.pools.get_mut(&place.0).expect("a pool is forgotten after its jobs");
         let timer = pool.workers.get_mut(&job.worker).expect("a worker with images is not forgotten");
-        pool.total.add(timer.end(job.request, ending, self.now_ms));
+        pool.total.add(timer.end(job.request, ending, self.now));
         if ending == JobEnd::Done && job.is_shared {
-            timer.rests_until_ms = self.now_ms + BATCH_GRACE_MS;
+            timer.rests_until = self.now + Duration::from_millis(BATCH_GRACE_MS);
         }
     }
 
     fn count(&mut self, inbox: InboxId, sums: JobCounts) {
-        let now_ms = self.now_ms;
-        self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now_ms)).minute.at(now_ms).add(sums);
+        let now = self.now;
+        self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now)).minute.at(now).add(sums);
     }
 
     /// The name under which a worker is counted, and its stopwatch.
     fn worker(&mut self, inbox: InboxId, name: &str) -> (Arc<str>, &mut JobTimer) {
-        let now_ms = self.now_ms;
-        let pool = self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now_ms));
+        let now = self.now;
+        let pool = self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now));
         let name = match pool.workers.get_key_value(name) {
             Some((known, _)) => Arc::clone(known),
             None if !name.is_empty() && pool.named() < POOL_WORKERS_MAX && self.named < TIMED_WORKERS_MAX => {
@@ -243,13 +245,13 @@ impl ActivityTracker {
             }
             None => Arc::default(),
         };
-        (Arc::clone(&name), pool.workers.entry(name).or_insert_with(|| JobTimer::new(now_ms)))
+        (Arc::clone(&name), pool.workers.entry(name).or_insert_with(|| JobTimer::new(now)))
     }
 }
 
 impl PoolStats {
-    fn new(now_ms: u64) -> PoolStats {
-        PoolStats { minute: SlidingWindow::new(now_ms), total: JobCounts::default(), workers: BTreeMap::new() }
+    fn new(now: LogTime) -> PoolStats {
+        PoolStats { minute: SlidingWindow::new(now), total: JobCounts::default(), workers: BTreeMap::new() }
     }
 
     fn named(&self) -> usize {

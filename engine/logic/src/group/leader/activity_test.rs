@@ -6,6 +6,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::rules::Rules;
+use proto::time::LogTime;
 use proto::workers::WorkerInfo;
 
 use super::ActivityTracker;
@@ -40,7 +41,7 @@ impl PoolFixture {
 
     fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
-        self.activity.on_tick(&self.state, self.now_ms);
+        self.activity.on_tick(&self.state, LogTime::from_millis(self.now_ms));
     }
 
     fn apply(&mut self, body: RecordBody, by: Option<Author>) {

@@ -22,6 +22,7 @@ use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
+use proto::time::{LogTime, Timestamp};
 use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
@@ -54,7 +55,7 @@ pub(crate) struct Proposer {
     due: Vec<(ProposalWaiter, RecordBody)>,        // for the next `turn`
     pending: VecDeque<(LogIndex, ProposalWaiter)>, // proposed, not yet applied; ascending
     deferred_acks: Vec<(ReplyTo, RecordBody)>,     // they wait for other records, or for the next tick
-    defer_acks_until_us: u64,                      // until when more images are expected
+    defer_acks_until: Timestamp,                   // until when more images are expected
     pub acceptances: Acceptances,
     pub copy_checks: CopyChecks,
     undecided: UndecidedImages,
@@ -65,10 +66,10 @@ pub(crate) struct Proposer {
     pub(super) expiry: ExpiryScheduler,
     pub(super) replacements: ReplacementRequests,
     pub(super) fence: CopyFence,
-    pub log_ms: u64,                                      // log time, as of the last turn or tick
-    ring_change_blocked_until: SmallMap<NodeId, u64>,     // until when no further ring change is proposed for a node
-    sweep_due_us: u64,                                    // when undecided images are looked through next
-    proposed_incarnations: SmallMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
+    pub log_time: LogTime,                                  // log time, as of the last turn or tick
+    ring_change_blocked_until: SmallMap<NodeId, Timestamp>, // until when no further ring change is proposed for a node
+    sweep_due: Timestamp,                                   // when undecided images are looked through next
+    proposed_incarnations: SmallMap<NodeId, Incarnation>,   // incarnations that this node proposed as leader
 }
 
 /// Who waits for a record, if anyone.
@@ -214,7 +215,7 @@ impl Admitter<'_> {
         }
         if refusal == Refusal::NoSpace
             && !self.state.is_decided(image)
-            && self.proposer.trimmer.frees_space_for(self.state, image, fingerprint.length, self.now.mono.as_micros())
+            && self.proposer.trimmer.frees_space_for(self.state, image, fingerprint.length, self.now.mono)
         {
             return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
         }
@@ -225,7 +226,7 @@ impl Admitter<'_> {
         if !self.state.inboxes().acks_advance(&upto) {
             let upto = self.state.inboxes().acked(&upto);
             answer(self.out, asker, LeaderReply::Acked { upto });
-        } else if self.now.mono.as_micros() < self.proposer.defer_acks_until_us {
+        } else if self.now.mono < self.proposer.defer_acks_until {
             // A round of the log for it alone would hold up the next batch.
             self.proposer.deferred_acks.push((asker, RecordBody::Acked { upto }));
         } else {
@@ -292,7 +293,7 @@ impl Admitter<'_> {
     /// An ingest wants images accepted that have their copies.
     fn admit_run(&mut self, origin: CoreAddress, run: IntentRun) {
         let (state, now, last) = (self.state, self.now, run.last());
-        self.proposer.defer_acks_until_us = now.mono.as_micros() + proto::time::micros(TICK);
+        self.proposer.defer_acks_until = now.mono + TICK;
         // Routes choose for each image.
         let inboxes = worst_case_intent(state, &run).and_then(|hardest| {
             self.judge(&hardest).ok().filter(|addressed| addressed.routed.is_none()).map(|addressed| addressed.inboxes)
@@ -303,7 +304,7 @@ impl Admitter<'_> {
             for (image, own) in images {
                 self.admit_image((origin, own.request), own.intent(image, &shared));
                 if self.proposer.undecided.has_intent(image) {
-                    self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono.as_micros());
+                    self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono);
                 }
             }
             return;
@@ -311,7 +312,7 @@ impl Admitter<'_> {
         let shared = Arc::new(shared);
         for (image, own) in images {
             let origin = Some((origin, own.request));
-            let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_us: now.mono.as_micros() };
+            let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_at: now.mono };
             let record = RecordBody::Ready(proposed.record(low_water, &inboxes));
             self.proposer
                 .due
@@ -333,7 +334,7 @@ impl Admitter<'_> {
         }
         let addressed = self.state.resolve_recipients(intent)?;
         if !self.proposer.undecided.has_intent(intent.image)
-            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono.as_micros())
+            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono)
         {
             return Err((
                 Refusal::NoSpace,
@@ -371,7 +372,7 @@ impl Admitter<'_> {
             return refuse(self.out, asker, Refusal::Busy, "the key of the image before it has expired; try again");
         }
         let choice = addressed.into_choice();
-        if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono.as_micros()) {
+        if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono) {
             return refuse(self.out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
         self.proposer.advance(state, image.session);
@@ -386,7 +387,7 @@ impl Admitter<'_> {
         if self.is_of_link(image) {
             return refuse(self.out, asker, refusal, &text); // Not for good: the other cluster asks again.
         }
-        if self.proposer.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono.as_micros()) {
+        if self.proposer.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono) {
             self.proposer.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
         }
     }
@@ -643,7 +644,7 @@ impl Proposer {
     }
 
     /// Passes the batch of this turn to `propose`, which returns its position in the log. Refuses records for which the
-    /// log has no `space`. They get the times `log_ms` and `wall_ms`.
+    /// log has no `space`. They get the times `log_time` and `wall_ms`.
     pub fn turn(
         &mut self,
         out: &mut Vec<Effect>,
@@ -667,7 +668,7 @@ impl Proposer {
         }
         let record_of = |(mut waiter, body): (ProposalWaiter, RecordBody)| {
             let by = waiter.by.take();
-            (waiter, Record { by, ..Record::new(self.log_ms, wall_ms, body) })
+            (waiter, Record { by, ..Record::new(self.log_time.as_millis(), wall_ms, body) })
         };
         let (waiters, records): (Vec<ProposalWaiter>, Vec<Record>) = self.due.drain(..).map(record_of).unzip();
         let images: Vec<(u64, ImageId)> =
@@ -767,20 +768,20 @@ impl Proposer {
 
     /// The record of an image of a run has not accepted it. From now on it is like one that came alone.
     fn admit_singly(&mut self, out: &mut Vec<Effect>, state: &State, asker: ReplyTo, proposed: &RunImage) {
-        let RunImage { image, ref own, ref shared, admitted_us } = *proposed;
+        let RunImage { image, ref own, ref shared, admitted_at } = *proposed;
         let intent = own.intent(image, shared);
         if let Some(known) = answer_to(state, &intent, None) {
             answer(out, asker, known);
-        } else if self.undecided.add_intent(state, asker, intent, None, admitted_us) {
-            self.note_holders(state, image, own.fingerprint, &own.holders, admitted_us);
+        } else if self.undecided.add_intent(state, asker, intent, None, admitted_at) {
+            self.note_holders(state, image, own.fingerprint, &own.holders, admitted_at);
         } else {
             refuse(out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
     }
 
     /// An ingest says who has all bytes of an image that it wants.
-    fn note_holders(&mut self, state: &State, image: ImageId, bytes: Fingerprint, holders: &[Holder], now_us: u64) {
-        holders.iter().for_each(|holder| _ = self.undecided.on_stored(image, bytes, *holder, now_us));
+    fn note_holders(&mut self, state: &State, image: ImageId, bytes: Fingerprint, holders: &[Holder], now: Timestamp) {
+        holders.iter().for_each(|holder| _ = self.undecided.on_stored(image, bytes, *holder, now));
         self.advance(state, image.session);
     }
 
@@ -793,7 +794,7 @@ impl Proposer {
 
     /// Another cluster has no room for more images for these.
     pub fn on_remote_full(&mut self, receivers: Vec<String>, now: Now) {
-        self.remote_full.on_reported(receivers, now.mono.as_micros());
+        self.remote_full.on_reported(receivers, now.mono);
     }
 
     /// A node has all bytes of an image. Returns false if there is no room to note that.
@@ -815,7 +816,7 @@ impl Proposer {
             }
             return true;
         }
-        let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono.as_micros());
+        let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono);
         self.advance(state, image.session);
         is_noted
     }
@@ -849,12 +850,12 @@ impl Proposer {
     /// A tick: forgets images that nobody asks for, and refuses those that others wait for.
     pub fn sweep_undecided(&mut self, state: &State, now: Now) {
         self.propose_deferred_acks();
-        if now.mono.as_micros() < self.sweep_due_us {
+        if now.mono < self.sweep_due {
             return;
         }
-        self.sweep_due_us = now.mono.as_micros() + proto::time::micros(REQUEST_RETRY);
-        for (image, low_water) in self.undecided.sweep(state, now.mono.as_micros()) {
-            if self.undecided.begin_refusal(image, None, now.mono.as_micros()) {
+        self.sweep_due = now.mono + REQUEST_RETRY;
+        for (image, low_water) in self.undecided.sweep(state, now.mono) {
+            if self.undecided.begin_refusal(image, None, now.mono) {
                 let (fingerprint, refusal) = (Fingerprint::default(), Refusal::Withdrawn);
                 let text = "its sender did not continue it, and later images wait for it".to_owned();
                 self.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
@@ -879,10 +880,10 @@ impl Proposer {
 
     /// Whether a change of the ring may be proposed for that node. If so, no other one is allowed for a while.
     pub fn may_change_ring(&mut self, node: NodeId, now: Now) -> bool {
-        if self.ring_change_blocked_until.get(&node).is_some_and(|&until_us| now.mono.as_micros() < until_us) {
+        if self.ring_change_blocked_until.get(&node).is_some_and(|&until| now.mono < until) {
             return false;
         }
-        self.ring_change_blocked_until.insert(node, now.mono.as_micros() + proto::time::micros(RING_CHANGE_TIMEOUT));
+        self.ring_change_blocked_until.insert(node, now.mono + RING_CHANGE_TIMEOUT);
         true
     }
 }

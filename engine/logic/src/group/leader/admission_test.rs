@@ -10,6 +10,7 @@ use proto::limits::GRANTS_MAX;
 use proto::peer::{Intent, LeaderRequest};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
+use proto::time::{Timestamp, WallTime};
 use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
@@ -23,7 +24,7 @@ use crate::io::events::Now;
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (state, _) = cluster();
     let (mut admission, mut out) = (Proposer::default(), Vec::new());
-    let now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
+    let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
     let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
     admitter.admit(RoutedRequest {
         origin: CoreAddress { node: NodeId(1), core: CoreId(0) },
@@ -141,7 +142,7 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
         admission.tick_inboxes(
             &mut out,
             &feed.state,
-            Now { mono: proto::time::Timestamp::from_micros(mono_us), wall: proto::time::WallTime::from_millis(0) },
+            Now { mono: Timestamp::from_micros(mono_us), wall: WallTime::from_millis(0) },
         );
         assert_eq!(out.len(), 1);
         assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 1000, true), admission.due.len()), (1, 0), "the repeat");
@@ -195,10 +196,7 @@ fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_
 fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize {
     let (mut admission, mut out, mut log) = (Proposer::default(), Vec::new(), Vec::new());
     for change in changes {
-        let now = Now {
-            mono: proto::time::Timestamp::from_micros(1),
-            wall: proto::time::WallTime::from_millis(state.applied().0),
-        };
+        let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(state.applied().0) };
         let mut admitter = Admitter { proposer: &mut admission, state, now, out: &mut out };
         let body = LeaderRequest::ChangeCluster(change.clone());
         admitter.admit(RoutedRequest {
@@ -295,7 +293,7 @@ fn token_that_is_derived_anew_is_not_evicted() {
     // The first forgets key 1, and the second derives it.
     let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
     for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
-        let now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
+        let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
         let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
         admitter.admit(RoutedRequest {
             origin: CoreAddress::default(),

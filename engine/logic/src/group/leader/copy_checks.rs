@@ -3,9 +3,12 @@
 //! The log says who should have an image; only that node can say whether it reads it. So the leader asks each node that
 //! a decision depends on, for as long as it does.
 
+use std::time::Duration;
+
 use proto::copies::LastCopies;
 use proto::ids::{LogIndex, NodeId};
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 
 use crate::group::consensus::group_address;
 use crate::group::state::State;
@@ -26,9 +29,9 @@ pub(crate) struct CopyChecks {
 
 #[derive(Debug, Default)]
 struct NodeCheck {
-    needed_us: u64, // when a decision last depended on it
-    next_us: u64,   // when it is asked again
-    since_us: u64,  // answers to earlier queries do not count
+    needed_at: Timestamp,     // when a decision last depended on it
+    next_query: Timestamp,    // when it is asked again
+    replies_since: Timestamp, // answers to earlier queries do not count
     reply: Option<CopiesReply>,
 }
 
@@ -36,7 +39,7 @@ struct NodeCheck {
 struct CopiesReply {
     reads_all: bool,
     applied: LogIndex,
-    until_us: u64,
+    valid_until: Timestamp,
 }
 
 impl CopyChecks {
@@ -52,35 +55,33 @@ impl CopyChecks {
         if state.ring().member(node).is_none_or(|member| !member.up) {
             return Some(Mutant::RelyOnDownHolder.is_planted());
         }
-        let asked =
-            self.asked.entry(node).or_insert(NodeCheck { since_us: now.mono.as_micros(), ..NodeCheck::default() });
-        asked.needed_us = now.mono.as_micros();
+        let asked = self.asked.entry(node).or_insert(NodeCheck { replies_since: now.mono, ..NodeCheck::default() });
+        asked.needed_at = now.mono;
         let reply = asked.reply?;
         // If the ring has changed, the node may have been down since.
-        (now.mono.as_micros() < reply.until_us && reply.applied.0 >= state.ring().epoch().0).then_some(reply.reads_all)
+        (now.mono < reply.valid_until && reply.applied.0 >= state.ring().epoch().0).then_some(reply.reads_all)
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        let now_us = cx.now.mono.as_micros();
-        self.asked.retain(|_, asked| now_us < asked.needed_us + proto::time::micros(COPIES_TTL));
-        for (&node, asked) in self.asked.iter_mut().filter(|(_, asked)| now_us >= asked.next_us) {
-            asked.next_us = now_us + proto::time::micros(REQUEST_RETRY);
-            cx.send(group_address(node), PeerMessage::CopiesQuery { applied: state.applied(), asked_us: now_us });
+        let now = cx.now.mono;
+        self.asked.retain(|_, asked| now < asked.needed_at + COPIES_TTL);
+        for (&node, asked) in self.asked.iter_mut().filter(|(_, asked)| now >= asked.next_query) {
+            asked.next_query = now + REQUEST_RETRY;
+            cx.send(
+                group_address(node),
+                PeerMessage::CopiesQuery { applied: state.applied(), asked_us: now.as_micros() },
+            );
         }
     }
 
-    /// See `PeerMessage::CopiesTold`.
-    pub fn on_reply(&mut self, node: NodeId, applied: LogIndex, asked_us: u64, reads_all: bool, now: Now) {
+    /// See `PeerMessage::CopiesReply`.
+    pub fn on_reply(&mut self, node: NodeId, applied: LogIndex, asked_at: Timestamp, reads_all: bool, now: Now) {
         let Some(asked) = self.asked.get_mut(&node) else { return };
-        let oldest_us = asked.since_us.max(now.mono.as_micros().saturating_sub(proto::time::micros(COPIES_TIMEOUT)));
-        if (oldest_us..=now.mono.as_micros()).contains(&asked_us) {
-            asked.since_us = asked_us + 1;
-            asked.reply = Some(CopiesReply {
-                reads_all,
-                applied,
-                until_us: now.mono.as_micros() + proto::time::micros(COPIES_TTL),
-            });
+        let oldest = asked.replies_since.max(now.mono - COPIES_TIMEOUT);
+        if (oldest..=now.mono).contains(&asked_at) {
+            asked.replies_since = asked_at + Duration::from_micros(1);
+            asked.reply = Some(CopiesReply { reads_all, applied, valid_until: now.mono + COPIES_TTL });
         }
     }
 }

@@ -4,10 +4,12 @@
 //! one is spared until it is acknowledged, or for `EVICTION_GRACE`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::RecordBody;
+use proto::time::{LogTime, Timestamp};
 
 use crate::group::state::State;
 use crate::io::limits::{
@@ -17,31 +19,27 @@ use crate::io::limits::{
 /// Schedules the records that expire leases and delete images.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryScheduler {
-    receiving: BTreeMap<InboxId, u64>, // ordered inboxes with a connected receiver, and until when that is believed
-    proposed: BTreeMap<InboxId, u64>,  // records under way, and when they count as lost
-    spared: BTreeMap<InboxId, (InboxSeq, u64)>, // of `receiving`: the last place that was dropped, and until when
-    since_us: Option<u64>,             // the first tick as leader
+    receiving: BTreeMap<InboxId, Timestamp>, // ordered inboxes with a connected receiver, and until when that is believed
+    proposed: BTreeMap<InboxId, Timestamp>,  // records under way, and when they count as lost
+    spared: BTreeMap<InboxId, (InboxSeq, Timestamp)>, // of `receiving`: the last place that was dropped, and until when
+    leading_since: Option<Timestamp>,        // the first tick as leader
     cursor: InboxId,
-    stepped_ms: u64, // log time of the last record that only let the time pass
+    stepped_at: LogTime, // log time of the last record that only let the time pass
 }
 
 impl ExpiryScheduler {
     /// A node says that receivers are connected to it.
-    pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now_us: u64) {
+    pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now: Timestamp) {
         let known = inboxes.iter().filter(|inbox| state.inboxes().deleting().contains(inbox));
-        self.receiving.extend(known.map(|&inbox| (inbox, now_us + proto::time::micros(RECEIVER_PRESENCE_TTL))));
+        self.receiving.extend(known.map(|&inbox| (inbox, now + RECEIVER_PRESENCE_TTL)));
     }
 
     /// A record has tidied this inbox.
-    pub fn on_expired(&mut self, state: &State, inbox: InboxId, now_us: u64) {
+    pub fn on_expired(&mut self, state: &State, inbox: InboxId, now: Timestamp) {
         self.proposed.remove(&inbox);
         let is_done = self.receiving.contains_key(&inbox) && !state.overflows(inbox);
         self.spared.extend(
-            state
-                .inboxes()
-                .acked_of(inbox)
-                .filter(|_| is_done)
-                .map(|last| (inbox, (last, now_us + proto::time::micros(EVICTION_GRACE)))),
+            state.inboxes().acked_of(inbox).filter(|_| is_done).map(|last| (inbox, (last, now + EVICTION_GRACE))),
         );
     }
 
@@ -50,21 +48,26 @@ impl ExpiryScheduler {
     }
 
     /// The record that an inbox needs, if any.
-    pub fn record_for(&mut self, state: &State, inbox: InboxId, (now_us, log_ms): (u64, u64)) -> Option<RecordBody> {
+    pub fn record_for(
+        &mut self,
+        state: &State,
+        inbox: InboxId,
+        now: Timestamp,
+        log_time: LogTime,
+    ) -> Option<RecordBody> {
         // A new leader has not heard of the receivers yet.
-        let knows =
-            self.since_us.is_some_and(|since_us| now_us >= since_us + proto::time::micros(RECEIVER_PRESENCE_TTL));
+        let knows = self.leading_since.is_some_and(|leading_since| now >= leading_since + RECEIVER_PRESENCE_TTL);
         let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.spares(state, inbox);
-        let is_due =
-            state.leases().first_deadline().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
-                || state.inboxes().deleting().contains(&inbox)
-                    && (state.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= log_ms)
-                        || may_drop() && state.overflows(inbox));
+        let has_passed = |time_ms| LogTime::from_millis(time_ms) <= log_time;
+        let has_expired_lease =
+            state.leases().first_deadline().is_some_and(|(pool, until_ms)| pool == inbox && has_passed(until_ms));
+        let must_delete = || state.expiry_of(inbox).is_some_and(has_passed) || may_drop() && state.overflows(inbox);
+        let is_due = has_expired_lease || state.inboxes().deleting().contains(&inbox) && must_delete();
         if !is_due || self.proposed.contains_key(&inbox) {
             return None;
         }
         let body = InboxAction::EnforceLimits { may_drop: may_drop() };
-        self.proposed.insert(inbox, now_us + proto::time::micros(REQUEST_RETRY));
+        self.proposed.insert(inbox, now + REQUEST_RETRY);
         Some(RecordBody::ChangeInbox(
             InboxChange { name: state.inboxes().name_of(inbox)?.to_owned(), inbox, body },
             None,
@@ -72,29 +75,29 @@ impl ExpiryScheduler {
     }
 
     /// Looks at the next inboxes.
-    pub fn on_tick(&mut self, state: &State, now @ (now_us, log_ms): (u64, u64)) -> Vec<RecordBody> {
-        self.since_us.get_or_insert(now_us);
-        self.receiving.retain(|_, until_us| now_us < *until_us);
-        self.spared.retain(|inbox, (_, until_us)| now_us < *until_us && self.receiving.contains_key(inbox));
-        self.proposed.retain(|_, until_us| now_us < *until_us);
+    pub fn on_tick(&mut self, state: &State, now: Timestamp, log_time: LogTime) -> Vec<RecordBody> {
+        self.leading_since.get_or_insert(now);
+        self.receiving.retain(|_, until| now < *until);
+        self.spared.retain(|inbox, (_, until)| now < *until && self.receiving.contains_key(inbox));
+        self.proposed.retain(|_, until| now < *until);
         let next: Vec<InboxId> = state.inboxes().deleting_after(self.cursor).take(EXPIRY_SCAN_INBOXES_MAX).collect();
         self.cursor = next.last().copied().filter(|_| next.len() == EXPIRY_SCAN_INBOXES_MAX).unwrap_or_default();
         let leasing = state.leases().first_deadline().map(|(pool, _)| pool);
         let mut records: Vec<_> =
-            next.iter().chain(&leasing).filter_map(|&inbox| self.record_for(state, inbox, now)).collect();
-        let postponed_ms = state.inboxes().first_postponed_ms();
+            next.iter().chain(&leasing).filter_map(|&inbox| self.record_for(state, inbox, now, log_time)).collect();
+        let postponed = state.inboxes().first_postponed_ms().map(LogTime::from_millis);
         // Any record lets a postponed change begin.
-        let is_due = postponed_ms
-            .is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + proto::time::micros(REQUEST_RETRY) / 1000));
+        let is_due = postponed.is_some_and(|due| log_time >= due.max(self.stepped_at + REQUEST_RETRY));
         // Log time that no record carries is lost with its leader.
         let has_deadline = || {
             leasing.is_some()
-                || postponed_ms.is_some()
+                || postponed.is_some()
                 || state.history().images() > 0
                 || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
         };
-        if is_due || log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS && has_deadline() {
-            self.stepped_ms = log_ms;
+        let last_step = LogTime::from_millis(state.log_time_ms()).max(self.stepped_at);
+        if is_due || log_time >= last_step + Duration::from_millis(LOG_TIME_STEP_MS) && has_deadline() {
+            self.stepped_at = log_time;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }
         records
@@ -112,8 +115,10 @@ mod tests {
     fn log_time_gets_a_record_each_minute_only_while_a_deadline_is_pending() {
         for (images, expected) in [(0, 0), (1, 10)] {
             let feed = PoolFeed::of(false, Rules { keep_ms: Some(86_400_000), ..Rules::default() }).with(images);
-            let mut tidying = ExpiryScheduler::default();
-            let records: usize = (1..=601).map(|s| tidying.on_tick(&feed.state, (s * 1_000_000, s * 1000)).len()).sum();
+            let mut expiry = ExpiryScheduler::default();
+            let times = (1..=601).map(Duration::from_secs);
+            let records: usize =
+                times.map(|time| expiry.on_tick(&feed.state, Timestamp::ZERO + time, LogTime::ZERO + time).len()).sum();
             assert_eq!(records, expected);
         }
     }
@@ -121,18 +126,19 @@ mod tests {
     #[test]
     fn receiver_of_an_inbox_that_drops_gets_time_for_one_image() {
         let rules = Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() };
-        let [tidy, full] = [1, 2].map(|images| PoolFeed::of(false, rules).with(images));
-        let mut tidying = ExpiryScheduler::default();
-        assert_eq!(tidying.on_tick(&full.state, (0, 1000)), [], "a new leader has not heard of receivers");
-        let began_us = proto::time::micros(RECEIVER_PRESENCE_TTL);
-        tidying.on_receiving(&tidy.state, &[tidy.inbox], began_us);
-        tidying.on_expired(&tidy.state, tidy.inbox, began_us);
-        for (now_us, records) in [
-            (began_us + proto::time::micros(EVICTION_GRACE) - 1, 0),
-            (began_us + proto::time::micros(EVICTION_GRACE), 1),
-        ] {
-            tidying.on_receiving(&full.state, &[full.inbox], now_us);
-            assert_eq!(tidying.on_tick(&full.state, (now_us, 1000)).len(), records);
+        let [within_limit, full] = [1, 2].map(|images| PoolFeed::of(false, rules).with(images));
+        let mut expiry = ExpiryScheduler::default();
+        assert_eq!(
+            expiry.on_tick(&full.state, Timestamp::ZERO, LogTime::from_millis(1000)),
+            [],
+            "a new leader has not heard of receivers"
+        );
+        let began = Timestamp::ZERO + RECEIVER_PRESENCE_TTL;
+        expiry.on_receiving(&within_limit.state, &[within_limit.inbox], began);
+        expiry.on_expired(&within_limit.state, within_limit.inbox, began);
+        for (now, records) in [(began + EVICTION_GRACE - Duration::from_micros(1), 0), (began + EVICTION_GRACE, 1)] {
+            expiry.on_receiving(&full.state, &[full.inbox], now);
+            assert_eq!(expiry.on_tick(&full.state, now, LogTime::from_millis(1000)).len(), records);
         }
     }
 }

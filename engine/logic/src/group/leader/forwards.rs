@@ -48,7 +48,7 @@ impl Admitter<'_> {
             let mut forward =
                 ForwardRecord { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_send_only };
             state.check_forward(&forward)?;
-            if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono.as_micros()) {
+            if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono) {
                 return Err((
                     Refusal::NoSpace,
                     format!("too much waits for {name:?} in its cluster: it must receive some"),

@@ -1,18 +1,20 @@
 //! When the leader trims history: as soon as it is over a limit, and when an image or a repair needs its room.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
 use proto::record::RecordBody;
+use proto::time::{LogTime, Timestamp};
 
 use crate::group::state::State;
 use crate::io::limits::{REQUEST_RETRY, UNDECIDED_MAX};
 
 /// For so long an image waits for room that history gives up.
-const SPACE_TIMEOUT_US: u64 = 20_000_000;
+const SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// By then the holders have freed what a record has trimmed.
-const FREEING_US: u64 = 2_000_000;
+const FREEING_TIME: Duration = Duration::from_secs(2);
 /// What each node frees at least for an image.
 const STEP_BYTES: u64 = 1 << 20;
 
@@ -20,24 +22,24 @@ const STEP_BYTES: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct HistoryTrimmer {
     wanted_bytes: u64,
-    retry_due_us: u64,               // when the record that is under way counts as lost
-    freeing_until_us: u64,           // until when room may still come
-    waiting: BTreeMap<ImageId, u64>, // images without room, and since when
+    retry_due: Timestamp,                  // when the record that is under way counts as lost
+    freeing_until: Timestamp,              // until when room may still come
+    waiting: BTreeMap<ImageId, Timestamp>, // images without room, and since when
 }
 
 impl HistoryTrimmer {
     /// No node has room for an image. Returns whether its sender should wait, since history gives way.
-    pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
+    pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now: Timestamp) -> bool {
         let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
-        if !can_fit || !state.history().has_default() && now_us >= self.freeing_until_us {
+        if !can_fit || !state.history().has_default() && now >= self.freeing_until {
             return false;
         }
         if self.waiting.len() < UNDECIDED_MAX {
-            self.waiting.entry(image).or_insert(now_us);
+            self.waiting.entry(image).or_insert(now);
         }
         let members = state.ring().members().len() as u64;
         self.wanted_bytes = self.wanted_bytes.max(members * length.max(STEP_BYTES));
-        self.waiting.get(&image).is_none_or(|since_us| now_us < since_us + SPACE_TIMEOUT_US)
+        self.waiting.get(&image).is_none_or(|since| now < *since + SPACE_TIMEOUT)
     }
 
     /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
@@ -48,23 +50,23 @@ impl HistoryTrimmer {
     }
 
     /// The record that is due, if any.
-    pub fn due_record(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
-        self.waiting.retain(|_, since_us| now_us < *since_us + 2 * SPACE_TIMEOUT_US);
+    pub fn due_record(&mut self, state: &State, now: Timestamp, log_time: LogTime) -> Option<RecordBody> {
+        self.waiting.retain(|_, since| now < *since + 2 * SPACE_TIMEOUT);
         if state.history().has_default() {
-            self.freeing_until_us = now_us + FREEING_US;
+            self.freeing_until = now + FREEING_TIME;
         } else {
             self.wanted_bytes = 0;
         }
-        if now_us < self.retry_due_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
+        if now < self.retry_due || self.wanted_bytes == 0 && !state.needs_trimming(log_time.as_millis()) {
             return None;
         }
-        self.retry_due_us = now_us + proto::time::micros(REQUEST_RETRY);
+        self.retry_due = now + REQUEST_RETRY;
         Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
     }
 
     /// A record that was to free `bytes` is applied. If it is unfinished, it has freed at least `freed`.
     pub fn on_trimmed(&mut self, bytes: u64, freed: Option<u64>) {
-        self.retry_due_us = 0;
+        self.retry_due = Timestamp::ZERO;
         self.wanted_bytes = self.wanted_bytes.saturating_sub(freed.unwrap_or(bytes));
     }
 }

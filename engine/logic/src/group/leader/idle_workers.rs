@@ -4,9 +4,11 @@
 //! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks again.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::ids::InboxId;
 use proto::pools::{InboxChange, PLACES_MAX};
+use proto::time::{LogTime, Timestamp};
 use proto::workers::WorkerInfo;
 
 use super::answers::ReplyTo;
@@ -15,7 +17,7 @@ use crate::group::state::State;
 use crate::io::limits::{IDLE_WORKER_TTL, IDLE_WORKERS_MAX};
 
 /// A proposal that was not applied within this time has failed.
-const PROPOSED_MS_MAX: u64 = 30_000;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Queues of idle workers that wait for an image.
 #[derive(Debug, Default)]
@@ -24,7 +26,7 @@ pub(super) struct IdleWorkers {
     arrivals: BTreeMap<(InboxId, u64), u64>,    // the same numbers by lease
     arrived: u64,
     promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
-    proposed: BTreeMap<(InboxId, u64), u64>, // the same by lease, with the log's time of each
+    proposed: BTreeMap<(InboxId, u64), LogTime>, // the same by lease, with the log's time of each
     called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
     pub roster: WorkerRoster,
 }
@@ -36,8 +38,8 @@ pub(super) struct IdleWorker {
     pub change: InboxChange,
     pub worker: Option<Box<WorkerInfo>>,
     pub lease: u64,
-    pub until_us: u64, // it is answered then
-    pub heard_us: u64,
+    pub deadline: Timestamp, // it is answered then
+    pub heard_at: Timestamp,
 }
 
 impl IdleWorkers {
@@ -58,10 +60,10 @@ impl IdleWorkers {
     }
 
     /// A node repeats its request each second. Returns false unless this very request waits here.
-    pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: ReplyTo, now_us: u64) -> bool {
+    pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: ReplyTo, now: Timestamp) -> bool {
         let known = self.arrivals.get(&(inbox, lease)).and_then(|&at| self.idle.get_mut(&(inbox, at)));
         let Some(idle) = known.filter(|idle| idle.asker == asker) else { return false };
-        idle.heard_us = now_us;
+        idle.heard_at = now;
         true
     }
 
@@ -71,23 +73,27 @@ impl IdleWorkers {
     }
 
     /// Whether the pool has an image for this worker that no proposed lease will take.
-    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64, worker: Option<&WorkerInfo>) -> bool {
+    pub fn has_image(&self, state: &State, inbox: InboxId, log_time: LogTime, worker: Option<&WorkerInfo>) -> bool {
         let promised = self.promised.get(&inbox).copied().unwrap_or(0);
-        state.available(inbox, log_ms, promised + 1, worker) > promised
+        state.available(inbox, log_time.as_millis(), promised + 1, worker) > promised
     }
 
     /// How many images a batch may have, so that as many are left for each other worker.
-    pub fn share_of(&self, state: &State, inbox: InboxId, log_ms: u64, worker: &WorkerInfo) -> u32 {
+    pub fn share_of(&self, state: &State, inbox: InboxId, log_time: LogTime, worker: &WorkerInfo) -> u32 {
         let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
         let workers = self.roster.count(inbox).max(idle + 1);
-        state.available(inbox, log_ms, workers * worker.batch as usize, Some(worker)).div_ceil(workers).max(1) as u32
+        state
+            .available(inbox, log_time.as_millis(), workers * worker.batch as usize, Some(worker))
+            .div_ceil(workers)
+            .max(1) as u32
     }
 
     /// The first worker of a pool for which there is an image.
-    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<IdleWorker> {
+    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_time: LogTime) -> Option<IdleWorker> {
         let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
         let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
-        let has_image = |worker: Option<&WorkerInfo>| state.available(inbox, log_ms, taken + 1, worker) > taken;
+        let has_image =
+            |worker: Option<&WorkerInfo>| state.available(inbox, log_time.as_millis(), taken + 1, worker) > taken;
         if queue.peek().is_none() || !has_image(None) {
             return None;
         }
@@ -103,19 +109,17 @@ impl IdleWorkers {
     }
 
     /// Those whose time is up. Those that no node asks for any more are forgotten.
-    pub fn take_due(&mut self, now_us: u64) -> Vec<IdleWorker> {
-        let is_over = |_: &_, idle: &mut IdleWorker| {
-            now_us >= idle.until_us.min(idle.heard_us + proto::time::micros(IDLE_WORKER_TTL))
-        };
+    pub fn take_due(&mut self, now: Timestamp) -> Vec<IdleWorker> {
+        let is_over = |_: &_, idle: &mut IdleWorker| now >= idle.deadline.min(idle.heard_at + IDLE_WORKER_TTL);
         let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
         over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
-        over.retain(|idle| now_us >= idle.until_us);
+        over.retain(|idle| now >= idle.deadline);
         over
     }
 
     /// A lease is proposed.
-    pub fn promise(&mut self, inbox: InboxId, lease: u64, log_ms: u64) {
-        self.proposed.insert((inbox, lease), log_ms);
+    pub fn promise(&mut self, inbox: InboxId, lease: u64, log_time: LogTime) {
+        self.proposed.insert((inbox, lease), log_time);
         *self.promised.entry(inbox).or_default() += 1;
         self.called.entry(inbox).and_modify(|called| *called = called.saturating_sub(1));
     }
@@ -139,8 +143,8 @@ impl IdleWorkers {
     }
 
     /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record that leases nothing.
-    pub fn forget_promises(&mut self, log_ms: u64) {
-        self.proposed.retain(|_, proposed_ms| log_ms < *proposed_ms + PROPOSED_MS_MAX);
+    pub fn forget_promises(&mut self, log_time: LogTime) {
+        self.proposed.retain(|_, proposed_at| log_time < *proposed_at + PROPOSAL_TIMEOUT);
         self.promised.clear();
         self.called.clear();
     }
@@ -162,7 +166,7 @@ mod tests {
     use super::*;
     use crate::group::state::PoolFeed;
 
-    fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> IdleWorker {
+    fn idle(inbox: InboxId, lease: u64, heard_at: Timestamp) -> IdleWorker {
         let asker = (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
         let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
         IdleWorker {
@@ -170,8 +174,8 @@ mod tests {
             change: InboxChange { name: "a".into(), inbox, body },
             worker: None,
             lease,
-            until_us: u64::MAX,
-            heard_us,
+            deadline: Timestamp::MAX,
+            heard_at,
         }
     }
 
@@ -182,8 +186,8 @@ mod tests {
         let shares = ["a", "b", "c"].map(|name| {
             let mut worker = WorkerInfo::new(name, 0);
             worker.batch = 8;
-            workers.roster.note_worker(feed.inbox, &worker, NodeId(1), 1);
-            workers.share_of(&feed.state, feed.inbox, 0, &worker)
+            workers.roster.note_worker(feed.inbox, &worker, NodeId(1), Timestamp::MAX);
+            workers.share_of(&feed.state, feed.inbox, LogTime::ZERO, &worker)
         });
         assert_eq!(shares, [8, 6, 4]);
     }
@@ -192,11 +196,11 @@ mod tests {
     fn workers_are_served_in_order_once_for_each_image_unless_they_have_lapsed() {
         let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), IdleWorkers::default());
         for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
-            workers.add(idle(feed.inbox, lease, heard_us));
+            workers.add(idle(feed.inbox, lease, Timestamp::from_micros(heard_us)));
         }
-        assert!(workers.take_due(proto::time::micros(IDLE_WORKER_TTL)).is_empty());
-        assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
-        workers.promise(feed.inbox, 8, 0);
-        assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());
+        assert!(workers.take_due(Timestamp::ZERO + IDLE_WORKER_TTL).is_empty());
+        assert_eq!(workers.take_served(&feed.state, feed.inbox, LogTime::ZERO).map(|idle| idle.lease), Some(8));
+        workers.promise(feed.inbox, 8, LogTime::ZERO);
+        assert!(workers.take_served(&feed.state, feed.inbox, LogTime::ZERO).is_none());
     }
 }

@@ -1,6 +1,7 @@
 //! The part of the leader's desk for pools and for the rules of inboxes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::activity::ActivityPage;
 use proto::history::HistoryAction;
@@ -31,7 +32,7 @@ impl Admitter<'_> {
         mut change: InboxChange,
         mut worker: Option<Box<WorkerInfo>>,
     ) {
-        let (state, inbox, log_ms) = (self.state, change.inbox, self.proposer.log_ms);
+        let (state, inbox, log_time) = (self.state, change.inbox, self.proposer.log_time);
         let node = asker.0.node;
         if let Some(worker) = &mut worker {
             let has_choice = matches!(change.body, InboxAction::Lease { .. })
@@ -58,11 +59,11 @@ impl Admitter<'_> {
         if let Some(worker) = &mut worker {
             worker.retries = workers.roster.retries_for(inbox, worker);
         }
-        let has_image = workers.has_image(state, inbox, log_ms, worker.as_deref());
+        let has_image = workers.has_image(state, inbox, log_time, worker.as_deref());
         if let Some(worker) = &mut worker {
             self.note_worker(&change, worker, node, has_image);
             if worker.batch > 1 && matches!(change.body, InboxAction::Lease { .. }) {
-                worker.batch = self.proposer.workers.share_of(state, inbox, log_ms, worker);
+                worker.batch = self.proposer.workers.share_of(state, inbox, log_time, worker);
             }
         }
         let nothing = InboxChanged { inbox, ..InboxChanged::default() };
@@ -93,13 +94,13 @@ impl Admitter<'_> {
             }
             InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
                 // In a busy pool the next image comes in a moment, and one record does for both.
-                let wait_us = if state.leases().is_dispatched((inbox, done)) {
-                    proto::time::micros(DONE_WAIT)
+                let wait = if state.leases().is_dispatched((inbox, done)) {
+                    DONE_WAIT
                 } else {
-                    u64::from(wait_ms) * 1000
+                    Duration::from_millis(wait_ms.into())
                 };
-                let heard_us = self.now.mono.as_micros();
-                let idle = IdleWorker { asker, change, worker, lease, until_us: heard_us + wait_us, heard_us };
+                let heard_at = self.now.mono;
+                let idle = IdleWorker { asker, change, worker, lease, deadline: heard_at + wait, heard_at };
                 if !self.proposer.workers.add(idle) {
                     return refuse(self.out, asker, Refusal::Busy, "too many workers wait for images; try again");
                 }
@@ -110,7 +111,7 @@ impl Admitter<'_> {
                 let wanted_ms = if lease_ms == 0 { state.inboxes().rules_of(inbox).lease_ms() } else { lease_ms };
                 // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
                 let held = state.leases().held_by(inbox, lease, worker.as_ref().map_or(0, |worker| worker.batch));
-                let left_ms = held.map(|out| out.until_ms.saturating_sub(log_ms)).min();
+                let left_ms = held.map(|out| out.until_ms.saturating_sub(log_time.as_millis())).min();
                 match left_ms {
                     Some(left_ms) if left_ms + LEASE_MS_MIN / 10 < wanted_ms => None,
                     _ => Some(InboxChanged { lease_ms: left_ms.unwrap_or(0), is_over: left_ms.is_none(), ..nothing }),
@@ -136,7 +137,7 @@ impl Admitter<'_> {
         let inbox = change.inbox;
         if self.state.leases().deadline_of(inbox, lease).is_some() || Mutant::RepeatLeases.is_planted() {
             self.change_inbox(asker, change, worker);
-        } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono.as_micros()) {
+        } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono) {
             self.proposer.activity.on_lease_request(inbox, worker.as_deref());
             worker.iter().for_each(|worker| self.note_worker(&change, worker, asker.0.node, false));
         } else if !self.proposer.workers.is_proposed(inbox, lease) {
@@ -168,13 +169,12 @@ impl Admitter<'_> {
             InboxAction::Renew { .. } => true,
             _ => false,
         };
-        let busy_us = if is_busy { self.state.inboxes().rules_of(change.inbox).lease_ms() * 1000 / 4 } else { 0 };
-        self.proposer.workers.roster.note_worker(
-            change.inbox,
-            worker,
-            node,
-            self.now.mono.as_micros() + busy_us + proto::time::micros(IDLE_WORKER_TTL),
-        );
+        let busy = if is_busy {
+            Duration::from_millis(self.state.inboxes().rules_of(change.inbox).lease_ms()) / 4
+        } else {
+            Duration::ZERO
+        };
+        self.proposer.workers.roster.note_worker(change.inbox, worker, node, self.now.mono + busy + IDLE_WORKER_TTL);
     }
 
     /// Why the input of a result is not the image that its worker has had.
@@ -201,19 +201,19 @@ impl Admitter<'_> {
 impl Proposer {
     /// Time passes: serves and answers workers, ends leases, and keeps limits.
     pub fn tick_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
-        for idle in self.workers.take_due(now.mono.as_micros()) {
+        for idle in self.workers.take_due(now.mono) {
             if finishes(&idle.change) {
                 self.propose_change(idle.asker, idle.change, idle.worker);
             } else {
                 answer_without_image(out, &idle);
             }
         }
-        self.workers.roster.on_tick(now.mono.as_micros());
-        self.activity.on_tick(state, self.log_ms);
+        self.workers.roster.on_tick(now.mono);
+        self.activity.on_tick(state, self.log_time);
         self.trim(state, now);
-        self.workers.forget_promises(self.log_ms);
+        self.workers.forget_promises(self.log_time);
         self.workers.counts().into_keys().for_each(|inbox| self.serve_idle_workers(out, state, inbox));
-        for record in self.expiry.on_tick(state, (now.mono.as_micros(), self.log_ms)) {
+        for record in self.expiry.on_tick(state, now.mono, self.log_time) {
             self.propose(None, record);
         }
     }
@@ -241,7 +241,7 @@ impl Proposer {
             if let InboxAction::Lease { lease, .. } = body {
                 self.workers.on_leased(*inbox, *lease);
             } else if matches!(body, InboxAction::EnforceLimits { .. }) {
-                self.expiry.on_expired(state, *inbox, now.mono.as_micros());
+                self.expiry.on_expired(state, *inbox, now.mono);
             }
         }
         if let (RecordBody::ChangeHistory(change), ApplyOutcome::History(..)) = (record, outcome)
@@ -251,7 +251,7 @@ impl Proposer {
         }
         for &inbox in inboxes {
             self.serve_idle_workers(out, state, inbox);
-            if let Some(record) = self.expiry.record_for(state, inbox, (now.mono.as_micros(), self.log_ms)) {
+            if let Some(record) = self.expiry.record_for(state, inbox, now.mono, self.log_time) {
                 self.propose(None, record);
             }
         }
@@ -259,7 +259,7 @@ impl Proposer {
 
     /// A node says that receivers are connected to it.
     pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now: Now) {
-        self.expiry.on_receiving(state, inboxes, now.mono.as_micros());
+        self.expiry.on_receiving(state, inboxes, now.mono);
     }
 
     /// How many workers of each pool wait for an image, or pause between two batches.
@@ -270,13 +270,13 @@ impl Proposer {
     }
 
     fn trim(&mut self, state: &State, now: Now) {
-        if let Some(record) = self.trimmer.due_record(state, now.mono.as_micros(), self.log_ms) {
+        if let Some(record) = self.trimmer.due_record(state, now.mono, self.log_time) {
             self.propose(None, record);
         }
     }
 
     fn serve_idle_workers(&mut self, out: &mut Vec<Effect>, state: &State, inbox: InboxId) {
-        while let Some(idle) = self.workers.take_served(state, inbox, self.log_ms) {
+        while let Some(idle) = self.workers.take_served(state, inbox, self.log_time) {
             if idle.worker.is_none() || finishes(&idle.change) {
                 self.propose_change(idle.asker, idle.change, idle.worker);
             } else {
@@ -288,7 +288,7 @@ impl Proposer {
 
     fn propose_change(&mut self, asker: ReplyTo, change: InboxChange, worker: Option<Box<WorkerInfo>>) {
         if let InboxAction::Lease { lease, .. } = change.body {
-            self.workers.promise(change.inbox, lease, self.log_ms);
+            self.workers.promise(change.inbox, lease, self.log_time);
         }
         self.propose(Some(asker), RecordBody::ChangeInbox(change, worker));
     }

@@ -8,10 +8,12 @@
 //! - Nobody says in which slot a job ran, so it is taken to be the oldest. That keeps the sum of the times right.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use proto::activity::WorkerActivity;
+use proto::time::{LogTime, micros, millis};
 
-use super::sliding_window::{JobCounts, MINUTE_MS, SlidingWindow};
+use super::sliding_window::{JobCounts, MINUTE, SlidingWindow};
 
 /// How a worker loses an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,38 +39,38 @@ struct LeaseRequest {
 #[derive(Debug)]
 pub(super) struct JobTimer {
     requests: BTreeMap<u64, LeaseRequest>, // by their first lease
-    slots: VecDeque<u64>,                  // since when each runs its job; ascending
+    slots: VecDeque<LogTime>,              // since when each runs its job; ascending
     minute: SlidingWindow,
-    last_job_us: u64, // the mean when the last job ended, for jobs that take longer than a minute
+    last_job_time: Duration, // the mean when the last job ended, for jobs that take longer than a minute
     failures: u64,
-    pub heard_ms: u64,
-    pub rests_until_ms: u64,
+    pub heard_at: LogTime,
+    pub rests_until: LogTime,
 }
 
 impl JobTimer {
-    pub fn new(now_ms: u64) -> JobTimer {
+    pub fn new(now: LogTime) -> JobTimer {
         JobTimer {
             requests: BTreeMap::new(),
             slots: VecDeque::new(),
-            minute: SlidingWindow::new(now_ms),
-            last_job_us: 0,
+            minute: SlidingWindow::new(now),
+            last_job_time: Duration::ZERO,
             failures: 0,
-            heard_ms: now_ms,
-            rests_until_ms: 0,
+            heard_at: now,
+            rests_until: LogTime::ZERO,
         }
     }
 
-    /// A request has got one more image at `since_ms`.
-    pub fn begin(&mut self, request: u64, is_ahead: bool, since_ms: u64) {
+    /// A request has got one more image at `since`.
+    pub fn begin(&mut self, request: u64, is_ahead: bool, since: LogTime) {
         let images = &mut self.requests.entry(request).or_default().images;
         *images += 1;
         if *images == 1 && (!is_ahead || self.slots.is_empty()) {
-            self.slots.insert(self.slots.partition_point(|other| *other <= since_ms), since_ms);
+            self.slots.insert(self.slots.partition_point(|other| *other <= since), since);
         }
     }
 
     /// Ends an image that `begin` has added. Returns what that adds to the sums.
-    pub fn end(&mut self, request: u64, ending: JobEnd, now_ms: u64) -> JobCounts {
+    pub fn end(&mut self, request: u64, ending: JobEnd, now: LogTime) -> JobCounts {
         let entry = self.requests.get_mut(&request).expect("`begin` has added it");
         let is_failure = match ending {
             JobEnd::Failed | JobEnd::FailedBatch => true,
@@ -85,55 +87,56 @@ impl JobTimer {
             ..JobCounts::default()
         };
         if is_failure || ending == JobEnd::Done {
-            let since_ms = self.slots.pop_front().expect("a worker with images has a slot");
-            self.slots.push_back(now_ms);
+            let since = self.slots.pop_front().expect("a worker with images has a slot");
+            self.slots.push_back(now);
             if matches!(ending, JobEnd::Done | JobEnd::Failed) {
-                (added.jobs, added.job_ms) = (1, now_ms - since_ms);
-                self.heard_ms = now_ms;
+                (added.jobs, added.job_time) = (1, now - since);
+                self.heard_at = now;
             }
         }
         self.slots.truncate(self.requests.len());
         self.failures += added.failures;
-        self.minute.at(now_ms).add(added);
+        self.minute.at(now).add(added);
         if added.jobs > 0 {
-            self.last_job_us = mean_us(self.minute.total(now_ms).0).unwrap_or_default();
+            self.last_job_time = mean_job_time(self.minute.total(now).0).unwrap_or_default();
         }
         added
     }
 
     /// Whether it has finished a batch a moment ago, and has not asked for another.
-    pub fn is_resting(&self, now_ms: u64) -> bool {
-        self.requests.is_empty() && now_ms < self.rests_until_ms
+    pub fn is_resting(&self, now: LogTime) -> bool {
+        self.requests.is_empty() && now < self.rests_until
     }
 
     /// Whether it has no image, and nothing of it is left in the last minute.
-    pub fn is_gone(&self, now_ms: u64) -> bool {
-        self.requests.is_empty() && now_ms >= self.heard_ms + MINUTE_MS && self.minute.total(now_ms).0.failures == 0
+    pub fn is_gone(&self, now: LogTime) -> bool {
+        self.requests.is_empty() && now >= self.heard_at + MINUTE && self.minute.total(now).0.failures == 0
     }
 
     /// See `WorkerActivity::job_us`.
-    pub fn job_us(&self, now_ms: u64) -> u64 {
-        mean_us(self.minute.total(now_ms).0).unwrap_or(self.last_job_us)
+    pub fn job_time(&self, now: LogTime) -> Duration {
+        mean_job_time(self.minute.total(now).0).unwrap_or(self.last_job_time)
     }
 
     /// Its figures.
-    pub fn activity(&self, name: &str, now_ms: u64) -> WorkerActivity {
-        let (sums, span_ms) = self.minute.total(now_ms);
+    pub fn activity(&self, name: &str, now: LogTime) -> WorkerActivity {
+        let (sums, span) = self.minute.total(now);
         let mut activity = WorkerActivity::default();
         name.clone_into(&mut activity.name);
-        activity.span_ms = span_ms;
+        activity.span_ms = millis(span);
         activity.finished = sums.finished;
         activity.failures = sums.failures;
         activity.failures_total = self.failures;
-        activity.job_us = self.job_us(now_ms);
+        activity.job_us = micros(self.job_time(now));
         activity.leased = self.requests.values().map(|request| request.images).sum();
-        activity.running_ms = self.slots.front().map_or(0, |since_ms| now_ms - since_ms);
-        activity.silent_ms = now_ms - self.heard_ms;
+        activity.running_ms = self.slots.front().map_or(0, |since| millis(now - *since));
+        activity.silent_ms = millis(now - self.heard_at);
         activity
     }
 }
 
-/// Never 0, which stands for no job.
-fn mean_us(sums: JobCounts) -> Option<u64> {
-    (sums.job_ms * 1000).checked_div(sums.jobs).map(|us| us.max(1))
+/// Never zero, which stands for no job.
+fn mean_job_time(sums: JobCounts) -> Option<Duration> {
+    let mean_us = micros(sums.job_time).checked_div(sums.jobs)?;
+    Some(Duration::from_micros(mean_us.max(1)))
 }

@@ -42,6 +42,8 @@ mod slow_nodes;
 mod undecided;
 mod voters;
 
+use std::time::Duration;
+
 use proto::checksum::crc64;
 use proto::cluster_change::LeaveMode;
 use proto::codec::{Encoder, encode_record_with};
@@ -49,6 +51,7 @@ use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId, Term};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
+use proto::time::{LogTime, Timestamp};
 use proto::versions::Version;
 
 use self::admission::Proposer;
@@ -73,32 +76,32 @@ use crate::io::start::ShardConfig;
 #[derive(Default)]
 pub(super) struct LeaderDuties {
     pub proposer: Proposer,
-    leadership: Option<Leadership>, // as of the last turn
-    departing: Vec<(NodeId, u64)>,  // nodes that were removed, and until when they still get the log
-    next_introduction_us: u64,      // no node that asks to be admitted is named to the leader before then
+    leadership: Option<Leadership>,      // as of the last turn
+    departing: Vec<(NodeId, Timestamp)>, // nodes that were removed, and until when they still get the log
+    next_introduction: Timestamp,        // no node that asks to be admitted is named to the leader before then
 }
 
 /// What a node keeps while it leads and serves.
 #[derive(Default)]
 struct Leadership {
-    since_us: u64,
-    since_ms: u64,    // the same moment in log time
-    is_founded: bool, // a genesis was proposed
+    since: Timestamp,
+    log_time_then: LogTime, // the same moment in log time
+    is_founded: bool,       // a genesis was proposed
     // Where the search for superfluous holders continues, and whether it has found any since it began at record 0.
     release_cursor: Option<LogIndex>,
     has_found_superfluous: bool,
     rereplicator: Rereplicator,
     slow_nodes: SlowNodeDetector,
-    members_check_due_us: u64, // when to look again at who votes and who leaves
+    members_check_due: Timestamp, // when to look again at who votes and who leaves
 }
 
 impl LeaderDuties {
     /// A turn ends. Notes whether this node leads and serves.
     pub fn update_leadership(&mut self, state: &State, is_serving: bool, now: Now) {
         if is_serving && self.leadership.is_none() {
-            let (since_us, since_ms) = (now.mono.as_micros(), self.log_time_ms(state, now));
+            let (since, log_time_then) = (now.mono, self.log_time(state, now));
             self.leadership =
-                Some(Leadership { since_us, since_ms, release_cursor: Some(LogIndex(0)), ..Leadership::default() });
+                Some(Leadership { since, log_time_then, release_cursor: Some(LogIndex(0)), ..Leadership::default() });
             self.proposer.fence.begin(state.applied());
             self.proposer.activity.begin(state);
         } else if !is_serving && self.leadership.take().is_some() && !Mutant::AnswerByIndex.is_planted() {
@@ -132,7 +135,7 @@ impl LeaderDuties {
 
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
-        self.proposer.log_ms = self.log_time_ms(state, cx.now);
+        self.proposer.log_time = self.log_time(state, cx.now);
         let (space, enabled, mut shown) = (manager.log_space(), state.enabled(), Vec::new());
         self.proposer.turn(cx.out, (space, cx.now.wall.as_millis()), |records| {
             for Record { body, .. } in &records {
@@ -154,7 +157,7 @@ impl LeaderDuties {
         if let ApplyOutcome::Removed(node) = *outcome
             && node != cx.me.node
         {
-            self.departing.push((node, cx.now.mono.as_micros() + proto::time::micros(REMOVED_GRACE)));
+            self.departing.push((node, cx.now.mono + REMOVED_GRACE));
         }
         let Some(leadership) = &mut self.leadership else { return };
         self.proposer.fence.on_applied(state.applied(), outcome);
@@ -184,37 +187,35 @@ impl LeaderDuties {
         gate: &VersionGate,
         last_heard: &LastHeard,
     ) {
-        let (now, log_time_ms) = (cx.now, self.log_time_ms(state, cx.now));
+        let (now, log_time) = (cx.now, self.log_time(state, cx.now));
         if let Some(leadership) = self.leadership.as_mut().filter(|_| may_propose(state, manager)) {
             let proposer = &mut self.proposer;
             for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
-                let is_silent = now.mono.as_micros()
-                    > leadership.silent_after_us(last_heard, member.node) + manager.slack_us(member.node);
+                let is_silent =
+                    now.mono > leadership.silent_after(last_heard, member.node) + manager.slack(member.node);
                 if is_silent || cx.view.unreachable.contains(&member.node) {
                     proposer.mark_down(state, member.node, now);
                 }
             }
             proposer.sweep_undecided(state, now);
-            proposer.log_ms = log_time_ms;
+            proposer.log_time = log_time;
             proposer.tick_inboxes(cx.out, state, now);
             leadership.release_holders(state, proposer, now);
             proposer.copy_checks.on_tick(cx, state);
-            leadership.check_members(cx, (state, manager), proposer, log_time_ms);
-            let has_departed = |&(_, until_us): &(NodeId, u64)| {
-                until_us + proto::time::micros(ENABLE_AFTER_REMOVAL)
-                    <= now.mono.as_micros() + proto::time::micros(REMOVED_GRACE)
-            };
+            leadership.check_members(cx, (state, manager), proposer, log_time);
+            let has_departed =
+                |&(_, until): &(NodeId, Timestamp)| until + ENABLE_AFTER_REMOVAL <= now.mono + REMOVED_GRACE;
             if let Some(version) = gate.version_to_enable(state).filter(|_| self.departing.iter().all(has_departed)) {
                 proposer.enable(version, state.cluster().is_new());
             }
             for record in leadership.slow_nodes.on_tick(state.ring(), now) {
                 proposer.propose(None, record);
             }
-            leadership.rereplicator.on_tick(state, proposer, now, log_time_ms);
+            leadership.rereplicator.on_tick(state, proposer, now, log_time);
         } else {
             manager.set_retiring(false);
         }
-        for (node, _) in self.departing.extract_if(.., |(_, until_us)| now.mono.as_micros() >= *until_us) {
+        for (node, _) in self.departing.extract_if(.., |(_, until)| now.mono >= *until) {
             if state.members().is_removed(node) {
                 manager.remove_member(node);
             }
@@ -227,15 +228,15 @@ impl LeaderDuties {
     }
 
     /// A node says how long it is held up.
-    pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
+    pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
         if let Some(leadership) = &mut self.leadership {
-            leadership.slow_nodes.on_lag(node, lag_us, now);
+            leadership.slow_nodes.on_lag(node, lag, now);
         }
     }
 
     /// Ends sessions that were idle for too long, and returns whether there are any. This node must serve.
-    pub fn expire_sessions(&mut self, state: &State, now: Now, idle_ms: u64) -> bool {
-        let idle_since_ms = self.log_time_ms(state, now).saturating_sub(idle_ms);
+    pub fn expire_sessions(&mut self, state: &State, now: Now, idle_timeout: Duration) -> bool {
+        let idle_since_ms = (self.log_time(state, now) - idle_timeout).as_millis();
         let is_due = state.sessions().oldest_use_ms(state.enabled()).is_some_and(|used_ms| used_ms < idle_since_ms);
         if is_due {
             self.proposer.propose(None, RecordBody::ExpireSessions { idle_since_ms });
@@ -255,7 +256,7 @@ impl LeaderDuties {
         let Some(leadership) = self.leadership.as_ref().filter(|_| may_propose(cluster.state, cluster.manager)) else {
             return self.introduce(cx, raft_status, from.node, request);
         };
-        let has_just_run = cx.now.mono.as_micros() <= leadership.silent_after_us(cluster.last_heard, from.node);
+        let has_just_run = cx.now.mono <= leadership.silent_after(cluster.last_heard, from.node);
         join_requests::answer_join_request(cx, cluster, &mut self.proposer, from, request, has_just_run);
     }
 
@@ -269,8 +270,8 @@ impl LeaderDuties {
     ) {
         let is_own = matches!(request, peer::BootstrapMessage::Rejoin { node, .. } if node == from);
         let leader = raft_status.leader.filter(|leader| *leader != cx.me.node);
-        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono.as_micros() >= self.next_introduction_us) {
-            self.next_introduction_us = cx.now.mono.as_micros() + proto::time::micros(REQUEST_RETRY);
+        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono >= self.next_introduction) {
+            self.next_introduction = cx.now.mono + REQUEST_RETRY;
             cx.send(group_address(leader), PeerMessage::Bootstrap(request));
         }
     }
@@ -285,22 +286,20 @@ impl LeaderDuties {
     }
 
     /// Log time, which only leaders advance: by their monotonic clocks, so that no wrong clock ends or keeps sessions.
-    fn log_time_ms(&self, state: &State, now: Now) -> u64 {
-        let log_time_ms = state.log_time_ms();
+    fn log_time(&self, state: &State, now: Now) -> LogTime {
+        let log_time = LogTime::from_millis(state.log_time_ms());
         match &self.leadership {
-            _ if log_time_ms == 0 => now.wall.as_millis(), // It begins with the cluster.
-            Some(leadership) => {
-                log_time_ms.max(leadership.since_ms + (now.mono.as_micros() - leadership.since_us) / 1000)
-            }
-            None => log_time_ms,
+            _ if log_time == LogTime::ZERO => LogTime::from_millis(now.wall.as_millis()), // It begins with the cluster.
+            Some(leadership) => log_time.max(leadership.log_time_then + (now.mono - leadership.since)),
+            None => log_time,
         }
     }
 }
 
 impl Leadership {
     /// The time after which a nearby node counts as down, unless it is heard again.
-    fn silent_after_us(&self, last_heard: &LastHeard, node: NodeId) -> u64 {
-        last_heard.silent_since_us(node).max(self.since_us) + proto::time::micros(DOWN_AFTER)
+    fn silent_after(&self, last_heard: &LastHeard, node: NodeId) -> Timestamp {
+        last_heard.silent_since(node).max(self.since) + DOWN_AFTER
     }
 
     /// Removes holders from records that do not need them: their incarnations are over, or their nodes leave.
@@ -324,12 +323,12 @@ impl Leadership {
         cx: &Context<'_>,
         (state, manager): (&State, &mut RaftManager),
         proposer: &mut Proposer,
-        log_time_ms: u64,
+        log_time: LogTime,
     ) {
-        if cx.now.mono.as_micros() < self.members_check_due_us {
+        if cx.now.mono < self.members_check_due {
             return;
         }
-        self.members_check_due_us = cx.now.mono.as_micros() + proto::time::micros(MEMBERSHIP_CHECK_INTERVAL);
+        self.members_check_due = cx.now.mono + MEMBERSHIP_CHECK_INTERVAL;
         let leaving = || state.ring().members().iter().filter(|member| member.leaving != LeaveMode::No);
         if leaving().next().is_some() {
             self.release_cursor.get_or_insert(LogIndex(0));
@@ -340,7 +339,7 @@ impl Leadership {
         }
         let is_in_step = |node| manager.is_in_step(node);
         let (node, voters) = (cx.me.node, manager.voters());
-        let step = voters::VoterPlanner { node, state, voters, log_time_ms, is_in_step: &is_in_step }.next();
+        let step = voters::VoterPlanner { node, state, voters, log_time, is_in_step: &is_in_step }.next();
         let is_free =
             |member: &Member| member.node != node && !voters.contains(&member.node) && state.is_removable(member);
         if let VoterChange::SetVoters(nodes) = &step {

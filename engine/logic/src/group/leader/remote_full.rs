@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use proto::time::Timestamp;
+
 use crate::io::limits::{REMOTE_FULL_MAX, REMOTE_FULL_RETRY};
 
 /// Remote receivers whose cluster has reported a full inbox.
@@ -15,29 +17,26 @@ pub(super) struct RemoteFullInboxes {
 
 #[derive(Debug)]
 struct FullReport {
-    until_us: u64,
+    until: Timestamp,
     is_tried: bool, // an image was let through
 }
 
 impl RemoteFullInboxes {
     /// Another cluster has no room for more images for these.
-    pub fn on_reported(&mut self, receivers: Vec<String>, now_us: u64) {
+    pub fn on_reported(&mut self, receivers: Vec<String>, now: Timestamp) {
         for name in receivers {
             if self.clients.len() >= REMOTE_FULL_MAX {
-                self.clients.retain(|_, report| now_us < report.until_us);
+                self.clients.retain(|_, report| now < report.until);
             }
             if self.clients.len() < REMOTE_FULL_MAX {
-                self.clients.insert(
-                    name,
-                    FullReport { until_us: now_us + proto::time::micros(REMOTE_FULL_RETRY), is_tried: false },
-                );
+                self.clients.insert(name, FullReport { until: now + REMOTE_FULL_RETRY, is_tried: false });
             }
         }
     }
 
     /// Who of `receivers` gets no new image. If nobody is returned, the image must be let through.
-    pub fn find<'a>(&mut self, receivers: &'a [String], now_us: u64) -> Option<&'a str> {
-        let is_full = |name: &&String| self.clients.get(*name).is_some_and(|report| now_us < report.until_us);
+    pub fn find<'a>(&mut self, receivers: &'a [String], now: Timestamp) -> Option<&'a str> {
+        let is_full = |name: &&String| self.clients.get(*name).is_some_and(|report| now < report.until);
         if let Some(name) = receivers.iter().find(is_full) {
             return Some(name);
         }
@@ -45,7 +44,7 @@ impl RemoteFullInboxes {
             if self.clients.get(name).is_some_and(|report| report.is_tried) {
                 self.clients.remove(name);
             } else if let Some(report) = self.clients.get_mut(name) {
-                *report = FullReport { until_us: now_us + proto::time::micros(REMOTE_FULL_RETRY), is_tried: true };
+                *report = FullReport { until: now + REMOTE_FULL_RETRY, is_tried: true };
             }
         }
         None
@@ -54,24 +53,32 @@ impl RemoteFullInboxes {
 
 #[cfg(test)]
 mod tests {
+
+    use proto::time::micros;
+
     use super::*;
+
+    /// So many retry intervals and microseconds after the start.
+    fn at(intervals: u64, offset_us: i64) -> Timestamp {
+        Timestamp::from_micros((intervals * micros(REMOTE_FULL_RETRY)).saturating_add_signed(offset_us))
+    }
 
     #[test]
     fn one_image_finds_out_whether_there_is_space_again() {
         let (mut full, gallery) = (RemoteFullInboxes::default(), ["gallery@east".to_owned()]);
         let both = ["gallery@west".to_owned(), gallery[0].clone()];
-        assert_eq!(full.find(&gallery, 0), None);
-        full.on_reported(gallery.to_vec(), 0);
-        assert_eq!(full.find(&both, proto::time::micros(REMOTE_FULL_RETRY) - 1), Some("gallery@east"));
-        assert_eq!(full.find(&both[..1], 1), None);
+        assert_eq!(full.find(&gallery, at(0, 0)), None);
+        full.on_reported(gallery.to_vec(), at(0, 0));
+        assert_eq!(full.find(&both, at(1, -1)), Some("gallery@east"));
+        assert_eq!(full.find(&both[..1], at(0, 1)), None);
         // One is let through, and the other cluster complains again.
-        assert_eq!(full.find(&both, proto::time::micros(REMOTE_FULL_RETRY)), None);
-        assert_eq!(full.find(&gallery, proto::time::micros(REMOTE_FULL_RETRY)), Some("gallery@east"));
-        full.on_reported(gallery.to_vec(), proto::time::micros(REMOTE_FULL_RETRY) + 1);
+        assert_eq!(full.find(&both, at(1, 0)), None);
+        assert_eq!(full.find(&gallery, at(1, 0)), Some("gallery@east"));
+        full.on_reported(gallery.to_vec(), at(1, 1));
         // This time it does not.
-        assert_eq!(full.find(&gallery, 2 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
-        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY)), Some("gallery@east"));
-        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
-        assert_eq!(full.find(&gallery, 3 * proto::time::micros(REMOTE_FULL_RETRY) + 1), None);
+        assert_eq!(full.find(&gallery, at(2, 1)), None);
+        assert_eq!(full.find(&gallery, at(3, 0)), Some("gallery@east"));
+        assert_eq!(full.find(&gallery, at(3, 1)), None);
+        assert_eq!(full.find(&gallery, at(3, 1)), None);
     }
 }

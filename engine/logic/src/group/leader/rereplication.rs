@@ -9,11 +9,13 @@
 //! that it has may wait for a node that never returns.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::ids::{Holder, LogIndex, NodeId};
 use proto::limits::LOST_RECORDS_MAX;
 use proto::record::{HolderCopies, RecordBody};
 use proto::ring::Member;
+use proto::time::{LogTime, Timestamp};
 
 use crate::group::leader::admission::Proposer;
 use crate::group::state::{CopyNeed, State};
@@ -27,33 +29,33 @@ const COMING_MAX: u64 = 2048;
 /// The same for those that only relieve a full node.
 const RELIEVING_MAX: u64 = 256;
 /// A node that is avoided and not full gets a missing copy after this long, if no other one can take it.
-const AVOIDED_RETRY_US: u64 = 2_000_000;
+const AVOIDED_RETRY: Duration = Duration::from_secs(2);
 /// A node counts as loading for this long after it said so. That covers catching up with the log afterwards.
-const LOADING_KNOWN_US: u64 = 60_000_000;
+const LOADING_TTL: Duration = Duration::from_secs(60);
 /// It becomes gone so much later. Without a bound, a start that hangs or fails again and again would prevent all
 /// copies.
-const LOADING_GRACE_MS: u64 = 3_600_000;
+const LOADING_GRACE: Duration = Duration::from_secs(3600);
 
 /// Re-replicates images that lack a copy, or whose copies are badly placed.
 #[derive(Debug, Default)]
 pub(super) struct Rereplicator {
     searches: SmallMap<RepairPriority, [u64; 2]>, // where each continues
-    loading: SmallMap<NodeId, u64>,               // when nodes last said that they are loading
-    scan_due_us: u64,                             // when to look again whether any does
-    throttled_until_us: u64,                      // the copies ordered so far may take until then
-    avoided: SmallMap<NodeId, u64>,               // nodes that get only the copies that no other takes, and since when
+    loading: SmallMap<NodeId, Timestamp>,         // when nodes last said that they are loading
+    scan_due: Timestamp,                          // when to look again whether any does
+    throttled_until: Timestamp,                   // the copies ordered so far may take until then
+    avoided: SmallMap<NodeId, Timestamp>,         // nodes that get only the copies that no other takes, and since when
     failures: SmallMap<NodeId, u16>,              // how often each was avoided since no image lacked a copy
 }
 
 impl Rereplicator {
-    /// Time passes. `log_time_ms` is the log time now.
-    pub fn on_tick(&mut self, state: &State, proposer: &mut Proposer, now: Now, log_time_ms: u64) {
-        if now.mono.as_micros() >= self.scan_due_us {
-            self.scan_due_us = now.mono.as_micros() + proto::time::micros(COPY_SCAN_INTERVAL);
+    /// Time passes.
+    pub fn on_tick(&mut self, state: &State, proposer: &mut Proposer, now: Now, log_time: LogTime) {
+        if now.mono >= self.scan_due {
+            self.scan_due = now.mono + COPY_SCAN_INTERVAL;
             let is_down = |node| state.ring().member(node).is_some_and(|member| !member.up);
-            self.loading.retain(|node, said_us| is_down(*node) && now.mono.as_micros() < *said_us + LOADING_KNOWN_US);
+            self.loading.retain(|node, said_at| is_down(*node) && now.mono < *said_at + LOADING_TTL);
             if let Some(node) =
-                find_gone_node(state, log_time_ms, &self.loading).filter(|&node| proposer.may_change_ring(node, now))
+                find_gone_node(state, log_time, &self.loading).filter(|&node| proposer.may_change_ring(node, now))
             {
                 tracing::warn!(%node, "a node has been down for long: its images get new copies");
                 let incarnation = state.ring().member(node).expect("it is down").incarnation;
@@ -69,8 +71,8 @@ impl Rereplicator {
                 }
             }
         }
-        self.throttled_until_us = self.throttled_until_us.max(now.mono.as_micros());
-        if self.throttled_until_us > now.mono.as_micros() {
+        self.throttled_until = self.throttled_until.max(now.mono);
+        if self.throttled_until > now.mono {
             return;
         }
         let replacing = proposer.replacements.take_wanting(state);
@@ -95,7 +97,7 @@ impl Rereplicator {
         now: Now,
         wanting: &[CopyNeed],
     ) -> Option<[u64; 2]> {
-        self.avoided.retain(|_, since_us| now.mono.as_micros() < *since_us + proto::time::micros(COPY_AVOID_TIME));
+        self.avoided.retain(|_, since| now.mono < *since + COPY_AVOID_TIME);
         let mut late = None;
         let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
         let ring = state.ring();
@@ -107,7 +109,7 @@ impl Rereplicator {
         for CopyNeed { index, at, length, receiver, core, served, crowded_zone, is_rebalancing, replaced, .. } in
             wanting
         {
-            if self.throttled_until_us > now.mono.as_micros() + proto::time::micros(COPY_SCAN_INTERVAL) {
+            if self.throttled_until > now.mono + COPY_SCAN_INTERVAL {
                 late = Some(*at);
                 break;
             }
@@ -143,7 +145,7 @@ impl Rereplicator {
             let coming = coming.entry(member.node).or_default();
             *coming += 1;
             if *coming > COMING_MAX {
-                self.throttled_until_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
+                self.throttled_until += Duration::from_micros(length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1)));
             }
         }
         for ((holder, replaced), records) in orders {
@@ -162,26 +164,19 @@ impl Rereplicator {
     fn may_try_again(&self, state: &State, member: &Member, now: Now) -> bool {
         member.weight > 0
             && fill_level(state.cluster().capacities(), member.node) < FillLevel::Full
-            && self
-                .avoided
-                .get(&member.node)
-                .is_some_and(|since_us| now.mono.as_micros() >= since_us + AVOIDED_RETRY_US)
+            && self.avoided.get(&member.node).is_some_and(|&since| now.mono >= since + AVOIDED_RETRY)
     }
 
     /// A node is loading its state, from its disk or from this one.
     pub fn on_loading(&mut self, node: NodeId, now: Now) {
-        if self.loading.insert(node, now.mono.as_micros()).is_none() {
+        if self.loading.insert(node, now.mono).is_none() {
             tracing::info!(%node, "a node is loading its state: it gets more time before it counts as gone");
         }
     }
 
     /// A node has lost bytes, or has no room for them: others get the copies for a while.
     pub fn avoid(&mut self, node: NodeId, now: Now) {
-        if self
-            .avoided
-            .insert(node, now.mono.as_micros())
-            .is_none_or(|since_us| now.mono.as_micros() >= since_us + AVOIDED_RETRY_US)
-        {
+        if self.avoided.insert(node, now.mono).is_none_or(|since| now.mono >= since + AVOIDED_RETRY) {
             let failures = self.failures.entry(node).or_default();
             *failures = failures.wrapping_add(1);
         }
@@ -189,11 +184,11 @@ impl Rereplicator {
 }
 
 /// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
-fn find_gone_node(state: &State, log_time_ms: u64, loading: &SmallMap<NodeId, u64>) -> Option<NodeId> {
+fn find_gone_node(state: &State, log_time: LogTime, loading: &SmallMap<NodeId, Timestamp>) -> Option<NodeId> {
     let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();
-    let gone_ms = state.cluster().settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
-    let is_over = |since_ms: u64| log_time_ms.saturating_sub(since_ms) >= gone_ms;
-    let grace_ms = |node| if loading.contains_key(&node) { LOADING_GRACE_MS } else { 0 };
-    down.into_iter().find(|(node, down)| !is_fault && is_over(down.since_ms + grace_ms(*node))).map(|(node, _)| node)
+    let gone_after = Duration::from_secs(state.cluster().settings().gone_s?.into());
+    let grace = |node| if loading.contains_key(&node) { LOADING_GRACE } else { Duration::ZERO };
+    let is_over = |node, down_since_ms| log_time - (LogTime::from_millis(down_since_ms) + grace(node)) >= gone_after;
+    down.into_iter().find(|(node, down)| !is_fault && is_over(*node, down.since_ms)).map(|(node, _)| node)
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use proto::checksum::crc64;
 use proto::ids::{InboxId, NodeId};
 use proto::pools::PLACES_MAX;
+use proto::time::Timestamp;
 use proto::workers::{RetryPolicy, WorkerInfo};
 
 use crate::io::limits::IDLE_WORKERS_MAX;
@@ -16,20 +17,20 @@ const RANK_MAX: u32 = 3;
 /// The recently active workers, with their nodes and their success.
 #[derive(Debug, Default)]
 pub(super) struct WorkerRoster {
-    present: BTreeMap<(InboxId, u32, u64), u64>, // by pool, rank and hash of the name: until when
-    nodes: BTreeMap<(InboxId, NodeId), (u64, u64)>, // the hash of the name that last asked there, and until when
+    present: BTreeMap<(InboxId, u32, u64), Timestamp>, // by pool, rank and hash of the name: until when
+    nodes: BTreeMap<(InboxId, NodeId), (u64, Timestamp)>, // the hash of the name that last asked there, and until when
 }
 
 impl WorkerRoster {
     /// A worker counts as present until then.
-    pub fn note_worker(&mut self, inbox: InboxId, worker: &WorkerInfo, node: NodeId, until_us: u64) {
+    pub fn note_worker(&mut self, inbox: InboxId, worker: &WorkerInfo, node: NodeId, until: Timestamp) {
         let (rank, name) = key_of(worker);
         (0..=RANK_MAX).for_each(|former| _ = self.present.remove(&(inbox, former, name)));
         if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
-            self.present.insert((inbox, rank, name), until_us);
+            self.present.insert((inbox, rank, name), until);
         }
         if self.nodes.len() < IDLE_WORKERS_MAX {
-            self.nodes.insert((inbox, node), (name, until_us));
+            self.nodes.insert((inbox, node), (name, until));
         }
     }
 
@@ -47,9 +48,9 @@ impl WorkerRoster {
     }
 
     /// Forgets those whose time is over.
-    pub fn on_tick(&mut self, now_us: u64) {
-        self.present.retain(|_, until_us| now_us < *until_us);
-        self.nodes.retain(|_, (_, until_us)| now_us < *until_us);
+    pub fn on_tick(&mut self, now: Timestamp) {
+        self.present.retain(|_, until| now < *until);
+        self.nodes.retain(|_, (_, until)| now < *until);
     }
 
     /// Which retries no other worker should get first.
@@ -76,13 +77,13 @@ mod tests {
     fn only_another_worker_at_another_node_changes_the_order() {
         let (mut roster, pool) = (WorkerRoster::default(), InboxId(1));
         let [one, other] = ["one", "other"].map(|name| WorkerInfo::new(name, 0));
-        roster.note_worker(pool, &one, NodeId(2), 20);
-        roster.note_worker(pool, &other, NodeId(1), 20);
-        roster.note_worker(InboxId(2), &other, NodeId(3), 20);
+        roster.note_worker(pool, &one, NodeId(2), Timestamp::from_micros(20));
+        roster.note_worker(pool, &other, NodeId(1), Timestamp::from_micros(20));
+        roster.note_worker(InboxId(2), &other, NodeId(3), Timestamp::from_micros(20));
         assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
-        roster.note_worker(pool, &other, NodeId(3), 10);
+        roster.note_worker(pool, &other, NodeId(3), Timestamp::from_micros(10));
         assert!(roster.has_other_elsewhere(pool, &one, NodeId(1)));
-        roster.on_tick(10);
+        roster.on_tick(Timestamp::from_micros(10));
         assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
     }
 
@@ -91,12 +92,12 @@ mod tests {
         let mut roster = WorkerRoster::default();
         let workers = [("sound", 1), ("broken", 9), ("hung", 3)].map(|(name, count)| WorkerInfo::new(name, count));
         for (worker, until_us) in workers.iter().zip([10, 30, 20]) {
-            roster.note_worker(InboxId(1), worker, NodeId(1), until_us);
+            roster.note_worker(InboxId(1), worker, NodeId(1), Timestamp::from_micros(until_us));
         }
-        roster.note_worker(InboxId(2), &WorkerInfo::new("elsewhere", 0), NodeId(1), 99);
+        roster.note_worker(InboxId(2), &WorkerInfo::new("elsewhere", 0), NodeId(1), Timestamp::from_micros(99));
         assert_eq!(roster.retries_for(InboxId(1), &workers[0]), RetryPolicy::All);
         for (now_us, expected) in [(0, RetryPolicy::None), (10, RetryPolicy::OfOthers), (20, RetryPolicy::All)] {
-            roster.on_tick(now_us);
+            roster.on_tick(Timestamp::from_micros(now_us));
             assert_eq!(roster.retries_for(InboxId(1), &workers[1]), expected);
         }
     }

@@ -10,6 +10,7 @@ use proto::intent_batches::{IntentRun, IntentRunImage};
 use proto::limits::SESSION_WINDOW;
 use proto::peer::Intent;
 use proto::record::Ready;
+use proto::time::Timestamp;
 
 use crate::group::state::State;
 
@@ -19,7 +20,7 @@ pub(super) struct RunImage {
     pub image: ImageId,
     pub own: IntentRunImage,
     pub shared: Arc<Intent>,
-    pub admitted_us: u64,
+    pub admitted_at: Timestamp,
 }
 
 /// An intent that is as hard to accept as any of the run. `None` unless the state knows nothing of these images, they

@@ -13,6 +13,7 @@ use proto::intent_batches::IntentRun;
 use proto::peer::{Intent, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::refusal::Refusal;
+use proto::time::{Timestamp, WallTime, micros};
 use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
@@ -23,7 +24,7 @@ use crate::io::events::{Effect, Now};
 use crate::io::limits::TICK;
 use crate::io::usage::ShardUsage;
 
-const NOW: Now = Now { mono: proto::time::Timestamp::from_micros(1), wall: proto::time::WallTime::from_millis(1) };
+const NOW: Now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
 
 struct TestLeader {
     state: State,
@@ -311,10 +312,7 @@ fn acknowledgement_between_batches_waits_for_the_next_one_or_the_next_tick() {
     assert!(matches!(leader.log[..], [RecordBody::Ready(_), RecordBody::Acked { .. }]));
     leader.commit();
     leader.admit(2, ack(2));
-    leader.admission.sweep_undecided(
-        &leader.state,
-        Now { mono: proto::time::Timestamp::from_micros(proto::time::micros(TICK)), ..NOW },
-    );
+    leader.admission.sweep_undecided(&leader.state, Now { mono: Timestamp::from_micros(micros(TICK)), ..NOW });
     leader.turn();
     assert!(matches!(leader.log[..], [RecordBody::Acked { .. }]));
 }

@@ -8,9 +8,12 @@
 //!
 //! Only the verdicts are records. A new leader begins every probation anew.
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
 use proto::record::RecordBody;
 use proto::ring::{Member, Ring};
+use proto::time::{Timestamp, micros, millis};
 
 use crate::io::events::Now;
 use crate::io::limits::{
@@ -23,86 +26,83 @@ use crate::io::small_map::SmallMap;
 /// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
 #[derive(Debug, Default)]
 pub(super) struct SlowNodeDetector {
-    lags: SmallMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag
-    pending_verdicts: SmallMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
-    recovered: SmallMap<NodeId, (u64, u64)>, // its last probation, and when that ended
-    check_due_us: u64,
-    probe_due_us: u64, // when the next probe is due
+    lags: SmallMap<NodeId, (Duration, Timestamp)>, // the last report, and when it came; nodes without one have no lag
+    pending_verdicts: SmallMap<NodeId, (bool, Timestamp)>, // the verdict that is due instead of the ring's, and since when
+    recovered: SmallMap<NodeId, (Duration, Timestamp)>,    // its last probation, and when that ended
+    check_due: Timestamp,
+    probe_due: Timestamp, // when the next probe is due
 }
 
 impl SlowNodeDetector {
     /// A node reports.
-    pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
-        self.lags.insert(node, (lag_us, now.mono.as_micros()));
+    pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
+        self.lags.insert(node, (lag, now.mono));
     }
 
     /// Time passes. Returns the records to propose.
     pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
-        let (now_us, mut records) = (now.mono.as_micros(), Vec::new());
-        if now_us < self.check_due_us {
+        let (now, mut records) = (now.mono, Vec::new());
+        if now < self.check_due {
             return records;
         }
-        self.check_due_us = now_us + proto::time::micros(MEMBERSHIP_CHECK_INTERVAL);
-        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + proto::time::micros(LAG_TTL));
-        self.recovered.retain(|node, (_, ended_us)| {
-            ring.member(*node)
-                .is_some_and(|member| member.slow || now_us < *ended_us + proto::time::micros(RECOVERED_AFTER_MAX))
+        self.check_due = now + MEMBERSHIP_CHECK_INTERVAL;
+        self.lags.retain(|_, (_, heard_at)| now < *heard_at + LAG_TTL);
+        self.recovered.retain(|node, (_, ended_at)| {
+            ring.member(*node).is_some_and(|member| member.slow || now < *ended_at + RECOVERED_AFTER_MAX)
         });
         let up = || ring.members().iter().filter(|member| member.up);
-        let mut lags_us: Vec<u64> = up().map(|member| self.lag_us(member.node)).collect();
-        lags_us.sort_unstable();
+        let mut lags: Vec<Duration> = up().map(|member| self.lag(member.node)).collect();
+        lags.sort_unstable();
         let before = std::mem::take(&mut self.pending_verdicts);
         let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
         // Long pauses make a node count as down now and then. That is no recovery.
         for member in ring.members().iter().filter(|member| member.up || !member.slow) {
-            let (node, slow) = (member.node, self.seems_slow(member, &lags_us));
+            let (node, slow) = (member.node, self.seems_slow(member, &lags));
             if slow == member.slow || slow && marks_left == 0 {
                 continue;
             }
-            let since_us = before.get(&node).filter(|(due, _)| *due == slow).map_or(now_us, |(_, since_us)| *since_us);
-            let wait_us = if slow { proto::time::micros(SLOW_AFTER) } else { self.probation_us(node) };
-            if now_us < since_us + wait_us {
-                self.pending_verdicts.insert(node, (slow, since_us));
+            let since = before.get(&node).filter(|(due, _)| *due == slow).map_or(now, |(_, since)| *since);
+            let wait = if slow { SLOW_AFTER } else { self.probation(node) };
+            if now < since + wait {
+                self.pending_verdicts.insert(node, (slow, since));
                 continue;
             }
             if slow {
                 marks_left -= 1;
-                tracing::warn!(%node, lag_ms = self.lag_us(node) / 1000, "a node is much slower than the others: avoiding it");
+                tracing::warn!(%node, lag_ms = millis(self.lag(node)), "a node is much slower than the others: avoiding it");
             } else {
                 tracing::info!(%node, "a slow node has recovered");
-                self.recovered.insert(node, (wait_us, now_us));
+                self.recovered.insert(node, (wait, now));
             }
             records.push(RecordBody::Slow { node, incarnation: member.incarnation, slow });
         }
         // A disk shows its speed only when it writes.
         let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
-        if has_suspect || now_us >= self.probe_due_us && up().any(|member| member.slow) {
-            self.probe_due_us = now_us + proto::time::micros(SLOW_PROBE_INTERVAL);
+        if has_suspect || now >= self.probe_due && up().any(|member| member.slow) {
+            self.probe_due = now + SLOW_PROBE_INTERVAL;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }
         records
     }
 
-    fn lag_us(&self, node: NodeId) -> u64 {
-        self.lags.get(&node).map_or(0, |(lag_us, _)| *lag_us)
+    fn lag(&self, node: NodeId) -> Duration {
+        self.lags.get(&node).map_or(Duration::ZERO, |(lag, _)| *lag)
     }
 
-    /// `lags_us`: of all nodes that are up, ascending.
-    fn seems_slow(&self, member: &Member, lags_us: &[u64]) -> bool {
-        let lag_us = self.lag_us(member.node);
+    /// `lags`: of all nodes that are up, ascending.
+    fn seems_slow(&self, member: &Member, lags: &[Duration]) -> bool {
+        let lag = self.lag(member.node);
         // To become slow, it is compared with more than half of all nodes; to stay slow, with half of the others.
-        let (lag_us, faster) = match member.slow {
-            false => (lag_us, lags_us.len() / 2 + 1),
-            true => (lag_us.saturating_mul(2), (lags_us.len() / 2).max(1)),
+        let (lag, faster) = match member.slow {
+            false => (lag, lags.len() / 2 + 1),
+            true => (lag.saturating_mul(2), (lags.len() / 2).max(1)),
         };
-        let is_behind = lags_us.get(faster - 1).is_some_and(|other_us| *other_us <= lag_us / SLOW_FACTOR);
-        lag_us >= proto::time::micros(SLOW_LAG) && (is_behind || Mutant::SlowAmongEquals.is_planted())
+        let is_behind = lags.get(faster - 1).is_some_and(|other| micros(*other) <= micros(lag) / SLOW_FACTOR);
+        lag >= SLOW_LAG && (is_behind || Mutant::SlowAmongEquals.is_planted())
     }
 
-    fn probation_us(&self, node: NodeId) -> u64 {
-        self.recovered.get(&node).map_or(proto::time::micros(RECOVERED_AFTER), |(last_us, _)| {
-            proto::time::micros(RECOVERED_AFTER_MAX).min(2 * last_us)
-        })
+    fn probation(&self, node: NodeId) -> Duration {
+        self.recovered.get(&node).map_or(RECOVERED_AFTER, |(last, _)| RECOVERED_AFTER_MAX.min(2 * *last))
     }
 }
 
@@ -116,23 +116,24 @@ mod tests {
     /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
-        let (mut ring, mut slowness) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
+        let (mut ring, mut detector) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
         let (mut now, mut verdicts) = (Now::default(), Vec::new());
-        let ticks = phases
-            .iter()
-            .flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / proto::time::micros(TICK)).map(move |_| lags));
+        let ticks =
+            phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / micros(TICK)).map(move |_| lags));
         for lags_ms in ticks {
-            (1..).zip(lags_ms).for_each(|(node, ms)| slowness.on_lag(NodeId(node), ms.saturating_mul(1000), now));
-            for record in slowness.on_tick(&ring, now) {
+            (1..).zip(lags_ms).for_each(|(node, ms)| {
+                detector.on_lag(NodeId(node), Duration::from_micros(ms.saturating_mul(1000)), now)
+            });
+            for record in detector.on_tick(&ring, now) {
                 let RecordBody::Slow { node, slow, .. } = record else { continue };
                 ring = ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });
                 verdicts.push(format!(
                     "{node} {} at {}",
                     if slow { "slow" } else { "fast" },
-                    now.mono.as_micros() / 1_000_000
+                    (now.mono - Timestamp::ZERO).as_secs()
                 ));
             }
-            now.mono += std::time::Duration::from_micros(proto::time::micros(TICK));
+            now.mono += TICK;
         }
         assert_eq!(verdicts.join(", "), expected, "{phases:?}");
     }
@@ -156,9 +157,9 @@ mod tests {
     #[test]
     fn nobody_is_slow_while_all_count_as_down() {
         let ring = Ring::new(RingEpoch(1), vec![Member { up: false, ..Member::new(NodeId(1)) }]);
-        let mut slowness = SlowNodeDetector::default();
-        slowness.on_lag(NodeId(1), 1_000_000, Now::default());
-        assert_eq!(slowness.on_tick(&ring, Now::default()), []);
+        let mut detector = SlowNodeDetector::default();
+        detector.on_lag(NodeId(1), Duration::from_secs(1), Now::default());
+        assert_eq!(detector.on_tick(&ring, Now::default()), []);
     }
 
     #[test]

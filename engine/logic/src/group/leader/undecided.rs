@@ -16,6 +16,7 @@ use proto::peer::{Intent, LeaderReply};
 use proto::reasons::Reason;
 use proto::record::{Ready, RecordBody};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::group::leader::answers::ReplyTo;
 use crate::group::state::{
@@ -36,7 +37,8 @@ pub(super) struct UndecidedImages {
 struct SessionQueue {
     low_water: Sequence, // the highest that an intent had
     next: Sequence,      // everything below is decided or proposed
-    stuck_since_us: u64, // since when nobody asks for `next`, though later images wait
+    /// Since when nobody asks for `next`, though later images wait; zero if that is not so.
+    stuck_since: Timestamp,
 }
 
 /// An image that is not decided.
@@ -44,8 +46,8 @@ struct SessionQueue {
 struct OpenImage {
     intents: Vec<PendingIntent>,
     holders: Vec<(Fingerprint, Holder)>,
-    heard_us: u64,     // when something was last heard of it
-    is_proposed: bool, // a record that decides it is in the log
+    heard_at: Timestamp, // when something was last heard of it
+    is_proposed: bool,   // a record that decides it is in the log
 }
 
 /// What ingests ask for. Others may ask for something else under the same id; the first that is whole wins.
@@ -54,7 +56,7 @@ struct PendingIntent {
     intent: Intent,
     choice: Option<Recipients<'static>>,
     askers: Vec<ReplyTo>,
-    heard_us: u64,
+    heard_at: Timestamp,
 }
 
 impl UndecidedImages {
@@ -70,7 +72,7 @@ impl UndecidedImages {
         asker: ReplyTo,
         intent: Intent,
         choice: Option<Recipients<'static>>,
-        now_us: u64,
+        now: Timestamp,
     ) -> bool {
         let image = intent.image;
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
@@ -87,13 +89,13 @@ impl UndecidedImages {
         let queue = self.queues.entry(image.session).or_default();
         queue.low_water = queue.low_water.max(intent.low_water);
         let open = self.images.entry(image).or_default();
-        open.heard_us = now_us;
+        open.heard_at = now;
         let is_same = |wanted: &&mut PendingIntent| identity_of(&wanted.intent) == identity_of(&intent);
         let count = open.intents.len();
         self.followers.extend(intent.after.map(|after| (after, image.session)));
         match open.intents.iter_mut().find(is_same) {
             Some(wanted) => {
-                (wanted.heard_us, wanted.intent.after) = (now_us, intent.after);
+                (wanted.heard_at, wanted.intent.after) = (now, intent.after);
                 if !wanted.askers.contains(&asker) {
                     // Each core has one open request for an image.
                     wanted.askers.retain(|(core, _)| *core != asker.0);
@@ -101,18 +103,18 @@ impl UndecidedImages {
                 }
             }
             None if count >= INTENTS_PER_IMAGE_MAX => return false,
-            None => open.intents.push(PendingIntent { intent, choice, askers: vec![asker], heard_us: now_us }),
+            None => open.intents.push(PendingIntent { intent, choice, askers: vec![asker], heard_at: now }),
         }
         true
     }
 
     /// A node has all bytes of an image. Returns false if there is no room to note that.
-    pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now_us: u64) -> bool {
+    pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now: Timestamp) -> bool {
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
             return false;
         }
         let open = self.images.entry(image).or_default();
-        open.heard_us = now_us;
+        open.heard_at = now;
         if !open.holders.contains(&(fingerprint, holder)) {
             open.holders.push((fingerprint, holder));
         }
@@ -127,7 +129,7 @@ impl UndecidedImages {
         queue.low_water = queue.low_water.max(first.low_water);
         let is_turn = queue.next.max(next).max(queue.low_water) == first.image.sequence;
         (is_turn && self.images.range(first.image..=last).next().is_none()).then(|| {
-            (queue.next, queue.stuck_since_us) = (Sequence(last.sequence.0.saturating_add(1)), 0);
+            (queue.next, queue.stuck_since) = (Sequence(last.sequence.0.saturating_add(1)), Timestamp::ZERO);
             queue.low_water
         })
     }
@@ -139,11 +141,11 @@ impl UndecidedImages {
 
     /// A record that refuses the image is about to be proposed. Whoever asks is answered when it is applied. Returns false if
     /// there is such a record already.
-    pub fn begin_refusal(&mut self, image: ImageId, asker: Option<(ReplyTo, Intent)>, now_us: u64) -> bool {
+    pub fn begin_refusal(&mut self, image: ImageId, asker: Option<(ReplyTo, Intent)>, now: Timestamp) -> bool {
         let open = self.images.entry(image).or_default();
-        open.heard_us = now_us;
+        open.heard_at = now;
         if let Some((asker, intent)) = asker {
-            open.intents.push(PendingIntent { intent, choice: None, askers: vec![asker], heard_us: now_us });
+            open.intents.push(PendingIntent { intent, choice: None, askers: vec![asker], heard_at: now });
         }
         self.queues.entry(image.session).or_default();
         !std::mem::replace(&mut open.is_proposed, true)
@@ -188,7 +190,7 @@ impl UndecidedImages {
                 }
             }
             queue.next.0 += 1;
-            queue.stuck_since_us = 0;
+            queue.stuck_since = Timestamp::ZERO;
         }
     }
 
@@ -223,13 +225,11 @@ impl UndecidedImages {
 
     /// Forgets what nobody repeats. Returns images that nobody asks for any more and that later ones wait for, with the low-water
     /// marks of their sessions: they are to be refused.
-    pub fn sweep(&mut self, state: &State, now_us: u64) -> Vec<(ImageId, Sequence)> {
+    pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
-            open.intents.retain(|wanted| now_us < wanted.heard_us + proto::time::micros(INTENT_TTL));
+            open.intents.retain(|wanted| now < wanted.heard_at + INTENT_TTL);
         }
-        self.images.retain(|_, open| {
-            !open.intents.is_empty() || open.is_proposed || now_us < open.heard_us + proto::time::micros(INTENT_TTL)
-        });
+        self.images.retain(|_, open| !open.intents.is_empty() || open.is_proposed || now < open.heard_at + INTENT_TTL);
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
         let has_proposals =
             |session, queue: &SessionQueue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
@@ -245,11 +245,11 @@ impl UndecidedImages {
                 && !state.is_decided(next)
                 && !state.sessions().is_link_session(session);
             if !is_open || self.images.get(&next).is_some_and(|open| !open.intents.is_empty() || open.is_proposed) {
-                queue.stuck_since_us = 0;
-            } else if queue.stuck_since_us == 0 {
-                queue.stuck_since_us = now_us;
-            } else if now_us >= queue.stuck_since_us + proto::time::micros(WITHDRAW_AFTER) {
-                queue.stuck_since_us = 0;
+                queue.stuck_since = Timestamp::ZERO;
+            } else if queue.stuck_since == Timestamp::ZERO {
+                queue.stuck_since = now;
+            } else if now >= queue.stuck_since + WITHDRAW_AFTER {
+                queue.stuck_since = Timestamp::ZERO;
                 stuck.push((next, queue.low_water.max(Sequence(1))));
             }
         }

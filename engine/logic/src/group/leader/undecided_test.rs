@@ -8,6 +8,7 @@ use proto::peer::Intent;
 use proto::record::{Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
+use proto::time::{Timestamp, micros};
 
 use super::UndecidedImages;
 use crate::group::state::{ApplyOutcome, State};
@@ -69,7 +70,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
 fn stored_everywhere(undecided: &mut UndecidedImages, image: ImageId) {
     for node in 1..=NODES {
         let address = CoreAddress { node: NodeId(node), core: CoreId(0) };
-        undecided.on_stored(image, BYTES, Holder { address, incarnation: Incarnation(1) }, 0);
+        undecided.on_stored(image, BYTES, Holder { address, incarnation: Incarnation(1) }, Timestamp::ZERO);
     }
 }
 
@@ -79,7 +80,7 @@ fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
     let ((state, session), mut undecided, mut records) = (cluster(), UndecidedImages::default(), Vec::new());
     let intent = intent(session, 1, 1, &["a"]);
     stored_everywhere(&mut undecided, intent.image);
-    assert!(undecided.add_intent(&state, asker(), intent, None, 0));
+    assert!(undecided.add_intent(&state, asker(), intent, None, Timestamp::ZERO));
     undecided.advance(&state, session, &mut records);
     let [RecordBody::Ready(ready)] = &records[..] else { panic!("{records:?}") };
     assert_eq!(ready.holders.len(), 2);
@@ -91,7 +92,7 @@ fn image_that_was_only_to_be_refused_is_never_accepted() {
     let intent = intent(session, 1, 1, &[]);
     let image = intent.image;
     stored_everywhere(&mut undecided, image);
-    assert!(undecided.begin_refusal(image, Some((asker(), intent)), 0));
+    assert!(undecided.begin_refusal(image, Some((asker(), intent)), Timestamp::ZERO));
     undecided.on_ignored(image);
     undecided.advance(&state, session, &mut records);
     assert!(records.is_empty(), "{records:?}");
@@ -104,9 +105,9 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
     let ((mut state, session), mut undecided) = (cluster(), UndecidedImages::default());
     let (first, second) = (2 * SESSION_WINDOW, 2 * SESSION_WINDOW + 1);
     let mut stuck = Vec::new();
-    for now_us in [1, proto::time::micros(WITHDRAW_AFTER) + 1] {
-        assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now_us));
-        stuck = undecided.sweep(&state, now_us);
+    for now in [1, micros(WITHDRAW_AFTER) + 1].map(Timestamp::from_micros) {
+        assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now));
+        stuck = undecided.sweep(&state, now);
     }
     let image = ImageId { session, sequence: Sequence(first) };
     assert_eq!(stuck, [(image, Sequence(first))]);
@@ -139,7 +140,7 @@ fn chain(state: &mut State, undecided: &mut UndecidedImages) -> [Intent; 3] {
 
 fn records_after(state: &State, undecided: &mut UndecidedImages, intent: &Intent) -> Vec<RecordBody> {
     let mut records = Vec::new();
-    assert!(undecided.add_intent(state, asker(), intent.clone(), None, 0));
+    assert!(undecided.add_intent(state, asker(), intent.clone(), None, Timestamp::ZERO));
     undecided.advance(state, intent.image.session, &mut records);
     records
 }

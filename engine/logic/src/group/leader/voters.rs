@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use proto::cluster_change::LeaveMode;
 use proto::ids::NodeId;
 use proto::ring::Member;
+use proto::time::LogTime;
 
 use crate::group::state::State;
 use crate::io::limits::VOTER_AWAY_MS;
@@ -29,7 +30,7 @@ pub(super) struct VoterPlanner<'a> {
     pub node: NodeId,
     pub state: &'a State,
     pub voters: &'a BTreeSet<NodeId>,
-    pub log_time_ms: u64,
+    pub log_time: LogTime,
     /// Whether a node could vote at once.
     pub is_in_step: &'a dyn Fn(NodeId) -> bool,
 }
@@ -120,7 +121,7 @@ impl VoterPlanner<'_> {
         if !self.voters.contains(&member.node) {
             return (stays && member.up && (self.is_in_step)(member.node)).then_some(VoterGrade::Good);
         }
-        let away_ms = self.state.members().down_ms(member.node, self.log_time_ms);
+        let away_ms = self.state.members().down_ms(member.node, self.log_time.as_millis());
         Some(
             match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.members().is_gone(member.node) {
                 false => VoterGrade::Dead,

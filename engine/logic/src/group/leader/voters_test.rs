@@ -51,8 +51,8 @@ fn check(leader: u64, nodes: &str, expected: &str) {
     let voters = described.iter().filter(|(_, text)| text.contains('v')).map(|&(node, _)| node).collect();
     let lags: Vec<NodeId> = described.iter().filter(|(_, text)| text.contains('s')).map(|&(node, _)| node).collect();
     let is_in_step = |node| !lags.contains(&node);
-    let (node, log_time_ms) = (NodeId(leader), VOTER_AWAY_MS + 1);
-    let step = VoterPlanner { node, state: &state, voters: &voters, log_time_ms, is_in_step: &is_in_step }.next();
+    let (node, log_time) = (NodeId(leader), LogTime::from_millis(VOTER_AWAY_MS + 1));
+    let step = VoterPlanner { node, state: &state, voters: &voters, log_time, is_in_step: &is_in_step }.next();
     let found = match step {
         VoterChange::Keep => "nothing".to_owned(),
         VoterChange::Retire => "retire".to_owned(),

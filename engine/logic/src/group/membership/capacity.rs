@@ -2,6 +2,7 @@
 
 use proto::capacity::NodeCapacity;
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::group::consensus::group_address;
@@ -19,20 +20,20 @@ const MARGIN_PERCENT: u64 = 10;
 /// Reports this node's memory and free disk space to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct CapacityReporter {
-    due_us: u64,
+    due: Timestamp,
 }
 
 impl CapacityReporter {
     /// Time passes. `drives`: the bytes that images take, and the room for more, once they are known.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
-        if cx.now.mono.as_micros() < self.due_us || !cx.view.has_leader || state.enabled() < Version::BASE {
+        if cx.now.mono < self.due || !cx.view.has_leader || state.enabled() < Version::BASE {
             return;
         }
         let known = state.cluster().capacities().get(&cx.me.node).copied();
         let Some(drives) = drives.map(|drives| classify(known.unwrap_or_default(), drives)).or(known) else { return };
         let capacity = NodeCapacity { node: cx.me.node, memory_bytes, ..drives };
         if Some(capacity) != known {
-            self.due_us = cx.now.mono.as_micros() + 2 * proto::time::micros(REPORT_INTERVAL);
+            self.due = cx.now.mono + 2 * REPORT_INTERVAL;
             cx.send(group_address(cx.view.leader), PeerMessage::Capacity { capacity });
         }
     }

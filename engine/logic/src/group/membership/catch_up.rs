@@ -4,6 +4,7 @@
 
 use proto::ids::LogIndex;
 use proto::peer::LeaderRequest;
+use proto::time::Timestamp;
 
 use crate::io::context::Context;
 use crate::io::events::Now;
@@ -15,7 +16,7 @@ use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
     /// It asks for a barrier at this time, or once it has a leader.
-    Due(u64),
+    Due(Timestamp),
     Asked,
     /// It has to apply this record.
     Until(LogIndex),
@@ -28,10 +29,8 @@ impl CatchUp {
         match *self {
             CatchUp::Asked => {} // The request is repeated until it has an answer.
             _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchUp::Done,
-            _ if is_leaderless => *self = CatchUp::Due(0),
-            CatchUp::Due(at_us)
-                if cx.now.mono.as_micros() >= at_us && cx.view.has_leader && cx.requests.has_capacity() =>
-            {
+            _ if is_leaderless => *self = CatchUp::Due(Timestamp::ZERO),
+            CatchUp::Due(due) if cx.now.mono >= due && cx.view.has_leader && cx.requests.has_capacity() => {
                 let barrier = LeaderRequest::Probe { payload: Vec::new() };
                 cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::CatchUp, barrier, cx.out);
                 *self = CatchUp::Asked;
@@ -43,7 +42,7 @@ impl CatchUp {
     pub fn on_answer(&mut self, answer: &RequestOutcome, now: Now) {
         *self = match *answer {
             RequestOutcome::Barrier(index) => CatchUp::Until(index),
-            _ => CatchUp::Due(now.mono.as_micros() + proto::time::micros(REQUEST_RETRY)),
+            _ => CatchUp::Due(now.mono + REQUEST_RETRY),
         };
     }
 

@@ -1,9 +1,12 @@
 //! Tells the leader the lag of this node: that of its slowest core, or a large one if its network is at fault. A node
 //! without any says nothing.
 
+use std::time::Duration;
+
 use proto::condition::NodeCondition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
+use proto::time::micros;
 
 use super::flaps::FlapDetector;
 use super::port::PortMonitor;
@@ -20,7 +23,7 @@ pub(crate) struct LagReporter {
     pub port: PortMonitor,
     pub flaps: FlapDetector,
     of_cores: SmallMap<CoreId, CoreLag>, // their last reports
-    reported_lag_us: u64,
+    reported_lag: Duration,
     // These two last as long as the mark.
     had_slow_port: bool,
     has_flapped: bool,
@@ -42,11 +45,11 @@ impl LagReporter {
         if cx.view.leader == NodeId(0) {
             return;
         }
-        let network_us = if has_slow_port || is_flapping { proto::time::micros(NETWORK_LAG) } else { 0 };
-        let lag_us = node_lag_us(self.of_cores.values().copied()).max(network_us);
+        let network_lag = if has_slow_port || is_flapping { NETWORK_LAG } else { Duration::ZERO };
+        let lag = Duration::from_micros(node_lag_us(self.of_cores.values().copied())).max(network_lag);
         // One more report says that it is over.
-        if lag_us.max(std::mem::replace(&mut self.reported_lag_us, lag_us)) >= proto::time::micros(LAG_MIN) {
-            cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us });
+        if lag.max(std::mem::replace(&mut self.reported_lag, lag)) >= LAG_MIN {
+            cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us: micros(lag) });
         }
     }
 

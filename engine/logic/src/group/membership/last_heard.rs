@@ -1,6 +1,7 @@
 //! When this node last heard from the others.
 
 use proto::ids::NodeId;
+use proto::time::Timestamp;
 
 use crate::io::events::Now;
 use crate::io::limits::TICK;
@@ -9,41 +10,41 @@ use crate::io::small_map::SmallMap;
 /// All times are on this process's clock.
 #[derive(Debug)]
 pub(crate) struct LastHeard {
-    last_us: SmallMap<NodeId, u64>, // greetings do not count
-    awake_since_us: u64,            // since when this core has been running without a pause
-    last_tick_us: u64,              // the last tick
+    last_message_at: SmallMap<NodeId, Timestamp>, // greetings do not count
+    awake_since: Timestamp,                       // since when this core has been running without a pause
+    last_tick: Timestamp,                         // the last tick
 }
 
 impl LastHeard {
     pub fn new(now: Now) -> LastHeard {
-        LastHeard { last_us: SmallMap::new(), awake_since_us: now.mono.as_micros(), last_tick_us: now.mono.as_micros() }
+        LastHeard { last_message_at: SmallMap::new(), awake_since: now.mono, last_tick: now.mono }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
-        if now.mono.as_micros() > self.last_tick_us + 4 * proto::time::micros(TICK) {
-            self.awake_since_us = now.mono.as_micros(); // The process was paused: silence during that time proves nothing.
+        if now.mono > self.last_tick + 4 * TICK {
+            self.awake_since = now.mono; // The process was paused: silence during that time proves nothing.
         }
-        self.last_tick_us = now.mono.as_micros();
+        self.last_tick = now.mono;
     }
 
     /// A node sent something.
     pub fn on_message(&mut self, from: NodeId, now: Now) {
-        self.last_us.insert(from, now.mono.as_micros());
+        self.last_message_at.insert(from, now.mono);
     }
 
     /// Since when this core has been running without a pause.
-    pub fn awake_since_us(&self) -> u64 {
-        self.awake_since_us
+    pub fn awake_since(&self) -> Timestamp {
+        self.awake_since
     }
 
-    /// When this node last heard from `node`; 0 if never.
-    pub fn last_us(&self, node: NodeId) -> u64 {
-        self.last_us.get(&node).copied().unwrap_or(0)
+    /// When this node last heard from `node`; the clock's origin if never.
+    pub fn last_message_at(&self, node: NodeId) -> Timestamp {
+        self.last_message_at.get(&node).copied().unwrap_or(Timestamp::ZERO)
     }
 
     /// Since when `node` has been silent. A pause of this process does not count.
-    pub fn silent_since_us(&self, node: NodeId) -> u64 {
-        self.last_us(node).max(self.awake_since_us)
+    pub fn silent_since(&self, node: NodeId) -> Timestamp {
+        self.last_message_at(node).max(self.awake_since)
     }
 }

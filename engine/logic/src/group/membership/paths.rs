@@ -5,7 +5,10 @@
 //! also starts a test on connections of its own. Packets get small only if that test shows a need, and large again when
 //! it passes.
 
+use std::time::Duration;
+
 use proto::ids::{CoreId, NodeId};
+use proto::time::Timestamp;
 
 use crate::io::context::Context;
 use crate::io::events::{CoreNote, Effect, PacketTestResult};
@@ -13,9 +16,10 @@ use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
 /// Stalls within this time have one cause.
-const STALLS_APART_US: u64 = 1_000_000;
-/// Large packets are first tested again after this long. The time doubles, up to the second one.
-const RETEST_US: (u64, u64) = (10_000_000, 80_000_000);
+const STALLS_APART: Duration = Duration::from_secs(1);
+/// Large packets are first tested again after this long. The wait then doubles, up to `RETEST_MAX`.
+const RETEST_MIN: Duration = Duration::from_secs(10);
+const RETEST_MAX: Duration = Duration::from_secs(80);
 
 /// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node that has stalled
 /// lately, or gets small packets.
@@ -27,15 +31,15 @@ pub(crate) struct PathMonitor {
 
 #[derive(Debug, Default)]
 struct PathState {
-    ignore_stalls_until_us: u64, // until then, further stalls are ignored
+    ignore_stalls_until: Timestamp, // until then, further stalls are ignored
     is_testing: bool,
     small: Option<Retest>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Retest {
-    at_us: u64,
-    wait_us: u64,
+    due: Timestamp,
+    wait: Duration,
 }
 
 impl PathMonitor {
@@ -46,10 +50,10 @@ impl PathMonitor {
     /// A connection of any core has stalled.
     pub fn on_stalled(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let path = self.to.entry(node).or_default();
-        if cx.now.mono.as_micros() < path.ignore_stalls_until_us {
+        if cx.now.mono < path.ignore_stalls_until {
             return;
         }
-        path.ignore_stalls_until_us = cx.now.mono.as_micros() + STALLS_APART_US;
+        path.ignore_stalls_until = cx.now.mono + STALLS_APART;
         path.test(cx, node);
         if !Mutant::KeepSilentConnections.is_planted() {
             (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::Reconnect(node)));
@@ -65,8 +69,8 @@ impl PathMonitor {
             PacketTestResult::OnlySmall => !Mutant::KeepLargePackets.is_planted(),
             PacketTestResult::None => was_small,
         };
-        let wait_us = path.small.map_or(RETEST_US.0, |retest| RETEST_US.1.min(2 * retest.wait_us));
-        path.small = is_small.then_some(Retest { at_us: cx.now.mono.as_micros() + wait_us, wait_us });
+        let wait = path.small.map_or(RETEST_MIN, |retest| RETEST_MAX.min(2 * retest.wait));
+        path.small = is_small.then_some(Retest { due: cx.now.mono + wait, wait });
         if is_small == was_small {
             return;
         }
@@ -81,16 +85,16 @@ impl PathMonitor {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.to.retain(|node, path| {
-            if path.small.is_some_and(|retest| cx.now.mono.as_micros() >= retest.at_us) {
+            if path.small.is_some_and(|retest| cx.now.mono >= retest.due) {
                 path.test(cx, *node);
             }
-            path.is_testing || path.small.is_some() || cx.now.mono.as_micros() < path.ignore_stalls_until_us
+            path.is_testing || path.small.is_some() || cx.now.mono < path.ignore_stalls_until
         });
     }
 
     /// The nodes that still get small packets after a second test. On a full network, one test may fail by chance.
     pub fn small_packet_nodes(&self) -> Vec<NodeId> {
-        let is_confirmed = |path: &PathState| path.small.is_some_and(|retest| retest.wait_us > RETEST_US.0);
+        let is_confirmed = |path: &PathState| path.small.is_some_and(|retest| retest.wait > RETEST_MIN);
         self.to.iter().filter(|(_, path)| is_confirmed(path)).map(|(node, _)| *node).collect()
     }
 }

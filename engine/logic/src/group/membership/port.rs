@@ -5,8 +5,10 @@
 //! the lines between all nodes may be thin. And far from other nodes, the rate of TCP says little about the port.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use proto::ids::NodeId;
+use proto::time::{Timestamp, micros};
 
 use crate::io::events::Now;
 use crate::io::limits::{LANE_MOVING_WINDOW, REPORT_INTERVAL};
@@ -25,7 +27,7 @@ const NODES_PEAK_PART: u64 = 2;
 /// Each sample takes this part off the peaks, which halves them in about an hour.
 const FADING_PART: u64 = 10_000;
 /// A port that gets no images shows nothing, and each new try holds up other cameras. So a finding lasts this long.
-const FINDING_US: u64 = 30_000_000;
+const FINDING_TTL: Duration = Duration::from_secs(30);
 
 /// The most bytes a second that a port has carried.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,22 +40,22 @@ pub(crate) struct PeakRates {
 #[derive(Debug, Default)]
 pub(crate) struct PortMonitor {
     gathered: CoreTraffic, // of all cores, for the next sample
-    sampled_us: Option<u64>,
-    samples: VecDeque<PortSample>,    // the newest first
-    active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_WINDOW`
-    queued_us: SmallMap<NodeId, u64>, // likewise
+    sampled_at: Option<Timestamp>,
+    samples: VecDeque<PortSample>,          // the newest first
+    active_at: SmallMap<NodeId, Timestamp>, // within `LANE_MOVING_WINDOW`
+    queued_at: SmallMap<NodeId, Timestamp>, // likewise
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
     /// From the other nodes, when nothing queued last; a queue looks like distance. A port that is slow from the start
     /// has a queue until its node is marked.
     is_far: bool,
-    slow_until_us: u64,
-    silent_us: u64,
+    slow_until: Timestamp,
+    last_silent_at: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct PortSample {
-    length_us: u64,
+    length: Duration,
     carried: NetworkBytes,
     is_queued: bool,
 }
@@ -78,20 +80,20 @@ impl PortMonitor {
     pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked_slow: bool) {
         let CoreTraffic { bytes, mut active, queued } = std::mem::take(&mut self.gathered);
         active.extend(&queued);
-        let Some(since_us) = self.sampled_us.replace(now.mono.as_micros()) else { return };
+        let Some(since) = self.sampled_at.replace(now.mono) else { return };
         let is_queued = !queued.is_empty();
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(PortSample { length_us: now.mono.as_micros() - since_us, carried: bytes, is_queued });
-        for (times_us, nodes) in [(&mut self.active_us, active), (&mut self.queued_us, queued)] {
-            times_us.extend(nodes.into_iter().map(|node| (node, now.mono.as_micros())));
-            times_us.retain(|_, at_us| now.mono.as_micros() < *at_us + proto::time::micros(LANE_MOVING_WINDOW));
+        self.samples.push_front(PortSample { length: now.mono - since, carried: bytes, is_queued });
+        for (times, nodes) in [(&mut self.active_at, active), (&mut self.queued_at, queued)] {
+            times.extend(nodes.into_iter().map(|node| (node, now.mono)));
+            times.retain(|_, at| now.mono < *at + LANE_MOVING_WINDOW);
         }
-        self.of_peers.retain(|peer, _| self.active_us.contains_key(peer));
-        if self.queued_us.is_empty() {
+        self.of_peers.retain(|peer, _| self.active_at.contains_key(peer));
+        if self.queued_at.is_empty() {
             self.is_far = is_near.map_or(self.is_far, |is_near| !is_near);
         }
         if bytes.from_nodes == 0 {
-            self.silent_us = now.mono.as_micros();
+            self.last_silent_at = now.mono;
         }
         if !is_marked_slow {
             self.peaks.all -= self.peaks.all / FADING_PART;
@@ -101,30 +103,30 @@ impl PortMonitor {
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
         if is_queued && !self.is_far && self.seems_slow() {
-            self.slow_until_us = now.mono.as_micros() + FINDING_US;
+            self.slow_until = now.mono + FINDING_TTL;
         }
     }
 
     pub fn is_slow(&self, now: Now) -> bool {
-        now.mono.as_micros() < self.slow_until_us && !Mutant::PortUnjudged.is_planted()
+        now.mono < self.slow_until && !Mutant::PortUnjudged.is_planted()
     }
 
     /// When it last received nothing from any node for a whole sample.
-    pub fn silent_us(&self) -> u64 {
-        self.silent_us
+    pub fn last_silent_at(&self) -> Timestamp {
+        self.last_silent_at
     }
 
     fn seems_slow(&self) -> bool {
-        let peers = self.queued_us.len();
+        let peers = self.queued_at.len();
         let queued = self.samples.iter().filter(|sample| sample.is_queued).take(SAMPLES);
-        if peers < 2 || 2 * peers <= self.active_us.len() || queued.clone().count() < SAMPLES {
+        if peers < 2 || 2 * peers <= self.active_at.len() || queued.clone().count() < SAMPLES {
             return false;
         }
         let rate = rate_of(queued);
         let carried = rate.received.max(rate.sent);
         let is_far_below =
             |peaks: &PeakRates| carried < peaks.all / PEAK_PART && carried < peaks.from_nodes / NODES_PEAK_PART;
-        let faster = self.queued_us.keys().filter(|peer| self.of_peers.get(peer).is_some_and(is_far_below));
+        let faster = self.queued_at.keys().filter(|peer| self.of_peers.get(peer).is_some_and(is_far_below));
         is_far_below(&self.peaks)
             || 2 * faster.count() > peers && !Mutant::PortUncompared.is_planted()
             || Mutant::BusyPortIsSlow.is_planted()
@@ -133,12 +135,12 @@ impl PortMonitor {
 
 fn rate_of<'a>(samples: impl Iterator<Item = &'a PortSample>) -> NetworkBytes {
     let mut bytes = NetworkBytes::default();
-    let mut length_us = 0;
+    let mut length = Duration::ZERO;
     for sample in samples {
         bytes += sample.carried;
-        length_us += sample.length_us;
+        length += sample.length;
     }
-    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(proto::time::micros(REPORT_INTERVAL));
+    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / micros(length.max(REPORT_INTERVAL));
     NetworkBytes { received: rate(bytes.received), from_nodes: rate(bytes.from_nodes), sent: rate(bytes.sent) }
 }
 
@@ -165,7 +167,7 @@ mod tests {
                 for (peer, peak) in (1..).zip(peaks) {
                     port.on_peaks(NodeId(peer), PeakRates { all: 1000 * peak, from_nodes: 500 * peak });
                 }
-                now = now.after(proto::time::micros(REPORT_INTERVAL));
+                now.mono += REPORT_INTERVAL;
                 port.sample(now, Some(is_near && queued == 0), false);
                 is_slow |= port.is_slow(now);
             }

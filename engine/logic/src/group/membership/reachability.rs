@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::ids::NodeId;
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 
 use super::port::PeakRates;
 use crate::group::consensus::group_address;
@@ -16,7 +18,7 @@ use crate::io::context::Context;
 use crate::io::small_map::SmallMap;
 
 /// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
-const ROUND_US: u64 = 500_000;
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has answered none of this many pings is unreached.
 const MISSED_MIN: u8 = 3;
 /// Rounds for which a doubt lasts.
@@ -33,7 +35,7 @@ const PROBES_MAX: usize = 64;
 pub(crate) struct Reachability {
     probes: SmallMap<NodeId, PingState>,
     unreached: Arc<BTreeSet<NodeId>>,
-    round_due_us: u64,
+    round_due: Timestamp,
 }
 
 #[derive(Debug, Default)]
@@ -59,10 +61,10 @@ impl Reachability {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono.as_micros() < self.round_due_us {
+        if cx.now.mono < self.round_due {
             return;
         }
-        self.round_due_us = cx.now.mono.as_micros() + ROUND_US;
+        self.round_due = cx.now.mono + ROUND_INTERVAL;
         let ring = state.ring();
         if ring.members().len() <= ALL_PAIRS_MAX {
             ring.members().iter().for_each(|member| self.suspect(member.node));

@@ -17,6 +17,7 @@ use proto::codec::decode_record;
 use proto::ids::{Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
+use proto::time::Timestamp;
 use proto::versions::VersionRange;
 
 use crate::group::consensus::group_address;
@@ -33,11 +34,11 @@ use crate::io::start::{ShardConfig, StartMode};
 #[derive(Debug)]
 pub(crate) struct JoinRequester {
     nonce: u128,
-    replaces: Incarnation,         // 0 until a leader has told it
-    counter: u64,                  // of the vote file, if it was written before
-    last_reason: String,           // by the leader, for the operator
-    leader: Option<NodeId>,        // that answered last; the configuration may lack it
-    refused_since_us: Option<u64>, // when it was first refused
+    replaces: Incarnation,            // 0 until a leader has told it
+    counter: u64,                     // of the vote file, if it was written before
+    last_reason: String,              // by the leader, for the operator
+    leader: Option<NodeId>,           // that answered last; the configuration may lack it
+    refused_since: Option<Timestamp>, // when it was first refused
 }
 
 impl JoinRequester {
@@ -51,7 +52,7 @@ impl JoinRequester {
             counter,
             last_reason: String::new(),
             leader: None,
-            refused_since_us: None,
+            refused_since: None,
         }
     }
 
@@ -86,10 +87,8 @@ impl JoinRequester {
             peer::BootstrapMessage::Deferred { incarnation, text, is_refused, .. } => {
                 self.replaces = self.replaces.max(incarnation);
                 self.leader = Some(from);
-                let now_us = cx.now.mono.as_micros();
-                if is_refused
-                    && now_us >= *self.refused_since_us.get_or_insert(now_us) + proto::time::micros(REJOIN_REFUSED_TTL)
-                {
+                let now = cx.now.mono;
+                if is_refused && now >= *self.refused_since.get_or_insert(now) + REJOIN_REFUSED_TTL {
                     cx.out.push(Effect::NotAdmitted { text });
                 } else if !text.is_empty() && self.last_reason != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");

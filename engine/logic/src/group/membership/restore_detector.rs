@@ -1,22 +1,25 @@
 //! A node that starts in a copy of its directory. If it follows a leader, the copy was a move. If it leads first, the
 //! cluster may have gone back, and its timeline says so. See `docs/design/restores.md#clients-without-proof`.
 
+use std::time::Duration;
+
 use proto::peer::LeaderRequest;
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::group::consensus::RaftManager;
 use crate::group::state::State;
 use crate::io::events::Now;
 
 /// How long clients wait for a leader, and then for its timeline, which a full log may refuse.
-const DECISION_TIMEOUT_US: u64 = 5_000_000;
+const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreDetector {
     directory: u64, // `ShardConfig::directory`; 0 once the log has told
-    started_us: Option<u64>,
-    led_since_us: Option<u64>, // since when an entry of the present leader is applied
+    started_at: Option<Timestamp>,
+    led_since: Option<Timestamp>, // since when an entry of the present leader is applied
     takes_clients: bool,
 }
 
@@ -60,14 +63,14 @@ impl RestoreDetector {
         let raft_status = manager.status();
         let is_led = raft_status.leader.is_some()
             && manager.snapshot_id_at(state.applied()).is_some_and(|id| id.term == raft_status.term);
-        self.led_since_us = is_led.then(|| self.led_since_us.unwrap_or(now.mono.as_micros()));
-        let is_over = |since_us: u64| now.mono.as_micros() >= since_us + DECISION_TIMEOUT_US;
+        self.led_since = is_led.then(|| self.led_since.unwrap_or(now.mono));
+        let is_over = |since: Timestamp| now.mono >= since + DECISION_TIMEOUT;
         let has_timeline = state.timelines().is_open();
-        if self.led_since_us.is_some_and(|led_since_us| has_timeline || is_over(led_since_us)) {
+        if self.led_since.is_some_and(|led_since| has_timeline || is_over(led_since)) {
             self.directory = 0;
             return true;
         }
-        let takes_clients = is_over(*self.started_us.get_or_insert(now.mono.as_micros()));
+        let takes_clients = is_over(*self.started_at.get_or_insert(now.mono));
         std::mem::replace(&mut self.takes_clients, takes_clients) != takes_clients
     }
 }

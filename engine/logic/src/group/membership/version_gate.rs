@@ -8,11 +8,14 @@
 //! leader:       every member has that floor: Enable       from here on, requests that need the version are admitted
 //! ```
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange};
 use proto::refusal::Refusal;
 use proto::ring::Member;
+use proto::time::Timestamp;
 use proto::versions::{Version, VersionRange, VersionReport};
 
 use crate::group::consensus::group_address;
@@ -28,14 +31,14 @@ const NODES_SHOWN: usize = 20;
 /// A member's part in the gate.
 #[derive(Debug)]
 pub(crate) struct VersionGate {
-    own: VersionRange,         // its floor is durable
-    reported_us: Option<u64>,  // when `own` was reported last
-    led_since_us: Option<u64>, // since when this node has had a leader without a break
+    own: VersionRange,              // its floor is durable
+    reported_at: Option<Timestamp>, // when `own` was reported last
+    led_since: Option<Timestamp>,   // since when this node has had a leader without a break
 }
 
 impl VersionGate {
     pub fn new(own: VersionRange) -> VersionGate {
-        VersionGate { own, reported_us: None, led_since_us: None }
+        VersionGate { own, reported_at: None, led_since: None }
     }
 
     /// The version of this program.
@@ -45,13 +48,13 @@ impl VersionGate {
 
     /// A higher floor is durable.
     pub fn on_min_version_durable(&mut self, min_version: Version) {
-        (self.own.min_version, self.reported_us) = (min_version, None);
+        (self.own.min_version, self.reported_at) = (min_version, None);
     }
 
     /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        let (now_us, incarnation) = (cx.now.mono.as_micros(), cx.view.incarnation);
-        self.led_since_us = cx.view.has_leader.then(|| self.led_since_us.unwrap_or(now_us));
+        let (now, incarnation) = (cx.now.mono, cx.view.incarnation);
+        self.led_since = cx.view.has_leader.then(|| self.led_since.unwrap_or(now));
         let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
         let Some(me) = me.filter(|me| me.up && cx.view.has_leader) else { return };
         let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
@@ -61,10 +64,10 @@ impl VersionGate {
             _ if state.enabled() < self.own.running => state.cluster().report_interval_ms(),
             _ => return,
         };
-        if self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
+        if self.reported_at.is_some_and(|reported_at| now < reported_at + Duration::from_millis(interval_ms)) {
             return;
         }
-        self.reported_us = Some(now_us);
+        self.reported_at = Some(now);
         let body =
             LeaderRequest::Probe { payload: VersionReport { node: me.node, incarnation, versions: self.own }.encode() };
         let (origin, request) = (cx.me, cx.requests.next_id());
@@ -142,9 +145,8 @@ impl VersionGate {
         let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
         let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
         // Until every member had time to report, one that has not may run any version.
-        let is_sure = self
-            .led_since_us
-            .is_some_and(|us| now.mono.as_micros() >= us + 2 * state.cluster().report_interval_ms() * 1000);
+        let report_interval = Duration::from_millis(state.cluster().report_interval_ms());
+        let is_sure = self.led_since.is_some_and(|since| now.mono >= since + 2 * report_interval);
         let text = format!("this needs version {needs} on every node");
         Some(match steps.is_empty() {
             true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),

@@ -4,6 +4,7 @@ use proto::record::{Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::routes::RouteChange;
+use proto::time::{Timestamp, WallTime};
 use proto::versions::{Version, VersionRange, VersionReport};
 
 use super::VersionGate;
@@ -37,13 +38,13 @@ fn state_after(records: &[RecordBody]) -> State {
 fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
     let state = state_after(records);
     let gate = VersionGate {
-        led_since_us: Some(0),
+        led_since: Some(Timestamp::ZERO),
         ..VersionGate::new(VersionRange { min_version: Version(7), running: Version(8) })
     };
     let answer = match gate.refusal(
         &state,
         Version(8),
-        Now { mono: proto::time::Timestamp::from_micros(60_000_000), wall: proto::time::WallTime::from_millis(0) },
+        Now { mono: Timestamp::from_micros(60_000_000), wall: WallTime::from_millis(0) },
     ) {
         None => "admitted".to_owned(),
         Some((Refusal::Busy, _)) => "later".to_owned(),
@@ -76,7 +77,7 @@ fn requests_pass_before_the_base_is_enabled() {
         gate.refusal_of(
             &state_after(&[]),
             &request,
-            Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(0) }
+            Now { mono: Timestamp::from_micros(0), wall: WallTime::from_millis(0) }
         ),
         None
     );
@@ -85,7 +86,7 @@ fn requests_pass_before_the_base_is_enabled() {
 #[test]
 fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
     let gate = VersionGate {
-        led_since_us: Some(0),
+        led_since: Some(Timestamp::ZERO),
         ..VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT })
     };
     let request =
@@ -96,7 +97,7 @@ fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
         gate.refusal_of(
             &state,
             &request,
-            Now { mono: proto::time::Timestamp::from_micros(60_000_000), wall: proto::time::WallTime::from_millis(0) },
+            Now { mono: Timestamp::from_micros(60_000_000), wall: WallTime::from_millis(0) },
         )
         .is_some()
     };
@@ -125,11 +126,11 @@ fn min_version_holds_for_one_incarnation() {
 
 #[test]
 fn node_that_has_just_started_blames_nobody() {
-    let gate = VersionGate { led_since_us: Some(0), ..VersionGate::new(VersionRange::default()) };
+    let gate = VersionGate { led_since: Some(Timestamp::ZERO), ..VersionGate::new(VersionRange::default()) };
     let refusal = gate.refusal(
         &state_after(&[]),
         Version(8),
-        Now { mono: proto::time::Timestamp::from_micros(1_000_000), wall: proto::time::WallTime::from_millis(0) },
+        Now { mono: Timestamp::from_micros(1_000_000), wall: WallTime::from_millis(0) },
     );
     assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
 }

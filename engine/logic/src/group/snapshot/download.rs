@@ -12,10 +12,12 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
+use std::time::Duration;
 
 use proto::ids::{CoreAddress, LogIndex};
 use proto::pages::PageRef;
 use proto::peer::PeerMessage;
+use proto::time::{Timestamp, micros};
 
 use super::catalog::is_page;
 use super::job::{JobWait, SnapshotJob};
@@ -42,10 +44,10 @@ pub(super) struct SnapshotDownload {
     is_durable: bool,
     wanted: VecDeque<PageRef>,
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
-    asked_us: u64,
-    asks: u32,         // while an answer was late
-    last_data_us: u64, // when the last part or page came, even a duplicate
-    gap_us: u64,       // the time between two of them; a peak that fades
+    asked_at: Timestamp,
+    asks: u32,               // while an answer was late
+    last_data_at: Timestamp, // when the last part or page came, even a duplicate
+    gap: Duration,           // the time between two of them; a peak that fades
 }
 
 /// The transfer cannot continue.
@@ -64,9 +66,9 @@ impl SnapshotDownload {
         let id = header.id;
         tracing::info!(index = id.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
         let loading = Some(SnapshotLoader::after(header, own));
-        let (own_upto, last_data_us) = (own.applied(), cx.now.mono.as_micros());
+        let (own_upto, last_data_at) = (own.applied(), cx.now.mono);
         let mut incoming =
-            SnapshotDownload { from, id, own_upto, first_part, loading, last_data_us, ..SnapshotDownload::default() };
+            SnapshotDownload { from, id, own_upto, first_part, loading, last_data_at, ..SnapshotDownload::default() };
         incoming.ask(cx);
         incoming
     }
@@ -74,7 +76,7 @@ impl SnapshotDownload {
     /// Past the end of the root, this only makes the source keep it, and the log after it.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let SnapshotId { index, term } = self.id;
-        self.asked_us = cx.now.mono.as_micros();
+        self.asked_at = cx.now.mono;
         cx.send(self.from, PeerMessage::SnapshotFetch { index, term, offset: self.offset });
     }
 
@@ -88,13 +90,12 @@ impl SnapshotDownload {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
-        if cx.now.mono.as_micros() < self.asked_us + proto::time::micros(SNAPSHOT_REQUEST_TIMEOUT) {
+        if cx.now.mono < self.asked_at + SNAPSHOT_REQUEST_TIMEOUT {
             return Ok(());
         }
-        self.asked_us = cx.now.mono.as_micros();
+        self.asked_at = cx.now.mono;
         let is_waiting = self.lacks_root() || self.unanswered().next().is_some();
-        let is_due = cx.now.mono.as_micros() >= self.last_data_us + 2 * self.gap_us
-            || Mutant::LowBandwidthLooksLossy.is_planted();
+        let is_due = cx.now.mono >= self.last_data_at + 2 * self.gap || Mutant::LowBandwidthLooksLossy.is_planted();
         let is_late = is_waiting && is_due;
         self.asks += u32::from(is_late);
         if self.asks >= SNAPSHOT_REQUESTS_MAX {
@@ -113,8 +114,9 @@ impl SnapshotDownload {
     /// Bytes of the snapshot have come from this node.
     fn note_progress(&mut self, from: CoreAddress, now: Now) {
         if from == self.from {
-            let gap_us = now.mono.as_micros() - std::mem::replace(&mut self.last_data_us, now.mono.as_micros());
-            self.gap_us = gap_us.min(proto::time::micros(SNAPSHOT_GAP_MAX)).max(self.gap_us - self.gap_us / 8);
+            let gap = now.mono - std::mem::replace(&mut self.last_data_at, now.mono);
+            let faded = self.gap - Duration::from_micros(micros(self.gap) / 8);
+            self.gap = gap.min(SNAPSHOT_GAP_MAX).max(faded);
             self.asks = 0;
         }
     }

@@ -13,6 +13,7 @@ use proto::ids::{ClusterId, CoreAddress, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
 use proto::peer::{LeaderRequest, PeerMessage};
+use proto::time::Timestamp;
 
 use super::job::{JobWait, SnapshotJob};
 use super::page_files::{PageFiles, PageReadPurpose};
@@ -38,7 +39,7 @@ pub(crate) struct KeptSnapshot {
     pub id: SnapshotId,
     pub bytes: u64, // of its root
     pub files: BTreeSet<PageFile>,
-    pub last_read_us: u64, // when another node last asked for a part of it; 0 if never
+    pub last_read_at: Option<Timestamp>, // when another node last asked for a part of it
 }
 
 /// A part that is read for another node.
@@ -64,15 +65,15 @@ pub(super) struct LocalSnapshots {
     is_one_missing: bool,    // a kept snapshot was found damaged, and no new one was made since
     job: Option<SnapshotJob>,
     failed: Option<FailedRead>,
-    budget: u64,         // bytes that may still be written in this tick
-    log_bytes_min: u64,  // of log after the newest snapshot, before another is made
-    retry_after_us: u64, // after a failure, none is begun earlier
+    budget: u64,            // bytes that may still be written in this tick
+    log_bytes_min: u64,     // of log after the newest snapshot, before another is made
+    retry_after: Timestamp, // after a failure, none is begun earlier
     reads: BTreeMap<Ticket, PeerRead>,
     pub files: PageFiles,
-    rows: u64,             // the most that the state has had since the last snapshot began
-    unstored_bytes: u64,   // the most descriptions that were only in memory
-    ballast_bytes: u64,    // as last asked for
-    compact_after_us: u64, // no snapshot only tidies before then
+    rows: u64,                // the most that the state has had since the last snapshot began
+    unstored_bytes: u64,      // the most descriptions that were only in memory
+    ballast_bytes: u64,       // as last asked for
+    compact_after: Timestamp, // no snapshot only tidies before then
 }
 
 impl LocalSnapshots {
@@ -125,7 +126,7 @@ impl LocalSnapshots {
         self.unstored_bytes = self.unstored_bytes.max(state.descriptions().unstored_bytes());
         self.keep_ballast(cx, state);
         if self.job.is_none()
-            && cx.now.mono.as_micros() >= self.retry_after_us
+            && cx.now.mono >= self.retry_after
             && (self.is_due(state, manager.log()) || may_compact && self.request_compaction(cx, state))
         {
             self.begin(cx, state, manager);
@@ -145,16 +146,13 @@ impl LocalSnapshots {
     /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
     fn request_compaction(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
-        if cx.now.mono.as_micros() < self.compact_after_us
-            || !has_pages(state)
-            || !self.files.needs_compaction(has_shrunk)
-        {
+        if cx.now.mono < self.compact_after || !has_pages(state) || !self.files.needs_compaction(has_shrunk) {
             return false;
         }
         if self.newest().is_none_or(|kept| kept.id.index < state.applied()) {
             return true;
         }
-        self.compact_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_CLEANUP_INTERVAL) / 5;
+        self.compact_after = cx.now.mono + SNAPSHOT_CLEANUP_INTERVAL / 5;
         let body = LeaderRequest::Probe { payload: Vec::new() };
         let request = cx.requests.next_id();
         cx.send(
@@ -307,7 +305,7 @@ impl LocalSnapshots {
         let Some(job) = self.job.take() else { return };
         tracing::warn!("stopped making a snapshot; trying again later");
         state.thaw();
-        self.retry_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_RETRY);
+        self.retry_after = cx.now.mono + SNAPSHOT_RETRY;
         job.remove_files(cx);
     }
 
@@ -328,13 +326,12 @@ impl LocalSnapshots {
         if let Some(id) = self.lastingly_unreadable() {
             self.drop_bad(id);
         }
-        self.kept.push(KeptSnapshot { id, bytes, files: catalog.files().collect(), last_read_us: 0 });
+        self.kept.push(KeptSnapshot { id, bytes, files: catalog.files().collect(), last_read_at: None });
         self.files.add(files, catalog);
-        self.compact_after_us = cx.now.mono.as_micros() + proto::time::micros(SNAPSHOT_CLEANUP_INTERVAL);
+        self.compact_after = cx.now.mono + SNAPSHOT_CLEANUP_INTERVAL;
         self.is_one_missing = false;
-        let is_read = |kept: &KeptSnapshot| {
-            kept.last_read_us > 0 && cx.now.mono.as_micros() < kept.last_read_us + proto::time::micros(SNAPSHOT_PIN_TTL)
-        };
+        let is_read =
+            |kept: &KeptSnapshot| kept.last_read_at.is_some_and(|read_at| cx.now.mono < read_at + SNAPSHOT_PIN_TTL);
         // A transfer must not stop the log.
         let older = ..self.kept.len().saturating_sub(SNAPSHOTS_KEPT);
         for kept in self.kept.extract_if(older, |kept| !is_read(kept) || log.is_full()) {
@@ -379,7 +376,7 @@ impl LocalSnapshots {
         if self.reads.len() >= SNAPSHOT_READS_MAX {
             return cx.discard(DiscardReason::QueueFull);
         }
-        kept.last_read_us = cx.now.mono.as_micros().max(1);
+        kept.last_read_at = Some(cx.now.mono);
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, PeerRead { to, id, offset });
         let length = SNAPSHOT_PART_BYTES_MAX as u32;

@@ -7,6 +7,7 @@ use proto::condition::NodeCondition;
 use proto::ids::{CoreAddress, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 
 use super::page_files::{PageFiles, PageReadPurpose};
 use crate::group::consensus::group_address;
@@ -22,7 +23,7 @@ const ATTEMPTS: usize = 6;
 pub(super) struct LostPages {
     pages: BTreeMap<LogIndex, PageSearch>, // by their first record
     next: LogIndex,                        // where the next round begins
-    due_us: u64,
+    due: Timestamp,
 }
 
 #[derive(Debug, Default)]
@@ -58,10 +59,10 @@ impl LostPages {
     }
 
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, files: &mut PageFiles) {
-        if self.is_empty() || cx.now.mono.as_micros() < self.due_us {
+        if self.is_empty() || cx.now.mono < self.due {
             return;
         }
-        self.due_us = cx.now.mono.as_micros() + proto::time::micros(FETCH_RETRY);
+        self.due = cx.now.mono + FETCH_RETRY;
         let others: Vec<_> =
             cx.view.ring.members().iter().filter(|member| member.up && member.node != cx.me.node).collect();
         let round = self.pages.range_mut(self.next..).take(PAGES_REQUESTED_MAX).map(|(first, search)| {

@@ -23,6 +23,8 @@ mod page_files;
 mod scrub;
 mod writer;
 
+use std::time::Duration;
+
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 use proto::discards::DiscardReason;
@@ -75,7 +77,7 @@ impl SnapshotManager {
             local,
             download: None,
             lost: LostPages::default(),
-            scrub: GroupScrub::new(config.scrub_pass_us, cluster),
+            scrub: GroupScrub::new(Duration::from_micros(config.scrub_pass_us), cluster),
         }
     }
 

@@ -2,12 +2,15 @@
 //! log. A corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page file.
 //!
 //! ```text
-//! idle -- pass_us --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
+//! idle -- pass_interval --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
 //! ```
 //! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the snapshots.
 
+use std::time::Duration;
+
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::{BLOCK_BYTES, SNAPSHOT_PART_BYTES_MAX};
+use proto::time::micros;
 
 use crate::group::log::{LogStore, SnapshotId};
 use crate::group::snapshot::layout::SnapshotHeader;
@@ -21,8 +24,8 @@ use crate::io::limits::SCRUB_GROUP_TICK_BYTES;
 /// Progress of a pass.
 pub(super) struct GroupScrub {
     cluster: ClusterId,
-    pass_us: u64,      // least time between the starts of two passes; 0 for no passes
-    next: Option<Now>, // when the next pass begins; drawn with the first tick
+    pass_interval: Duration, // least time between the starts of two passes; zero for no passes
+    next: Option<Now>,       // when the next pass begins; drawn with the first tick
     phase: ScrubPhase,
     bytes: u32, // of snapshots that may still be read in this tick
 }
@@ -44,8 +47,8 @@ struct FileScrub {
 }
 
 impl GroupScrub {
-    pub fn new(pass_us: u64, cluster: ClusterId) -> GroupScrub {
-        GroupScrub { cluster, pass_us, next: None, phase: ScrubPhase::Idle, bytes: 0 }
+    pub fn new(pass_interval: Duration, cluster: ClusterId) -> GroupScrub {
+        GroupScrub { cluster, pass_interval, next: None, phase: ScrubPhase::Idle, bytes: 0 }
     }
 
     pub fn progress(&self) -> Option<ScrubProgress<LogIndex>> {
@@ -59,22 +62,22 @@ impl GroupScrub {
     }
 
     pub fn resume(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
-        self.next = Some(progress.due(now, self.pass_us));
+        self.next = Some(progress.due(now, micros(self.pass_interval)));
         self.phase = progress
             .cursor
-            .filter(|_| self.pass_us > 0)
+            .filter(|_| !self.pass_interval.is_zero())
             .map(SnapshotFile::Root)
             .map_or(ScrubPhase::Idle, ScrubPhase::Snapshots);
     }
 
     /// Time passes: continues a pass, or begins one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut LogStore, snapshots: &LocalSnapshots) {
-        let next_us = self.next.get_or_insert(cx.now.after(self.pass_us)).mono.as_micros();
+        let due = self.next.get_or_insert(cx.now.after(micros(self.pass_interval))).mono;
         if matches!(self.phase, ScrubPhase::Idle) {
-            if self.pass_us == 0 || cx.now.mono.as_micros() < next_us {
+            if self.pass_interval.is_zero() || cx.now.mono < due {
                 return;
             }
-            self.next = Some(cx.now.after(self.pass_us));
+            self.next = Some(cx.now.after(micros(self.pass_interval)));
             self.phase = ScrubPhase::Log;
             log.begin_scrub();
         }

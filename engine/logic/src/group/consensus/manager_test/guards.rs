@@ -1,5 +1,7 @@
 //! The safeguards around raft: bounds, links, disks that are torn, full, slow or corrupt, and requests for the leader.
 
+use std::time::Duration;
+
 use proto::ids::{CoreAddress, CoreId, NodeId, RequestId, Term};
 use proto::peer::{LeaderRequest, RaftMessage};
 use raft::eraftpb::MessageType;
@@ -355,7 +357,7 @@ fn request_is_not_admitted_before_the_leader_serves_and_is_refused_in_time() {
     let it = world.node(1);
     it.manager.as_mut().unwrap().on_request(now, request(2), &mut it.sink);
     assert_eq!(it.sink.0.len(), 1);
-    world.now.mono += std::time::Duration::from_micros(2_000_000);
+    world.now.mono += Duration::from_micros(2_000_000);
     world.turn(1);
     assert_eq!(world.node(1).sink.0.last().unwrap(), "refuse q2 NoLeader");
 }

@@ -1,6 +1,7 @@
 //! The harness. See `super`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use proto::codec::{encode_record, voters_in};
 use proto::ids::{ClusterId, LogIndex, NodeId};
@@ -364,7 +365,7 @@ impl RaftTestCluster {
     }
 
     pub fn tick(&mut self, node: u64) {
-        self.now.mono += std::time::Duration::from_micros(10_000);
+        self.now.mono += Duration::from_micros(10_000);
         if self.is_up(node) {
             let now = self.now;
             self.node(node).up().on_tick(now);
