@@ -252,7 +252,8 @@ impl Group {
     fn on_bootstrap(&mut self, cx: &mut Context<'_>, from: CoreAddress, message: peer::BootstrapMessage) {
         match (&mut self.phase, message) {
             (GroupPhase::Running(running), peer::BootstrapMessage::Empty { .. }) => {
-                let (cluster, members) = (running.membership.cluster, running.membership.founders());
+                let cluster = running.membership.cluster;
+                let members = running.membership.founders();
                 cx.send(from, PeerMessage::Bootstrap(peer::BootstrapMessage::Formed { cluster, members }));
             }
             (GroupPhase::Running(running), request @ peer::BootstrapMessage::Rejoin { .. }) => {
@@ -287,15 +288,16 @@ impl Group {
                     }
                     let Membership { cluster, incarnation, .. } = membership;
                     tracing::info!(%cluster, %incarnation, "joined the cluster; recovering the log from peers");
-                    let (ticket, sector) = (cx.tickets.next(), vote.encode());
+                    let ticket = cx.tickets.next();
+                    let sector = vote.encode();
                     cx.out.push(Effect::VoteWrite { ticket, sector: sector.clone() });
                     self.phase = GroupPhase::WritingVote(ticket, Box::new((membership, sector)));
                 }
             }
             (GroupPhase::Bootstrapping(bootstrap), message) => {
-                if let Some(minted) = bootstrap.on_message(from.node, &message) {
+                if let Some(formed) = bootstrap.on_message(from.node, &message) {
                     self.view = Arc::default();
-                    self.write_membership(cx, minted.membership(Incarnation(1)), None);
+                    self.write_membership(cx, formed.membership(Incarnation(1)), None);
                 } else if bootstrap.is_foreign() {
                     self.shut_out(cx, TEXT_OF_FOREIGN_DIRECTORY);
                 }
@@ -415,10 +417,12 @@ impl Group {
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {
             (phase, Input::IdentityWritten { ticket })
-                if let Some((_, min_version)) = self.pending_min_version.filter(|(awaited, _)| *awaited == ticket) =>
+                if let Some((awaited, min_version)) = self.pending_min_version
+                    && awaited == ticket =>
             {
                 tracing::info!(version = %min_version, "older versions cannot use this data directory any more");
-                (self.identity.min_version, self.pending_min_version) = (min_version, None);
+                self.identity.min_version = min_version;
+                self.pending_min_version = None;
                 if let GroupPhase::Running(running) = phase {
                     running.gate.on_min_version_durable(min_version);
                 }
@@ -455,7 +459,8 @@ impl Group {
                 {
                     running.claims.walk_again(cx, &running.state);
                 }
-                let (node, now) = (self.config.address.node, cx.now);
+                let node = self.config.address.node;
+                let now = cx.now;
                 let status = || match &phase {
                     GroupPhase::Running(running) => {
                         let mut condition = running.condition();
@@ -505,7 +510,10 @@ impl Group {
     /// The operator wants this node to end.
     pub fn on_shutdown(&mut self, cx: &mut Context<'_>) {
         let shutdown_deadline = *self.shutdown_deadline.get_or_insert(cx.now.mono + SHUTDOWN_TRANSFER_TIMEOUT);
-        let leads = if let GroupPhase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
+        let leads = match &mut self.phase {
+            GroupPhase::Running(running) => running.manager.resign(),
+            _ => false,
+        };
         if !leads || cx.now.mono >= shutdown_deadline {
             cx.out.push(Effect::End { is_removed: false, text: "this node ends, as it was asked to".to_owned() });
         }
@@ -538,7 +546,7 @@ impl Group {
                 running.on_tick(cx, &self.last_heard);
                 self.reports.broadcast_pace(cx, &running.state, running.last_accepted_at.map(Timestamp::as_micros));
                 self.reports.on_tick(cx, &running.state);
-                let drives = self.reports.disk_usage().filter(|_| !running.claims.is_walking());
+                let drives = if running.claims.is_walking() { None } else { self.reports.disk_usage() };
                 running.capacity_reporter.on_tick(cx, &running.state, self.config.memory_bytes, drives);
                 if !running.claims.is_walking() {
                     running.copy_sampler.on_tick(cx, running.state.applied(), self.config.cores);
@@ -590,7 +598,7 @@ impl Group {
         let members = self.config.members.iter().map(|member| member.node).collect();
         let bootstrap = Bootstrapper::new(me, members);
         match bootstrap.try_form() {
-            Some(minted) => self.write_membership(cx, minted.membership(Incarnation(1)), None), // A cluster of one.
+            Some(formed) => self.write_membership(cx, formed.membership(Incarnation(1)), None), // A cluster of one.
             None => {
                 tracing::info!("this node is new: waiting for all initial members to form a cluster");
                 self.phase = GroupPhase::Bootstrapping(bootstrap);
@@ -682,7 +690,8 @@ fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
         (Some(known), Some(own))
             if (&known.client_address, &known.peer_address) != (&own.client_address, &own.peer_address) =>
         {
-            let (client_address, peer_address) = (own.client_address.clone(), own.peer_address.clone());
+            let client_address = own.client_address.clone();
+            let peer_address = own.peer_address.clone();
             status.ring.with(status.ring.epoch(), Member { client_address, peer_address, ..known.clone() })
         }
         _ => status.ring.clone(),

@@ -65,7 +65,8 @@ impl AuditLogger {
                 "audit"
             );
         }
-        (self.written, self.unwritten_since) = (last, None);
+        self.written = last;
+        self.unwritten_since = None;
         self.written_events = events;
     }
 }

@@ -37,21 +37,22 @@ pub(super) struct ClaimNotifier {
 impl ClaimNotifier {
     /// At the start: begins to tell all claims of the recovered state.
     pub fn new(
-        (node, incarnation): (NodeId, Incarnation),
+        node: NodeId,
+        incarnation: Incarnation,
         cores: u16,
         state: &State,
         out: &mut Vec<Effect>,
     ) -> ClaimNotifier {
         let walk = Some((LogIndex(0), state.applied()));
-        let (replaced, unsent) = Default::default();
+
         let erasure = last_erasure(state);
         let mut claims = ClaimNotifier {
             node,
             incarnation,
             cores,
             walk,
-            replaced,
-            unsent,
+            replaced: VecDeque::new(),
+            unsent: SmallMap::new(),
             cores_awaited: 0,
             broadcast_due: Timestamp::ZERO,
             erasure,
@@ -86,10 +87,14 @@ impl ClaimNotifier {
                 by_core.entry(holder.address.core).or_default().push(claim);
             }
             by_core.retain(|core, _| core.0 < self.cores);
-            by_core.into_iter().for_each(|(core, claims)| cx.notify(core, CoreNote::Claims(claims)));
+            for (core, claims) in by_core {
+                cx.notify(core, CoreNote::Claims(claims));
+            }
             self.walk = next.filter(|next| *next <= upto).map(|next| (next, upto));
             if self.walk.is_none() {
-                (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::ClaimsComplete));
+                for core in 0..self.cores {
+                    cx.notify(CoreId(core), CoreNote::ClaimsComplete);
+                }
             }
         } else if let Some((replaced, from)) = self.replaced.pop_front() {
             let (claims, next) = replaced.claims(me, from, count, |_, _| RepairPriority::default());
@@ -99,14 +104,16 @@ impl ClaimNotifier {
                 let is_lost = state.images().lost_record_of(claim.image).is_some();
                 self.queue_change(&[holder], end_of_claim(claim.image, claim.index, is_lost));
             }
-            self.replaced.extend(next.map(|next| (replaced, next)));
+            if let Some(next) = next {
+                self.replaced.push_back((replaced, next));
+            }
             self.flush(cx, state);
         }
         self.request_capacity(cx.out);
     }
 
     /// Notes the claims that the record at `index` has made and ended.
-    pub fn on_record(&mut self, state: &State, index: LogIndex, (record, outcome): (&RecordBody, &ApplyOutcome)) {
+    pub fn on_record(&mut self, state: &State, index: LogIndex, record: &RecordBody, outcome: &ApplyOutcome) {
         if let (RecordBody::Ready(ready), ApplyOutcome::Ready(_) | ApplyOutcome::Result(..)) = (record, outcome) {
             let priority = RepairPriority { copies: (ready.holders.len() as u8).saturating_sub(1), is_received: false };
             let claim =
@@ -149,8 +156,12 @@ impl ClaimNotifier {
         }
         for (core, mut changes) in std::mem::take(&mut self.unsent).into_iter().filter(|(core, _)| core.0 < self.cores)
         {
-            changes.extend(self.replaced.is_empty().then_some(ClaimChange::AppliedUpto(state.applied())));
-            changes.chunks(CLAIMS_MAX).for_each(|changes| cx.notify(core, CoreNote::Applied(changes.to_vec())));
+            if self.replaced.is_empty() {
+                changes.push(ClaimChange::AppliedUpto(state.applied()));
+            }
+            for changes in changes.chunks(CLAIMS_MAX) {
+                cx.notify(core, CoreNote::Applied(changes.to_vec()));
+            }
         }
     }
 
@@ -208,7 +219,10 @@ fn is_erasure(record: &RecordBody) -> bool {
 }
 
 fn last_erasure(state: &State) -> Option<LogIndex> {
-    Some(state.audit_trail().last_erasure()).filter(|index| *index > LogIndex(0))
+    match state.audit_trail().last_erasure() {
+        LogIndex(0) => None,
+        index => Some(index),
+    }
 }
 
 fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> ClaimChange {

@@ -24,12 +24,12 @@ fn walk_never_claims_what_was_freed_since_it_began() {
         out: &mut Vec::new(),
         disconnected: Vec::new(),
     };
-    let mut claims = ClaimNotifier::new((NodeId(1), Incarnation(1)), 1, &feed.state, cx.out);
+    let mut claims = ClaimNotifier::new(NodeId(1), Incarnation(1), 1, &feed.state, cx.out);
     for upto in [3, 4, 7, 7] {
         with_tiny_pages(|| claims.on_taken(&mut cx, &feed.state));
         let record = RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] };
         let outcome = feed.apply(record.clone());
-        claims.on_record(&feed.state, feed.state.applied(), (&record, &outcome));
+        claims.on_record(&feed.state, feed.state.applied(), &record, &outcome);
         claims.flush(&mut cx, &feed.state);
     }
     let mut kept = BTreeSet::new();

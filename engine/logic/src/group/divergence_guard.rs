@@ -106,7 +106,8 @@ impl DivergenceGuard {
     pub fn on_comparison(
         &mut self,
         cx: &mut Context<'_>,
-        (state, last): (&State, LogIndex),
+        state: &State,
+        last: LogIndex,
         from: MessageSource,
         comparison: &LogComparison,
     ) -> Vec<(MessageSource, PeerMessage)> {
@@ -138,9 +139,9 @@ impl DivergenceGuard {
         let (mut released, others): (Vec<_>, Vec<_>) =
             self.held.drain(..).partition(|(source, _)| source.address.node == node);
         self.held = others.into();
-        released
-            .extract_if(.., |(source, _)| source.connection != from.connection)
-            .for_each(|_| cx.discard(DiscardReason::Outdated));
+        for _ in released.extract_if(.., |(source, _)| source.connection != from.connection) {
+            cx.discard(DiscardReason::Outdated);
+        }
         released
     }
 
@@ -155,7 +156,9 @@ impl DivergenceGuard {
         if !self.diverged_peers.is_empty() && now >= self.poll_due {
             self.poll_due = now + RENEW_INTERVAL;
             let me = cx.me.node;
-            voters.iter().filter(|node| **node != me).for_each(|node| send_query(cx, state, *node));
+            for node in voters.iter().filter(|node| **node != me) {
+                send_query(cx, state, *node);
+            }
         }
     }
 

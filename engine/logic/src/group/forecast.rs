@@ -96,7 +96,8 @@ pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
 /// timelines.
 pub fn held_images(start: GroupOnDisk<'_>) -> Vec<TimelinePosition> {
     let Some(Ok(identity)) = start.identity.as_deref().map(NodeIdentity::decode) else { return Vec::new() };
-    let (node, config) = (identity.node, offline_config(identity.node, identity.cores));
+    let node = identity.node;
+    let config = offline_config(identity.node, identity.cores);
     let start = GroupOnDisk { identity: Some(NodeIdentity { has_diverged: false, ..identity }.encode()), ..start };
     let group = Group::new(config, &start, None, Now::default(), Ticket(1), &mut Vec::new());
     group.ok().and_then(|group| Some(group.running()?.held_images(node))).unwrap_or_default()

@@ -57,8 +57,10 @@ use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError}
 use crate::io::usage::ShardUsage;
 use crate::io::view::{View, revoked};
 
-/// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
-const ELECTION_TICKS: (usize, usize) = (10, 20);
+/// Fewest ticks without a leader before a node campaigns.
+const ELECTION_TICKS_MIN: usize = 10;
+/// The exclusive upper bound of those ticks.
+const ELECTION_TICKS_MAX: usize = 20;
 const HEARTBEAT_TICKS: usize = 2;
 
 /// A member of the Raft group: it drives raft, and applies committed entries.
@@ -102,14 +104,14 @@ impl GroupMember {
             node: identity.node,
             voters: voters(membership, &state),
             observers: observers(membership, &state),
-            election_ticks_min: ELECTION_TICKS.0,
-            election_ticks_max: ELECTION_TICKS.1,
+            election_ticks_min: ELECTION_TICKS_MIN,
+            election_ticks_max: ELECTION_TICKS_MAX,
             heartbeat_ticks: HEARTBEAT_TICKS,
             seed: config.entropy[2],
         };
         let manager = RaftManager::new(manager_config, log, vote, state.applied());
         let running = GroupMember {
-            claims: ClaimNotifier::new((identity.node, membership.incarnation), config.cores, &state, out),
+            claims: ClaimNotifier::new(identity.node, membership.incarnation, config.cores, &state, out),
             pending_revocations: PendingRevocations::from_entries(&manager.unapplied_entries()),
             audit_logger: AuditLogger::resume(state.audit_trail()),
             membership: membership.clone(),
@@ -152,8 +154,8 @@ impl GroupMember {
     /// A message of another node's group, or of a core of this node.
     pub fn on_peer(&mut self, cx: &mut Context<'_>, source: MessageSource, message: PeerMessage) {
         if let PeerMessage::Compare(comparison) = &message {
-            let own = (&self.state, self.manager.status().last);
-            for (source, held) in self.divergence.on_comparison(cx, own, source, comparison) {
+            let last = self.manager.status().last;
+            for (source, held) in self.divergence.on_comparison(cx, &self.state, last, source, comparison) {
                 self.on_admitted(cx, source, held);
             }
         } else if let Some(message) = self.divergence.admit(cx, &self.state, source, message) {
@@ -178,12 +180,16 @@ impl GroupMember {
             PeerMessage::Heartbeat { term, committed, parent } => {
                 let parent = if reachability.unreached().contains(&parent) { from.node } else { parent };
                 manager.on_beat(cx.now, (from.node, connection), (term, committed, parent), cx.out);
-                manager.late_parent().into_iter().for_each(|parent| reachability.suspect(parent));
+                if let Some(parent) = manager.late_parent() {
+                    reachability.suspect(parent);
+                }
             }
             PeerMessage::FollowLog { after, restarts } => manager.on_follow(from.node, after, restarts),
             PeerMessage::LogEntries { entries } => manager.on_passed(from.node, entries, cx.out),
             PeerMessage::LogRepairQuery { nonce, last } => {
-                manager.on_repair_query(from.node, nonce, last).into_iter().for_each(|answer| cx.send(from, answer));
+                if let Some(reply) = manager.on_repair_query(from.node, nonce, last) {
+                    cx.send(from, reply);
+                }
             }
             PeerMessage::LogRepairReply { nonce, term, last_term, last, is_leader, voters } => {
                 manager.on_repair_reply(
@@ -253,7 +259,11 @@ impl GroupMember {
         match note {
             CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, self.is_near(cx)),
             CoreNote::Traffic(traffic) => self.lag_reporter.port.add(*traffic),
-            CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reachability.suspect(node)),
+            CoreNote::Awaited(nodes) => {
+                for node in nodes {
+                    self.reachability.suspect(node);
+                }
+            }
             CoreNote::ClaimsReady => self.claims.on_taken(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
             // A node that may come back may have the names.
@@ -265,11 +275,16 @@ impl GroupMember {
 
     /// Whether the leader is near, or for the leader, whether most voters are. `None` without a leader.
     fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
+        if !cx.view.has_leader {
+            return None;
+        }
         let is_near = |node: NodeId| self.manager.slack(node).is_zero();
+        if cx.view.leader != cx.me.node {
+            return Some(is_near(cx.view.leader));
+        }
         let voters = self.manager.voters();
-        let are_most_near =
-            || 2 * voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count() > voters.len();
-        cx.view.has_leader.then(|| if cx.view.leader == cx.me.node { are_most_near() } else { is_near(cx.view.leader) })
+        let near = voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count();
+        Some(2 * near > voters.len())
     }
 
     fn is_missing_a_member(&self) -> bool {
@@ -299,10 +314,10 @@ impl GroupMember {
             }
             Input::LogRead { ticket, result } => self.manager.on_log_read(ticket, result),
             Input::SnapshotWritten { ticket, result } | Input::SnapshotFinished { ticket, result } => {
-                self.snapshots.on_done(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
+                self.snapshots.on_done(cx, &mut self.state, self.manager.log_mut(), ticket, result);
             }
             Input::SnapshotRead { ticket, result } => {
-                self.snapshots.on_read(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
+                self.snapshots.on_read(cx, &mut self.state, self.manager.log_mut(), ticket, result);
                 self.resume_descriptions(cx);
             }
             other => panic!("a completion that nobody waits for: {other:?}"),
@@ -315,10 +330,15 @@ impl GroupMember {
         self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono);
         self.reachability.on_tick(cx, &self.state);
         self.divergence.on_tick(cx, &self.state, self.manager.voters());
-        self.leader_contact_at = self.leader_contact_at.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono));
+        if cx.view.has_leader || self.leader_contact_at.is_none() {
+            self.leader_contact_at = Some(cx.now.mono);
+        }
         self.update_own_health(cx, last_heard);
-        self.log_exhausted_since =
-            self.manager.is_log_exhausted().then(|| self.log_exhausted_since.unwrap_or(cx.now.mono));
+        if self.manager.is_log_exhausted() {
+            self.log_exhausted_since.get_or_insert(cx.now.mono);
+        } else {
+            self.log_exhausted_since = None;
+        }
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
@@ -327,14 +347,14 @@ impl GroupMember {
         self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);
         self.claims.on_tick(cx, &self.state);
         self.queries.on_tick(cx, &self.state);
-        self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, last_heard);
-        self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.proposer.idle_workers());
+        self.duties.on_tick(cx, &self.state, &mut self.manager, &self.gate, last_heard);
+        self.queries.idle_workers =
+            if self.manager.is_serving() { Some(self.duties.proposer.idle_workers()) } else { None };
     }
 
     /// Whether this node has caught up, and how often it was down.
     fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
-        let is_leaderless =
-            self.leader_contact_at.is_some_and(|leader_contact_at| cx.now.mono >= leader_contact_at + ISOLATED_AFTER);
+        let is_leaderless = self.has_lost_leader(cx.now);
         self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
         match self.state.ring().member(cx.me.node) {
             Some(member) if !member.up => self.lag_reporter.flaps.on_down(
@@ -345,6 +365,11 @@ impl GroupMember {
             Some(_) if self.catch_up.is_done(self.state.applied()) => self.lag_reporter.flaps.on_serving(),
             Some(_) | None => {}
         }
+    }
+
+    /// Whether this node has had no contact with a leader for `ISOLATED_AFTER`.
+    fn has_lost_leader(&self, now: Now) -> bool {
+        self.leader_contact_at.is_some_and(|contact_at| now.mono >= contact_at + ISOLATED_AFTER)
     }
 
     /// A node cannot be reached.
@@ -359,7 +384,9 @@ impl GroupMember {
         if let LeaderRequest::Batch { runs } = &mut request.body {
             // A node of another history may free the bytes. Its own `Stored` would not count either.
             for node in self.divergence.diverged_peers() {
-                runs.iter_mut().for_each(|run| run.forget_holders_on(node));
+                for run in &mut *runs {
+                    run.forget_holders_on(node);
+                }
             }
         }
         if let LeaderRequest::MarkUp { node, .. } = request.body
@@ -368,9 +395,11 @@ impl GroupMember {
             self.reachability.suspect(node);
         }
         // Before it is passed on: an older node could not read it, or would drop a part of it.
-        let refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
-        let of_copy = || self.restore_detector.refusal_of(&request.body).filter(|_| request.origin.node == cx.me.node);
-        if let Some((refusal, text)) = refusal.or_else(of_copy) {
+        let mut refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
+        if refusal.is_none() && request.origin.node == cx.me.node {
+            refusal = self.restore_detector.refusal_of(&request.body);
+        }
+        if let Some((refusal, text)) = refusal {
             return refuse_all(cx.out, &request, refusal, &text);
         }
         let mut sink = Admitter { proposer: &mut self.duties.proposer, state: &self.state, now: cx.now, out: cx.out };
@@ -384,13 +413,16 @@ impl GroupMember {
         let mut audience = Audience::default();
         loop {
             if may_propose(&self.state, &self.manager) {
-                let (term, directory) = (self.manager.status().term, self.restore_detector.directory());
+                let term = self.manager.status().term;
+                let directory = self.restore_detector.directory();
                 self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
             } else if self.manager.is_serving() {
                 self.duties.open_log(&self.state, &self.membership, config, cx.now);
             }
             self.propose(cx);
-            let (proposer, state, mut answers) = (&mut self.duties.proposer, &self.state, Vec::new());
+            let proposer = &mut self.duties.proposer;
+            let state = &self.state;
+            let mut answers = Vec::new();
             let mut sink = Admitter { proposer, state, now: cx.now, out: &mut answers };
             self.manager.turn(cx.now, &mut sink, cx.out);
             cx.out.append(&mut answers);
@@ -422,14 +454,19 @@ impl GroupMember {
         let mut members = BTreeMap::new();
         let mut note = |node, client: &str, peer: &str| {
             if !peer.is_empty() {
-                let (client_address, peer_address) = (client.to_owned(), peer.to_owned());
+                let client_address = client.to_owned();
+                let peer_address = peer.to_owned();
                 members.insert(node, InitialMember { node, client_address, peer_address });
             }
         };
-        self.state.ring().members().iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+        for member in self.state.ring().members() {
+            note(member.node, &member.client_address, &member.peer_address);
+        }
         for record in self.manager.unapplied_entries().iter().filter_map(|(_, data)| decode_record(data).ok()) {
             if let RecordBody::Genesis { members, .. } = &record.body {
-                members.iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+                for member in members {
+                    note(member.node, &member.client_address, &member.peer_address);
+                }
             } else if let RecordBody::RingChange { node, client_address, peer_address, .. } = &record.body {
                 note(*node, client_address, peer_address);
             }
@@ -439,7 +476,8 @@ impl GroupMember {
 
     /// The records that give `node` an image and have a timeline, applied or not.
     pub fn held_images(&self, node: NodeId) -> Vec<TimelinePosition> {
-        let (images, timelines) = (self.state.images(), self.state.timelines());
+        let images = self.state.images();
+        let timelines = self.state.timelines();
         let is_held = |holders: &[Holder]| holders.iter().any(|holder| holder.address.node == node);
         let applied = images.owners().filter(|(index, _)| images.holders_of(*index).is_some_and(is_held));
         let mut held: Vec<TimelinePosition> =
@@ -461,11 +499,11 @@ impl GroupMember {
     pub fn expected_objects(&self, node: NodeId) -> Vec<(CoreId, ObjectId)> {
         let mut state = self.state.clone();
         // An entry that this program cannot read ends the node, too.
-        _ = self
-            .manager
-            .unapplied_entries()
-            .iter()
-            .try_for_each(|(index, data)| apply(&mut state, *index, data).map(drop));
+        for (index, data) in self.manager.unapplied_entries() {
+            if apply(&mut state, index, &data).is_err() {
+                break;
+            }
+        }
         let images = state.images();
         let is_own =
             |holder: &&Holder| holder.address.node == node && holder.incarnation == self.membership.incarnation;
@@ -534,9 +572,16 @@ impl GroupMember {
         self.duties.proposer.acceptances.flush(cx.out);
         self.claims.flush(cx, &self.state);
         let fresh = self.queries.announce_accepted(cx, &self.state);
-        fresh.iter().flat_map(|&inbox| self.queries.listeners.nodes_for(inbox)).for_each(|node| audience.add(node));
-        let receivers = fresh.into_iter().filter_map(|inbox| self.state.inboxes().name_of(inbox));
-        receivers.filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
+        for inbox in fresh {
+            for node in self.queries.listeners.nodes_for(inbox) {
+                audience.add(node);
+            }
+            if let Some(name) = self.state.inboxes().name_of(inbox)
+                && let Some(home) = self.state.ring().home(name)
+            {
+                audience.add(home.node);
+            }
+        }
     }
 
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes and
@@ -561,7 +606,7 @@ impl GroupMember {
     /// The record at `index` was applied.
     fn on_record(&mut self, cx: &mut Context<'_>, index: LogIndex, record: &RecordBody, outcome: &ApplyOutcome) {
         self.duties.on_record(cx, &self.state, record, outcome);
-        self.claims.on_record(&self.state, index, (record, outcome));
+        self.claims.on_record(&self.state, index, record, outcome);
         self.queries.on_applied(cx, &self.state, outcome);
         if outcome.accepted().is_some() {
             self.last_accepted_at = Some(cx.now.mono);
@@ -627,14 +672,22 @@ impl GroupMember {
             return;
         }
         // Any node passes the request on. Those that voted last are asked, and one other after the other.
-        let (origin, request, hops) = (cx.me, cx.requests.next_id(), REQUEST_HOPS);
+        let origin = cx.me;
+        let request = cx.requests.next_id();
         let members = self.state.ring().members();
         let other = members[(cx.now.mono.as_micros() / micros(BOOTSTRAP_RETRY)) as usize % members.len()].node;
         let asked: BTreeSet<NodeId> = self.manager.voters().iter().copied().chain([other]).collect();
         for node in asked.into_iter().filter(|node| *node != origin.node) {
             cx.send(
                 group_address(node),
-                PeerMessage::Request { origin, request, hops, is_repeat: false, body: body.clone(), by: None },
+                PeerMessage::Request {
+                    origin,
+                    request,
+                    hops: REQUEST_HOPS,
+                    is_repeat: false,
+                    body: body.clone(),
+                    by: None,
+                },
             );
         }
     }
@@ -683,20 +736,24 @@ impl GroupMember {
     }
 
     fn end_if_outdated(&self, cx: &mut Context<'_>) {
-        if let Some(text) = self.why_outdated().filter(|_| !self.is_removed) {
+        if !self.is_removed
+            && let Some(text) = self.why_outdated()
+        {
             cx.out.push(Effect::Fatal { text });
         }
     }
 
     /// Why this node must stop, if it cannot apply what follows. Its floor prevents that, unless the directory is from a backup.
     fn why_outdated(&self) -> Option<String> {
-        let (own, enabled) = (self.gate.runs(), self.state.enabled());
-        (own < enabled).then(|| text_of_outdated(own, enabled))
+        let own = self.gate.runs();
+        let enabled = self.state.enabled();
+        if own < enabled { Some(text_of_outdated(own, enabled)) } else { None }
     }
 
     /// Why this node must stop, if another directory has replaced its own.
     fn why_replaced(&self, node: NodeId) -> Option<String> {
-        let (known, own) = (self.state.members().incarnation_of(node), self.membership.incarnation);
+        let known = self.state.members().incarnation_of(node);
+        let own = self.membership.incarnation;
         if let Some(member) = self.state.ring().member(node)
             && member.incarnation == own
             && member.cores > self.claims.cores()
@@ -707,7 +764,7 @@ impl GroupMember {
                 member.cores
             ));
         }
-        (known > own).then(|| text_of_replaced(node, known, own))
+        if known > own { Some(text_of_replaced(node, known, own)) } else { None }
     }
 
     /// The new view, if it differs from the one that the cores `know`.
@@ -724,10 +781,7 @@ impl GroupMember {
         let is_heard = raft_status.leader.is_some() && cx.now.mono < until;
         let has_leader = raft_status.role == RaftRole::Leader || is_heard;
         let unreached = self.reachability.unreached();
-        let is_leaderless = !has_leader
-            && self
-                .leader_contact_at
-                .is_some_and(|leader_contact_at| cx.now.mono >= leader_contact_at + ISOLATED_AFTER);
+        let is_leaderless = !has_leader && self.has_lost_leader(cx.now);
         // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that
         // often lasts only until a snapshot has freed a segment.
         let is_left_behind = raft_status.role != RaftRole::Leader
@@ -750,7 +804,10 @@ impl GroupMember {
             && Arc::ptr_eq(&known.pools, self.state.inboxes().pools())
             && Arc::ptr_eq(&known.sealed, self.state.inboxes().sealed())
             && Arc::ptr_eq(&known.revoking, self.pending_revocations.keys());
-        (!is_known).then(|| View {
+        if is_known {
+            return None;
+        }
+        Some(View {
             cluster: self.state.cluster().id(),
             incarnation: self.membership.incarnation,
             ring: self.state.ring().clone(),
@@ -798,7 +855,8 @@ impl GroupMember {
 
     /// The status, for clients that ask.
     pub fn status(&self, now: Now) -> NodeStatus {
-        let (raft_status, log) = (self.manager.status(), self.manager.log().stats());
+        let raft_status = self.manager.status();
+        let log = self.manager.log().stats();
         let (clients, sessions, undelivered) = self.state.counts();
         NodeStatus {
             incarnation: self.membership.incarnation,
@@ -845,8 +903,11 @@ fn voters(membership: &Membership, state: &State) -> Vec<NodeId> {
 
 /// The members that follow the log without a vote.
 fn observers(membership: &Membership, state: &State) -> Vec<NodeId> {
-    let founders = membership.members.iter().map(|member| member.node).filter(|_| state.ring().members().is_empty());
-    let members = state.ring().members().iter().map(|member| member.node);
+    let mut members: Vec<NodeId> = state.ring().members().iter().map(|member| member.node).collect();
+    if members.is_empty() {
+        members.extend(membership.members.iter().map(|founder| founder.node));
+    }
     let voters = voters(membership, state);
-    founders.chain(members).filter(|node| !voters.contains(node)).collect()
+    members.retain(|node| !voters.contains(node));
+    members
 }

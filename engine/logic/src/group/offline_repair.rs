@@ -66,7 +66,8 @@ impl OfflineRepair {
 
     fn with_group(&mut self, out: &mut Vec<Effect>, act: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let view = Arc::<View>::default();
-        let (mut requests, mut tickets) = (LeaderRequests::new(1), Tickets::default());
+        let mut requests = LeaderRequests::new(1);
+        let mut tickets = Tickets::default();
         let mut cx = Context {
             now: Now::default(),
             me: self.me,

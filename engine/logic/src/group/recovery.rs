@@ -55,7 +55,8 @@ impl RecoveredMember {
         };
         let log = replay(input, &mut state);
         // Healing would cut off the log that continues the snapshot.
-        if let Some(doubt) = doubt.filter(|_| !log.as_ref().is_ok_and(|log| log.loss() == LogLoss::Nothing)) {
+        let is_intact = log.as_ref().is_ok_and(|log| log.loss() == LogLoss::Nothing);
+        if !is_intact && let Some(doubt) = doubt {
             return Err(ShardStartError::new(format!("a snapshot is needed, and {doubt}")));
         }
         let log = log?;
@@ -65,7 +66,7 @@ impl RecoveredMember {
             tracing::warn!("the log is not complete; fetching its entries from peers, cannot vote yet");
         }
         vote.log_loss = vote.log_loss.max(log.loss());
-        let snapshots = SnapshotManager::new(config, membership.cluster, (kept, damaged), (start.pages, catalog));
+        let snapshots = SnapshotManager::new(config, membership.cluster, kept, damaged, start.pages, catalog);
         Ok(RecoveredMember { vote, log, state, snapshots })
     }
 }
@@ -76,7 +77,8 @@ fn read_vote(
     membership: &Membership,
     start: &GroupOnDisk<'_>,
 ) -> Result<Vote, ShardStartError> {
-    let (node, cluster) = (identity.node, membership.cluster);
+    let node = identity.node;
+    let cluster = membership.cluster;
     let vote = match &start.vote {
         Some([one, other]) => Vote::choose([one, other]).map_err(ShardStartError::amnesia)?,
         None => None,
@@ -98,10 +100,11 @@ fn read_vote(
 
 /// Recovers the log, and applies the entries that it knows to be committed to the state of the last snapshot.
 fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<LogStore, ShardStartError> {
-    let (mut bad, mut again) = (None, Vec::new());
+    let mut first_error = None;
+    let mut again = Vec::new();
     let log = LogStore::recover(input, |index, _term, payload| {
         if let Err(error) = apply(state, index, payload) {
-            bad.get_or_insert(error);
+            first_error.get_or_insert(error);
         }
         if Mutant::ApplyTwice.is_planted() {
             again.push((index, payload.to_vec()));
@@ -111,7 +114,7 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<LogStore, ShardS
         RecoverError::VoteLost { .. } => ShardStartError::amnesia(error),
         _ => ShardStartError::new(error),
     })?;
-    if let Some(error) = bad {
+    if let Some(error) = first_error {
         return Err(error);
     }
     for (index, payload) in again {
@@ -199,8 +202,7 @@ impl FoundSnapshots {
                 }
                 Ok((id, _)) => {
                     found.damaged.push(index);
-                    let (index, found) = (index.0, id.index.0);
-                    tracing::warn!(index, found, "ignoring a snapshot with a wrong file name");
+                    tracing::warn!(index = index.0, found = id.index.0, "ignoring a snapshot with a wrong file name");
                 }
                 Err(error) => {
                     found.damaged.push(index);

@@ -112,7 +112,8 @@ mod tests {
 
     fn message(kind: MessageType, to: u64, commit: u64, entries: u64) -> RaftMessage {
         let entries = (1..=entries).map(|index| RaftEntry { index: LogIndex(index), term: Term(1), data: vec![1] });
-        let (kind, to) = (convert::number_of(kind), NodeId(to));
+        let kind = convert::number_of(kind);
+        let to = NodeId(to);
         RaftMessage { kind, to, commit: LogIndex(commit), entries: entries.collect(), ..RaftMessage::default() }
     }
 
@@ -153,7 +154,8 @@ mod tests {
     fn follower_answers_everything_but_a_notice() {
         let mut notices = CommitNotices::default();
         let mut is_sent = |term, index, commit, reject| {
-            let (term, index) = (Term(term), LogIndex(index));
+            let term = Term(term);
+            let index = LogIndex(index);
             let answer = RaftMessage { term, index, reject, ..message(MessageType::MsgAppendResponse, 1, commit, 0) };
             !notices.without_echoes(vec![answer]).is_empty()
         };

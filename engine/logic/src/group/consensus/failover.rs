@@ -36,7 +36,9 @@ impl FastFailover {
         }
         // A follower that knows a leader refuses its vote to all others.
         raft.become_follower(raft.term, INVALID_ID);
-        (self.dead, self.ticks_left, self.wait_ticks) = (node, SUCCESSION_TICKS, 0);
+        self.dead = node;
+        self.ticks_left = SUCCESSION_TICKS;
+        self.wait_ticks = 0;
         true
     }
 
@@ -75,7 +77,8 @@ impl FastFailover {
             return;
         }
         let turn = (SUCCESSION_TICKS - self.ticks_left) as usize;
-        (self.ticks_left, self.wait_ticks) = (self.ticks_left - 1, slack_ticks / 2);
+        self.ticks_left -= 1;
+        self.wait_ticks = slack_ticks / 2;
         if raft.promotable() && successors.cycle().nth(turn) == Some(&NodeId(raft.id)) {
             // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
             let _ = raw.campaign();

@@ -84,7 +84,9 @@ impl Children {
 
     /// A tick has passed. Nodes that do not ask any more are forgotten.
     pub fn on_tick(&mut self) {
-        self.known.values_mut().for_each(|child| child.ticks += 1);
+        for child in self.known.values_mut() {
+            child.ticks += 1;
+        }
         self.known.retain(|_, child| child.ticks < CHILD_SILENT_TICKS);
     }
 }
@@ -111,7 +113,9 @@ impl Upstream {
     pub fn on_beat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
         self.is_stuck = own.0 < self.leader_commit && own.0 == self.own_commit;
         let from_scratch = self.is_stuck || self.parent != Some(parent);
-        (self.parent, self.leader_commit, self.own_commit) = (Some(parent), leader_commit.0, own.0);
+        self.parent = Some(parent);
+        self.leader_commit = leader_commit.0;
+        self.own_commit = own.0;
         self.beats_since_request += 1;
         self.ask_if(from_scratch || self.beats_since_request >= FOLLOW_HEARTBEATS, from_scratch)
     }
@@ -126,10 +130,12 @@ impl Upstream {
     }
 
     fn ask_if(&mut self, is_due: bool, from_scratch: bool) -> Option<bool> {
-        is_due.then(|| {
-            (self.beats_since_request, self.bytes) = (0, 0);
-            from_scratch
-        })
+        if !is_due {
+            return None;
+        }
+        self.beats_since_request = 0;
+        self.bytes = 0;
+        Some(from_scratch)
     }
 }
 
@@ -147,7 +153,11 @@ pub(super) fn bytes_of(record: &[u8]) -> usize {
 /// that something is missing.
 pub(super) fn new_entries(raft: &Raft<LogStore>, mut entries: Vec<RaftEntry>) -> Option<Vec<RaftEntry>> {
     entries.retain(|entry| entry.index.0 > raft.raft_log.committed);
-    (entries.first()?.index.0 == raft.raft_log.committed + 1 && raft.state != StateRole::Leader).then_some(entries)
+    let continues = entries.first()?.index.0 == raft.raft_log.committed + 1;
+    if !continues || raft.state == StateRole::Leader {
+        return None;
+    }
+    Some(entries)
 }
 
 /// Checks the entries from `new_entries`, and appends them as committed.
@@ -171,20 +181,20 @@ pub(super) fn append(raft: &mut Raft<LogStore>, entries: Vec<RaftEntry>) -> Resu
 mod tests {
     use super::*;
 
-    fn beat(following: &mut Upstream, parent: u64, leader_commit: u64, own: u64) -> Option<bool> {
-        following.on_beat(NodeId(parent), LogIndex(leader_commit), LogIndex(own))
+    fn beat(upstream: &mut Upstream, parent: u64, leader_commit: u64, own: u64) -> Option<bool> {
+        upstream.on_beat(NodeId(parent), LogIndex(leader_commit), LogIndex(own))
     }
 
     #[test]
     fn observer_asks_anew_when_its_parent_changes_or_entries_do_not_come() {
-        let mut following = Upstream::default();
-        assert_eq!(beat(&mut following, 2, 9, 0), Some(true), "the first parent");
-        assert_eq!(beat(&mut following, 2, 9, 4), None, "they are coming");
-        assert_eq!(beat(&mut following, 2, 9, 4), Some(true), "nothing came since");
-        assert_eq!(beat(&mut following, 2, 12, 9), None);
-        assert_eq!(beat(&mut following, 2, 12, 12), None);
-        assert_eq!(beat(&mut following, 3, 12, 12), Some(true), "another parent");
-        let later: Vec<_> = (0..FOLLOW_HEARTBEATS).filter_map(|_| beat(&mut following, 3, 12, 12)).collect();
+        let mut upstream = Upstream::default();
+        assert_eq!(beat(&mut upstream, 2, 9, 0), Some(true), "the first parent");
+        assert_eq!(beat(&mut upstream, 2, 9, 4), None, "they are coming");
+        assert_eq!(beat(&mut upstream, 2, 9, 4), Some(true), "nothing came since");
+        assert_eq!(beat(&mut upstream, 2, 12, 9), None);
+        assert_eq!(beat(&mut upstream, 2, 12, 12), None);
+        assert_eq!(beat(&mut upstream, 3, 12, 12), Some(true), "another parent");
+        let later: Vec<_> = (0..FOLLOW_HEARTBEATS).filter_map(|_| beat(&mut upstream, 3, 12, 12)).collect();
         assert_eq!(later, [false], "now and then, so that the parent knows that it is there");
     }
 
@@ -197,16 +207,18 @@ mod tests {
         assert_eq!(children.known[&NodeId(4)].next, 20, "what follows entry 12 is on its way");
         children.on_follow(NodeId(4), LogIndex(12), true);
         assert_eq!(children.known[&NodeId(4)].next, 13);
-        (0..CHILD_SILENT_TICKS).for_each(|_| children.on_tick());
+        for _ in 0..CHILD_SILENT_TICKS {
+            children.on_tick();
+        }
         assert!(children.known.is_empty());
     }
 
     #[test]
     fn observer_asks_for_more_before_its_parent_has_to_stop() {
-        let mut following = Upstream::default();
-        beat(&mut following, 2, 9, 0);
-        assert_eq!(following.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), None);
-        assert_eq!(following.on_passed(NodeId(3), FANOUT_BYTES_MAX), None, "a former parent");
-        assert_eq!(following.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), Some(false));
+        let mut upstream = Upstream::default();
+        beat(&mut upstream, 2, 9, 0);
+        assert_eq!(upstream.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), None);
+        assert_eq!(upstream.on_passed(NodeId(3), FANOUT_BYTES_MAX), None, "a former parent");
+        assert_eq!(upstream.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), Some(false));
     }
 }

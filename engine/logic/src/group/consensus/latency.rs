@@ -66,7 +66,8 @@ impl LatencySlack {
 
     /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack` longer.
     pub fn skips_tick(&mut self, ticks: usize, slack: u8) -> bool {
-        let (slack, all) = (usize::from(slack), ticks + usize::from(slack));
+        let slack = usize::from(slack);
+        let all = ticks + slack;
         let sum = self.skipped % all + slack;
         self.skipped = sum % all;
         sum >= all
@@ -82,8 +83,10 @@ mod tests {
 
     /// The slack that a follower is told after heartbeats with these round trips.
     fn slack_after(round_trips_ms: &[u64]) -> u8 {
-        let (mut leader, mut follower) = (LatencySlack::default(), LatencySlack::default());
-        let (voters, mut now) = (BTreeSet::from([NodeId(1), FOLLOWER]), Now::default());
+        let mut leader = LatencySlack::default();
+        let mut follower = LatencySlack::default();
+        let voters = BTreeSet::from([NodeId(1), FOLLOWER]);
+        let mut now = Now::default();
         for ms in round_trips_ms.iter().chain([&0]) {
             let kind = number_of(MessageType::MsgHeartbeat);
             let mut beat = [RaftMessage { kind, to: FOLLOWER, ..RaftMessage::default() }];

@@ -48,7 +48,8 @@ impl LeaderTransfer {
     pub fn on_segment(&mut self, is_created: bool) {
         self.is_refused = !is_created;
         if is_created {
-            (self.unfit_ticks, self.is_starved) = (0, false);
+            self.unfit_ticks = 0;
+            self.is_starved = false;
         }
     }
 
@@ -110,13 +111,20 @@ impl LeaderTransfer {
         self.wait_ticks = self.wait_ticks.saturating_sub(1);
         self.unfit_ticks = if is_serving && self.lacks_space(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
         if raft.state != StateRole::Leader {
-            (self.attempts, self.slow_wait_ticks) = (0, 0);
+            self.attempts = 0;
+            self.slow_wait_ticks = 0;
         }
         self.slow_wait_ticks = self.slow_wait_ticks.saturating_sub(1);
         let is_slow = slow.contains(&NodeId(raft.id)) && !Mutant::SlowLeaderStays.is_planted();
         let unfit = self.why_unfit(log);
-        let reason = unfit.or((is_slow && self.slow_wait_ticks == 0).then_some("it is slow"));
-        let reason = reason.filter(|_| is_serving && self.wait_ticks == 0)?;
+        let reason = match unfit {
+            Some(reason) => reason,
+            None if is_slow && self.slow_wait_ticks == 0 => "it is slow",
+            None => return None,
+        };
+        if !is_serving || self.wait_ticks > 0 {
+            return None;
+        }
         // A leader that is only slow, or gives up its vote, still casts it in the election.
         let votes = !self.is_shutting_down && !self.lacks_space(log);
         if log.corruption().is_none() && !can_elect_another(raft, votes) {
@@ -137,7 +145,8 @@ impl LeaderTransfer {
     fn on_attempt(&mut self, raft: &Raft<LogStore>, transferee: u64, reason: &str) {
         // If nobody takes over, a slow leader serves better than one that keeps trying.
         self.slow_wait_ticks = LEADER_TRANSFER_RETRY_TICKS << self.attempts.min(DOUBLINGS_MAX);
-        (self.wait_ticks, self.attempts) = (LEADER_TRANSFER_RETRY_TICKS, self.attempts + 1);
+        self.wait_ticks = LEADER_TRANSFER_RETRY_TICKS;
+        self.attempts += 1;
         tracing::info!(node = %NodeId(raft.id), heir = transferee, reason, "handing leadership over");
     }
 }

@@ -101,7 +101,8 @@ impl LogRepair {
 
     /// Whether the healing is over: the log has everything again, and the vote file says so.
     pub fn try_finish(&self, raft: &Raft<LogStore>, is_serving: bool, durability: &mut Durability) -> bool {
-        let (log, leader) = (&raft.raft_log, report::leader_of(raft));
+        let log = &raft.raft_log;
+        let leader = report::leader_of(raft);
         let is_early = Mutant::HealTooEarly.is_planted() && leader.is_some();
         if self.is_complete(Term(raft.term), leader, LogIndex(log.committed.min(log.persisted)))
             || is_serving
@@ -120,7 +121,7 @@ impl LogRepair {
     fn on_tick(&mut self) -> Option<u64> {
         let is_due = self.ticks.is_multiple_of(QUERY_TICKS);
         self.ticks = self.ticks.wrapping_add(1);
-        is_due.then_some(self.nonce)
+        if is_due { Some(self.nonce) } else { None }
     }
 
     /// What the node waits for, as text for the operator, if it is time for a report. `committed`: the last entry
@@ -179,7 +180,8 @@ impl LogRepair {
         match convert::kind_of(message.kind) {
             Some(MessageType::MsgRequestVote | MessageType::MsgRequestPreVote) => {
                 // raft would use these to commit entries that are missing here.
-                (message.commit, message.commit_term) = (LogIndex(0), Term(0));
+                message.commit = LogIndex(0);
+                message.commit_term = Term(0);
                 self.may_elect((message.log_term, message.index), own, voters) || Mutant::VoteWhileHealing.is_planted()
             }
             Some(MessageType::MsgTimeoutNow) => self.may_elect(own, own, voters),
@@ -215,9 +217,12 @@ pub(super) fn reply_to_query(
     nonce: u64,
     last: LogIndex,
 ) -> PeerMessage {
-    let (node, first, is_leader) = (NodeId(raft.id), raft.raft_log.first_index(), raft.state == StateRole::Leader);
+    let node = NodeId(raft.id);
+    let first = raft.raft_log.first_index();
+    let is_leader = raft.state == StateRole::Leader;
     let (last_term, own_last) = log_end(raft);
-    if let Some(progress) = raft.mut_prs().get_mut(from.0).filter(|_| is_leader)
+    if is_leader
+        && let Some(progress) = raft.mut_prs().get_mut(from.0)
         && (progress.matched > last.0 || progress.next_idx < first)
     {
         let matched = progress.matched;

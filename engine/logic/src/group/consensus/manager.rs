@@ -504,7 +504,9 @@ impl RaftManager {
 impl RaftManager {
     /// A tick has passed. If this node heals, it asks the others from time to time how far their logs go.
     pub fn tick_log_repair(&mut self, effects: &mut Vec<Effect>) {
-        if let Some(repair) = self.log_repair.as_mut().filter(|_| !self.raw.store().needs_fixup()) {
+        if !self.log().needs_fixup()
+            && let Some(repair) = &mut self.log_repair
+        {
             repair.query_peers(&self.raw.raft, self.voters.current(), effects);
         }
     }
@@ -518,8 +520,10 @@ impl RaftManager {
 
     /// A member whose log ends at `last` asks how far this log goes. Returns the answer.
     pub fn on_repair_query(&mut self, from: NodeId, nonce: u64, last: LogIndex) -> Option<PeerMessage> {
-        (!self.log().needs_fixup())
-            .then(|| log_repair::reply_to_query(&mut self.raw.raft, self.voters.current(), from, nonce, last))
+        if self.log().needs_fixup() {
+            return None;
+        }
+        Some(log_repair::reply_to_query(&mut self.raw.raft, self.voters.current(), from, nonce, last))
     }
 
     /// A voter answered `tick_log_repair`.
@@ -540,7 +544,10 @@ impl RaftManager {
     /// Index and term of an applied entry.
     pub fn snapshot_id_at(&self, index: LogIndex) -> Option<SnapshotId> {
         let term = self.raw.raft.raft_log.term(index.0).ok().filter(|term| *term > 0)?;
-        (index <= self.applied()).then_some(SnapshotId { index, term: Term(term) })
+        if index > self.applied() {
+            return None;
+        }
+        Some(SnapshotId { index, term: Term(term) })
     }
 
     /// Whether a snapshot is newer than everything that is committed here, as far as this node knows.
@@ -638,7 +645,8 @@ impl RaftManager {
     /// As leader: whether a node has nearly everything that this one has, so that it can vote at once.
     pub fn is_in_step(&self, node: NodeId) -> bool {
         let has = match self.raw.raft.prs().get(node.0) {
-            Some(progress) => (progress.state == ProgressState::Replicate).then_some(progress.matched),
+            Some(progress) if progress.state == ProgressState::Replicate => Some(progress.matched),
+            Some(_) => None,
             None => self.observers.committed(node),
         };
         has.is_some_and(|has| has + RETURN_LAG_MAX >= self.raw.raft.raft_log.last_index())
@@ -695,11 +703,9 @@ impl RaftManager {
         self.on_message(now, from, connection, heartbeat);
         if self.raw.raft.term == term.0 && self.leader() == Some(from) && parent != self.config.node {
             let own = LogIndex(self.raw.raft.raft_log.committed);
-            effects.extend(
-                self.upstream
-                    .on_beat(parent, committed, own)
-                    .map(|from_scratch| fan_out::follow_request(parent, own, from_scratch)),
-            );
+            if let Some(from_scratch) = self.upstream.on_beat(parent, committed, own) {
+                effects.push(fan_out::follow_request(parent, own, from_scratch));
+            }
         }
     }
 
@@ -710,7 +716,7 @@ impl RaftManager {
 
     /// The parent, if entries that the leader named have not come from it.
     pub fn late_parent(&self) -> Option<NodeId> {
-        self.parent().filter(|_| self.upstream.is_stuck)
+        if self.upstream.is_stuck { self.parent() } else { None }
     }
 
     /// A node asks for the log.
@@ -722,8 +728,11 @@ impl RaftManager {
 
     /// A parent passes committed entries on.
     pub fn on_passed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
+        if !self.is_participating() {
+            return;
+        }
         let bytes = entries.iter().map(|entry| fan_out::bytes_of(&entry.data)).sum();
-        let Some(entries) = fan_out::new_entries(&self.raw.raft, entries).filter(|_| self.is_participating()) else {
+        let Some(entries) = fan_out::new_entries(&self.raw.raft, entries) else {
             return;
         };
         let changes_voters = entries.iter().any(|entry| voters_in(&entry.data).is_some());
@@ -736,9 +745,9 @@ impl RaftManager {
         }
         self.sync_role();
         let own = LogIndex(self.raw.raft.raft_log.committed);
-        effects.extend(
-            self.upstream.on_passed(from, bytes).map(|from_scratch| fan_out::follow_request(from, own, from_scratch)),
-        );
+        if let Some(from_scratch) = self.upstream.on_passed(from, bytes) {
+            effects.push(fan_out::follow_request(from, own, from_scratch));
+        }
     }
 }
 
@@ -807,7 +816,8 @@ impl RaftManager {
     /// The records after the last applied one, including those that raft has only in memory.
     pub fn unapplied_entries(&self) -> Vec<(LogIndex, Vec<u8>)> {
         let log = &self.raw.raft.raft_log;
-        let (low, high) = (log.applied + 1, log.last_index() + 1);
+        let low = log.applied + 1;
+        let high = log.last_index() + 1;
         self.unapplied_range(low, high).into_iter().map(|entry| (LogIndex(entry.index), entry.data.to_vec())).collect()
     }
 

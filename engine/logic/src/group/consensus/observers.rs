@@ -97,7 +97,9 @@ impl Observers {
             }
             return;
         }
-        self.others.values_mut().for_each(|progress| progress.silent_ticks += 1);
+        for progress in self.others.values_mut() {
+            progress.silent_ticks += 1;
+        }
         let is_up = |node: &NodeId| self.others[node].silent_ticks <= OBSERVER_SILENT_TICKS && !slow.contains(node);
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             self.others.keys().filter(|node| !voters.contains(node)).partition(|node| is_up(node));
@@ -111,7 +113,8 @@ impl Observers {
         self.ticks = self.ticks.wrapping_add(1).max(1);
         let pace = if self.parents.len() > 100 { HEARTBEAT_TICKS_LARGE_CLUSTER } else { HEARTBEAT_TICKS_OBSERVER };
         let is_due = |node: NodeId| is_first || (node.0 + u64::from(self.ticks)).is_multiple_of(pace);
-        let (term, committed) = (Term(raft.term), LogIndex(raft.raft_log.committed));
+        let term = Term(raft.term);
+        let committed = LogIndex(raft.raft_log.committed);
         for (&node, &parent) in self.parents.iter().filter(|(node, _)| is_due(**node)) {
             effects.push(outgoing::to_group(node, PeerMessage::Heartbeat { term, committed, parent }));
         }

@@ -52,7 +52,8 @@ fn split_append(mut message: RaftMessage, entries_max: usize, parts: &mut Vec<Ra
         let begin = (message.entries.len() - 1) / entries_max * entries_max;
         let entries = message.entries.split_off(begin);
         let before = message.entries.last().expect("begin is at least entries_max");
-        let (index, log_term) = (before.index, before.term);
+        let index = before.index;
+        let log_term = before.term;
         parts.push(RaftMessage { index, log_term, entries, context: message.context.clone(), ..message });
     }
     parts.push(message);

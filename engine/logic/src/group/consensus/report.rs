@@ -25,7 +25,10 @@ pub fn kind_of(role: StateRole) -> RaftRole {
 
 /// The leader that raft knows.
 pub fn leader_of(raft: &Raft<impl Storage>) -> Option<NodeId> {
-    (raft.leader_id != 0).then_some(NodeId(raft.leader_id))
+    match raft.leader_id {
+        0 => None,
+        id => Some(NodeId(id)),
+    }
 }
 
 struct ToTracing;

@@ -107,7 +107,9 @@ impl ActivityTracker {
             self.end_job(place, if leases.is_dispatched(place) { JobEnd::Expired } else { JobEnd::Untouched });
         }
         self.pools.retain(|inbox, _| state.inboxes().is_pool(*inbox));
-        self.pools.values_mut().for_each(|pool| pool.workers.retain(|_, timer| !timer.is_gone(now)));
+        for pool in self.pools.values_mut() {
+            pool.workers.retain(|_, timer| !timer.is_gone(now));
+        }
         self.named = self.pools.values().map(PoolStats::named).sum();
     }
 

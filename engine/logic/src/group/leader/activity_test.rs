@@ -62,7 +62,8 @@ impl PoolFixture {
 
     fn take_again(&mut self, name: &str, batch: u32, is_ahead: bool) -> LeasedBatch {
         let mut worker = WorkerInfo::new(name, 0);
-        (worker.batch, worker.is_waiting) = (batch, is_ahead);
+        worker.batch = batch;
+        worker.is_waiting = is_ahead;
         self.activity.on_lease_request(self.inbox, Some(&worker));
         self.change(lease(self.lease, 0), Some(worker));
         (self.lease, self.state.leases().held_by(self.inbox, self.lease, batch).map(|out| out.place).collect())
@@ -86,7 +87,9 @@ impl PoolFixture {
     #[track_caller]
     fn check(&self, expected: &[&str]) {
         let found = Vec::from_iter(self.pool().workers.iter().map(|worker| {
-            let (name, state, ms) = (&worker.name, worker.state(), worker.job_us / 1000);
+            let name = &worker.name;
+            let state = worker.state();
+            let ms = worker.job_us / 1000;
             format!("{name} {state}: {} done, {} failed, {ms} ms", worker.finished, worker.failures)
         }));
         assert_eq!(found, expected);
@@ -106,7 +109,9 @@ fn slowest_worker_comes_first_and_repeated_requests_count_once() {
         site.pass(100);
         site.take_again("quick", 0, false);
         site.pass(100);
-        (0..2).for_each(|_| site.finish(&quick));
+        for _ in 0..2 {
+            site.finish(&quick);
+        }
     }
     site.finish(&slow);
     site.check(&["slow idle: 1 done, 0 failed, 2000 ms", "quick idle: 10 done, 0 failed, 200 ms"]);
@@ -124,7 +129,9 @@ fn wait_behind_prefetched_images_is_no_job_time_however_many_jobs_run_at_once() 
             site.pass(100);
             let ahead = Vec::from_iter((0..jobs).map(|_| site.take("w", 10, true).1));
             site.pass(100);
-            std::mem::replace(&mut running, ahead).iter().for_each(|places| site.finish(places));
+            for places in std::mem::replace(&mut running, ahead).iter() {
+                site.finish(places);
+            }
         }
         site.check(&[&format!("w idle: {} done, 0 failed, 20 ms", jobs * 50)]);
     }
@@ -242,7 +249,9 @@ fn workers_beyond_the_bounds_share_one_row_until_others_are_forgotten() {
     assert_eq!(pool.workers.len(), POOL_WORKERS_MAX + 1);
     assert_eq!((&*pool.workers[0].name, pool.workers[0].job_us), ("", 70_000));
 
-    (100..120).for_each(|other| flood(&mut site, InboxId(other)));
+    for other in 100..120 {
+        flood(&mut site, InboxId(other));
+    }
     let rows: usize = site.activity.pools.values().map(|pool| pool.workers.len()).sum();
     assert_eq!(rows, TIMED_WORKERS_MAX + 21);
     site.pass(60_000);
@@ -257,7 +266,8 @@ fn jobs_beyond_the_bound_are_not_timed_and_all_go_with_their_pool() {
     let (_, places) = site.take("w", 0, false);
     let mut out = site.state.leases().at((site.inbox, places[0])).clone();
     for number in 2..TIMED_JOBS_MAX as u64 + 100 {
-        (out.place, out.lease) = (InboxSeq(number), 5000 + number);
+        out.place = InboxSeq(number);
+        out.lease = 5000 + number;
         site.activity.begin_job(&out, out.lease, true);
     }
     assert_eq!((site.activity.jobs.len(), site.activity.places.len()), (TIMED_JOBS_MAX, TIMED_JOBS_MAX));

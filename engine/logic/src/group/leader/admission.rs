@@ -11,7 +11,8 @@ use proto::cluster_change::{ClusterChange, LeaveMode};
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{
-    CoreAddress, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, SessionId, Term,
+    CoreAddress, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
+    Term,
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
 use proto::intent_batches::IntentRun;
@@ -92,7 +93,28 @@ enum ExclusiveChange {
     Timeline, // a term has only one
 }
 
-/// The `Desk` for one request.
+/// The fields of `LeaderRequest::Withdraw`.
+struct Withdrawal {
+    image: ImageId,
+    low_water: Sequence,
+    fingerprint: Fingerprint,
+    refusal: Refusal,
+    text: String,
+    key: Option<u128>,
+}
+
+/// The fields of `LeaderRequest::MarkUp`.
+struct MarkUpRequest {
+    node: NodeId,
+    incarnation: Incarnation,
+    cores: u16,
+    client_address: String,
+    peer_address: String,
+    applied: LogIndex,
+    is_catching_up: bool,
+}
+
+/// The `RequestSink` of a member: checks requests against the state, and passes their records to the `Proposer`.
 pub(crate) struct Admitter<'a> {
     pub proposer: &'a mut Proposer,
     pub state: &'a State,
@@ -116,10 +138,16 @@ impl RequestSink for Admitter<'_> {
             return self.refuse(request, refusal, &text);
         }
         let asker = (request.origin, request.request);
-        let by = request.by.take().filter(|_| !self.is_done_by_worker(&request.body));
+        let by = match request.by.take() {
+            Some(_) if self.is_done_by_worker(&request.body) => None,
+            by => by,
+        };
         let first = self.proposer.due.len();
         self.dispatch(asker, request.body, request.is_repeat);
-        for (waiter, body) in self.proposer.due[first..].iter_mut().filter(|_| by.is_some()) {
+        if by.is_none() {
+            return;
+        }
+        for (waiter, body) in &mut self.proposer.due[first..] {
             if waiter.origin == Some(asker) || matches!(body, RecordBody::Forward(_)) {
                 waiter.by.clone_from(&by);
             }
@@ -151,8 +179,14 @@ impl Admitter<'_> {
             LeaderRequest::SignIn(sign_in) => propose(RecordBody::SignIn(sign_in)),
             LeaderRequest::EndSession { session, key } => self.end_session(asker, session, key),
             LeaderRequest::Intent(intent) => self.admit_image(asker, intent),
-            LeaderRequest::Batch { runs } => runs.into_iter().for_each(|run| self.admit_run(asker.0, run)),
-            LeaderRequest::Withdraw { .. } => self.withdraw(asker, request),
+            LeaderRequest::Batch { runs } => {
+                for run in runs {
+                    self.admit_run(asker.0, run);
+                }
+            }
+            LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
+                self.withdraw(asker, Withdrawal { image, low_water, fingerprint, refusal, text, key })
+            }
             LeaderRequest::Ack { upto } => self.acknowledge(asker, upto),
             LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) if is_repeat => self.repeat_inbox_change(asker, change, worker),
@@ -165,7 +199,19 @@ impl Admitter<'_> {
                 }
             }
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
-            LeaderRequest::MarkUp { .. } => self.on_return(asker, request),
+            LeaderRequest::MarkUp {
+                node,
+                incarnation,
+                cores,
+                client_address,
+                peer_address,
+                applied,
+                is_catching_up,
+            } => {
+                let request =
+                    MarkUpRequest { node, incarnation, cores, client_address, peer_address, applied, is_catching_up };
+                self.mark_up(asker, request)
+            }
             LeaderRequest::Lost(copies) => self.on_lost(asker, copies),
             LeaderRequest::Copied(copies, as_of) => self.on_copied(asker, copies, as_of),
             LeaderRequest::ReplaceHolder(copies) => {
@@ -184,14 +230,12 @@ impl Admitter<'_> {
         self.proposer.propose(Some(asker), RecordBody::EndSession { session });
     }
 
-    fn withdraw(&mut self, asker: ReplyTo, request: LeaderRequest) {
-        let LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } = request else {
-            unreachable!("the caller has matched it")
-        };
+    fn withdraw(&mut self, asker: ReplyTo, withdrawal: Withdrawal) {
+        let Withdrawal { image, low_water, fingerprint, refusal, text, key } = withdrawal;
         if self.is_unknown_session(image) {
             return self.propose_read_barrier(asker);
         }
-        let (description, receivers) = Default::default();
+
         if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
             return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_FOREIGN_SESSION);
         }
@@ -200,8 +244,8 @@ impl Admitter<'_> {
             image,
             low_water,
             fingerprint,
-            description,
-            receivers,
+            description: Default::default(),
+            receivers: Vec::new(),
             origin: None,
             seals: 0,
             after: None,
@@ -242,12 +286,8 @@ impl Admitter<'_> {
         answer(self.out, asker, LeaderReply::InboxChanged(InboxChanged::default()));
     }
 
-    fn on_return(&mut self, asker: ReplyTo, request: LeaderRequest) {
-        let LeaderRequest::MarkUp { node, incarnation, cores, client_address, peer_address, applied, is_catching_up } =
-            request
-        else {
-            unreachable!("the caller has matched it")
-        };
+    fn mark_up(&mut self, asker: ReplyTo, request: MarkUpRequest) {
+        let MarkUpRequest { node, incarnation, cores, client_address, peer_address, applied, is_catching_up } = request;
         answer(self.out, asker, LeaderReply::Noted);
         let is_caught_up = !is_catching_up && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
         let member = self.state.ring().member(node).filter(|member| member.incarnation == incarnation);
@@ -257,8 +297,15 @@ impl Admitter<'_> {
         let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
         let is_new = member.is_some_and(|member| !is_right(member) && (is_caught_up || has_moved(member)));
         if is_new && self.proposer.may_change_ring(node, self.now) {
-            let (up, rejoin) = (is_caught_up, None);
-            let change = RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
+            let change = RecordBody::RingChange {
+                node,
+                incarnation,
+                cores,
+                up: is_caught_up,
+                client_address,
+                peer_address,
+                rejoin: None,
+            };
             self.proposer.propose(None, change);
         }
     }
@@ -276,7 +323,9 @@ impl Admitter<'_> {
         }
         let mut records = self.proposer.replacements.records_for_copied(copied);
         let Some(last) = records.pop() else { return answer(self.out, asker, LeaderReply::Noted) };
-        records.into_iter().for_each(|record| self.proposer.propose(None, record));
+        for record in records {
+            self.proposer.propose(None, record);
+        }
         self.proposer.propose(Some(asker), last);
     }
 
@@ -292,11 +341,16 @@ impl Admitter<'_> {
 
     /// An ingest wants images accepted that have their copies.
     fn admit_run(&mut self, origin: CoreAddress, run: IntentRun) {
-        let (state, now, last) = (self.state, self.now, run.last());
+        let state = self.state;
+        let now = self.now;
+        let last = run.last();
         self.proposer.defer_acks_until = now.mono + TICK;
         // Routes choose for each image.
-        let inboxes = worst_case_intent(state, &run).and_then(|hardest| {
-            self.judge(&hardest).ok().filter(|addressed| addressed.routed.is_none()).map(|addressed| addressed.inboxes)
+        let inboxes = worst_case_intent(state, &run).and_then(|worst_case| {
+            self.judge(&worst_case)
+                .ok()
+                .filter(|recipients| recipients.routed.is_none())
+                .map(|recipients| recipients.inboxes)
         });
         let low_water = inboxes.as_ref().and_then(|_| self.proposer.undecided.take_turn(state, &run.intent, last));
         let (shared, images) = run.into_images();
@@ -332,21 +386,22 @@ impl Admitter<'_> {
         if let Some(fault) = self.fault_of_input(intent) {
             return Err(fault);
         }
-        let addressed = self.state.resolve_recipients(intent)?;
+        let recipients = self.state.resolve_recipients(intent)?;
         if !self.proposer.undecided.has_intent(intent.image)
-            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono)
+            && let Some(name) = self.proposer.remote_full.find(&recipients.names, self.now.mono)
         {
             return Err((
                 Refusal::NoSpace,
                 format!("too much waits for {name:?} in its cluster: it must receive some"),
             ));
         }
-        Ok(addressed)
+        Ok(recipients)
     }
 
     /// An ingest wants an image accepted.
     fn admit_image(&mut self, asker: ReplyTo, intent: Intent) {
-        let (state, image) = (self.state, intent.image);
+        let state = self.state;
+        let image = intent.image;
         if self.is_unknown_session(image) {
             return self.propose_read_barrier(asker);
         }
@@ -356,8 +411,8 @@ impl Admitter<'_> {
         if let Some(known) = answer_to(state, &intent, None) {
             return answer(self.out, asker, known);
         }
-        let addressed = match self.judge(&intent) {
-            Ok(addressed) => addressed,
+        let recipients = match self.judge(&intent) {
+            Ok(recipients) => recipients,
             Err((refusal, text)) => return self.refuse_image(asker, intent, refusal, text),
         };
         if state.sessions().is_link_session(image.session) != intent.origin.is_some() {
@@ -371,7 +426,7 @@ impl Admitter<'_> {
         {
             return refuse(self.out, asker, Refusal::Busy, "the key of the image before it has expired; try again");
         }
-        let choice = addressed.into_choice();
+        let choice = recipients.into_choice();
         if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono) {
             return refuse(self.out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
@@ -619,8 +674,15 @@ impl Proposer {
         }
         tracing::info!(%node, "a node does not respond: marking it as down");
         let &Member { incarnation, cores, .. } = member;
-        let (up, client_address, peer_address, rejoin) = (false, String::new(), String::new(), None);
-        let change = RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
+        let change = RecordBody::RingChange {
+            node,
+            incarnation,
+            cores,
+            up: false,
+            client_address: String::new(),
+            peer_address: String::new(),
+            rejoin: None,
+        };
         self.propose(None, change);
     }
 
@@ -630,7 +692,9 @@ impl Proposer {
     }
 
     fn propose_deferred_acks(&mut self) {
-        std::mem::take(&mut self.deferred_acks).into_iter().for_each(|(asker, body)| self.propose(Some(asker), body));
+        for (asker, body) in std::mem::take(&mut self.deferred_acks) {
+            self.propose(Some(asker), body);
+        }
     }
 
     /// The records that wait for `turn`.
@@ -660,8 +724,12 @@ impl Proposer {
             _ => (Refusal::Busy, "the leader's disk is full; another node is asked to lead"),
         };
         for (waiter, body) in self.due.extract_if(.., |due| !fits(due)).collect::<Vec<_>>() {
-            waiter.origin.into_iter().for_each(|asker| refuse(out, asker, refusal, text));
-            image_of(&body).into_iter().for_each(|image| self.fail_image(out, image, text));
+            if let Some(asker) = waiter.origin {
+                refuse(out, asker, refusal, text);
+            }
+            if let Some(image) = image_of(&body) {
+                self.fail_image(out, image, text);
+            }
         }
         if self.due.is_empty() {
             return;
@@ -691,20 +759,20 @@ impl Proposer {
                 for asker in waiters.into_iter().filter_map(|waiter| waiter.origin) {
                     refuse(out, asker, refusal, text);
                 }
-                images.into_iter().for_each(|(_, image)| self.fail_image(out, image, text));
+                for (_, image) in images {
+                    self.fail_image(out, image, text);
+                }
             }
         }
     }
 
     /// Who waits for the record at `index`.
     pub fn asker_of(&self, index: LogIndex) -> Option<CoreAddress> {
-        self.pending
-            .iter()
-            .find(|(at, _)| *at >= index)
-            .filter(|(at, _)| *at == index)?
-            .1
-            .origin
-            .map(|(asker, _)| asker)
+        let (at, waiter) = self.pending.iter().find(|(at, _)| *at >= index)?;
+        if *at != index {
+            return None;
+        }
+        waiter.origin.map(|(asker, _)| asker)
     }
 
     /// The entry at `index` was applied: answers whoever asked for it.
@@ -720,7 +788,8 @@ impl Proposer {
         while self.pending.pop_front_if(|(at, _)| *at < index).is_some() {}
         let (_, waiter) = self.pending.pop_front_if(|(at, _)| *at == index)?;
         let asker = waiter.origin?;
-        if let Some(proposed) = waiter.run_image.filter(|_| waiter.term == term || Mutant::AnswerByIndex.is_planted()) {
+        let is_own_entry = waiter.term == term || Mutant::AnswerByIndex.is_planted();
+        if is_own_entry && let Some(proposed) = waiter.run_image {
             match outcome {
                 ApplyOutcome::Ready(_) => self.acceptances.add(state, asker, index, &proposed.own.holders),
                 _ => self.admit_singly(out, state, asker, &proposed),
@@ -729,9 +798,7 @@ impl Proposer {
         }
         let refused = |refusal, text: &str| LeaderReply::Refused { refusal, text: text.to_owned() };
         let body = match outcome {
-            _ if waiter.term != term && !Mutant::AnswerByIndex.is_planted() => {
-                refused(Refusal::NoLeader, "the leader changed; try again")
-            }
+            _ if !is_own_entry => refused(Refusal::NoLeader, "the leader changed; try again"),
             ApplyOutcome::Registered(inbox) => LeaderReply::Registered { inbox: *inbox },
             ApplyOutcome::SessionOpened(..)
                 if let Some(forwarded) =
@@ -781,7 +848,9 @@ impl Proposer {
 
     /// An ingest says who has all bytes of an image that it wants.
     fn note_holders(&mut self, state: &State, image: ImageId, bytes: Fingerprint, holders: &[Holder], now: Timestamp) {
-        holders.iter().for_each(|holder| _ = self.undecided.on_stored(image, bytes, *holder, now));
+        for &holder in holders {
+            self.undecided.on_stored(image, bytes, holder, now);
+        }
         self.advance(state, image.session);
     }
 
@@ -789,7 +858,9 @@ impl Proposer {
     pub fn advance(&mut self, state: &State, session: SessionId) {
         let mut records = Vec::new();
         self.undecided.advance(state, session, &mut records);
-        records.into_iter().for_each(|record| self.propose(None, record));
+        for record in records {
+            self.propose(None, record);
+        }
     }
 
     /// Another cluster has no room for more images for these.
@@ -811,7 +882,7 @@ impl Proposer {
             let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
             let has_capacity = self.proposals() < PROPOSALS_MAX - PROPOSALS_RESERVED;
             // Otherwise the core tells again.
-            if let Some(index) = found.filter(|_| has_capacity) {
+            if has_capacity && let Some(index) = found {
                 self.propose(None, RecordBody::Found(HolderCopies { holder, records: vec![index] }));
             }
             return true;
@@ -834,7 +905,9 @@ impl Proposer {
                 self.acceptances.answer(out, state, asker, decided);
             }
             // The record may be one of an earlier leader.
-            self.undecided.followers_of(image).into_iter().for_each(|session| self.advance(state, session));
+            for session in self.undecided.followers_of(image) {
+                self.advance(state, session);
+            }
         }
         self.advance(state, image.session);
     }
@@ -856,7 +929,8 @@ impl Proposer {
         self.sweep_due = now.mono + REQUEST_RETRY;
         for (image, low_water) in self.undecided.sweep(state, now.mono) {
             if self.undecided.begin_refusal(image, None, now.mono) {
-                let (fingerprint, refusal) = (Fingerprint::default(), Refusal::Withdrawn);
+                let fingerprint = Fingerprint::default();
+                let refusal = Refusal::Withdrawn;
                 let text = "its sender did not continue it, and later images wait for it".to_owned();
                 self.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
             }
@@ -950,7 +1024,9 @@ fn accept_before_commit(
             full: Vec::new(),
             timeline: 0,
         };
-        undecided.take_askers(image).into_iter().for_each(|asker| answer(out, asker, ready.clone()));
+        for asker in undecided.take_askers(image) {
+            answer(out, asker, ready.clone());
+        }
     }
 }
 

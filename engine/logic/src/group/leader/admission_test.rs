@@ -23,7 +23,8 @@ use crate::io::events::Now;
 /// What a leader proposes for a request, and how many answers it gives at once.
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (state, _) = cluster();
-    let (mut admission, mut out) = (Proposer::default(), Vec::new());
+    let mut admission = Proposer::default();
+    let mut out = Vec::new();
     let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
     let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
     admitter.admit(RoutedRequest {
@@ -171,8 +172,11 @@ fn node_whose_log_lacks_entries_does_not_count_as_up() {
 
 #[test]
 fn no_version_is_enabled_while_a_node_is_being_admitted() {
-    let (client_address, peer_address) = (String::new(), String::new());
-    let (node, incarnation, rejoin) = (NodeId(20), Incarnation(1), Some(5));
+    let client_address = String::new();
+    let peer_address = String::new();
+    let node = NodeId(20);
+    let incarnation = Incarnation(1);
+    let rejoin = Some(5);
     let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
     let mut admission = Proposer::default();
     admission.propose(None, join);
@@ -180,7 +184,9 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     admission.enable(Version::CURRENT, false);
     assert!(!admission.is_enabling());
     admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &ApplyOutcome::RingChanged);
-    (0..2).for_each(|_| admission.enable(Version::CURRENT, false));
+    for _ in 0..2 {
+        admission.enable(Version::CURRENT, false);
+    }
     assert!(admission.is_enabling() && admission.due.len() == 1);
 }
 
@@ -194,7 +200,9 @@ fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_
 
 /// A leader gets these changes one turn after the other, and then applies its records. Returns how many it refused.
 fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize {
-    let (mut admission, mut out, mut log) = (Proposer::default(), Vec::new(), Vec::new());
+    let mut admission = Proposer::default();
+    let mut out = Vec::new();
+    let mut log = Vec::new();
     for change in changes {
         let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(state.applied().0) };
         let mut admitter = Admitter { proposer: &mut admission, state, now, out: &mut out };
@@ -213,7 +221,9 @@ fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize
             Ok((Term(1), first))
         });
     }
-    log.into_iter().for_each(|body| apply(state, body));
+    for body in log {
+        apply(state, body);
+    }
     out.len()
 }
 
@@ -271,7 +281,9 @@ fn key_can_be_revoked_on_a_full_disk() {
 fn only_revoked_tokens_are_evicted_for_other_keys() {
     let (mut state, _) = cluster();
     apply(&mut state, RecordBody::Grant(Grant::revoked(key(0))));
-    (1..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
+    for number in 1..GRANTS_MAX {
+        apply(&mut state, RecordBody::Grant(rights(number)));
+    }
     let mut refused = |one: ClusterChange| change(&mut state, LogSpace::Enough, &[one]);
     assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 1);
     assert_eq!(refused(ClusterChange::Revoke(key(9))) + refused(ClusterChange::Revoke(key(5))), 0);
@@ -284,11 +296,14 @@ fn only_revoked_tokens_are_evicted_for_other_keys() {
 #[test]
 fn token_that_is_derived_anew_is_not_evicted() {
     let (mut state, _) = cluster();
-    (0..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
+    for number in 0..GRANTS_MAX {
+        apply(&mut state, RecordBody::Grant(rights(number)));
+    }
     for number in [1, 2] {
         change(&mut state, LogSpace::Enough, &[ClusterChange::Revoke(key(number))]);
     }
-    let (mut admission, mut out) = (Proposer::default(), Vec::new());
+    let mut admission = Proposer::default();
+    let mut out = Vec::new();
     let link = |number| SignIn { step: SignInStep::Link, key: key(number), by: key(0), is_by_certificate: false };
     // The first forgets key 1, and the second derives it.
     let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
@@ -304,7 +319,9 @@ fn token_that_is_derived_anew_is_not_evicted() {
             by: None,
         });
     }
-    admission.due.into_iter().for_each(|(_, body)| apply(&mut state, body));
+    for (_, body) in admission.due {
+        apply(&mut state, body);
+    }
     assert!(state.keys().grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));
 }
 

@@ -13,7 +13,8 @@ use crate::io::small_map::SmallMap;
 /// Who waits for an answer.
 pub(super) type ReplyTo = (CoreAddress, RequestId);
 
-pub(super) fn answer(out: &mut Vec<Effect>, (to, request): ReplyTo, body: LeaderReply) {
+pub(super) fn answer(out: &mut Vec<Effect>, asker: ReplyTo, body: LeaderReply) {
+    let (to, request) = asker;
     send(out, to, PeerMessage::Reply { request, body });
 }
 
@@ -38,8 +39,10 @@ pub(crate) struct Acceptances(SmallMap<CoreAddress, Vec<AcceptedBatch>>);
 
 impl Acceptances {
     /// Notes that the record at `index` has accepted an image.
-    pub(super) fn add(&mut self, state: &State, (to, request): ReplyTo, index: LogIndex, holders: &[Holder]) {
-        let (timeline, messages) = (state.timelines().id_at(index), self.0.entry(to).or_default());
+    pub(super) fn add(&mut self, state: &State, asker: ReplyTo, index: LogIndex, holders: &[Holder]) {
+        let (to, request) = asker;
+        let timeline = state.timelines().id_at(index);
+        let messages = self.0.entry(to).or_default();
         if messages.last().is_none_or(|last| last.timeline != timeline || last.images.len() == BATCH_IMAGES_MAX) {
             messages.push(AcceptedBatch { timeline, ..AcceptedBatch::default() });
         }
@@ -59,7 +62,9 @@ impl Acceptances {
     /// Sends what was gathered.
     pub fn flush(&mut self, out: &mut Vec<Effect>) {
         for (to, messages) in std::mem::take(&mut self.0) {
-            messages.into_iter().for_each(|accepted| send(out, to, PeerMessage::AcceptedBatch(accepted)));
+            for accepted in messages {
+                send(out, to, PeerMessage::AcceptedBatch(accepted));
+            }
         }
     }
 }

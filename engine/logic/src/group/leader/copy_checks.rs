@@ -24,7 +24,7 @@ const NODES_SHOWN: usize = 5;
 /// Asks nodes whether they can read their copies, before the leader frees any others. It has at most one entry for each member.
 #[derive(Debug, Default)]
 pub(crate) struct CopyChecks {
-    asked: SmallMap<NodeId, NodeCheck>,
+    checks: SmallMap<NodeId, NodeCheck>,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +47,9 @@ impl CopyChecks {
     pub fn last_copies(&mut self, state: &State, node: NodeId, now: Now) -> Option<LastCopies> {
         let last =
             LastCopies::count(node, &state.holder_sets(), |other| self.reads_all(state, other, now) == Some(true));
-        last.unconfirmed_holders.iter().all(|&other| self.reads_all(state, other, now).is_some()).then_some(last)
+        let have_all_replied =
+            last.unconfirmed_holders.iter().all(|&other| self.reads_all(state, other, now).is_some());
+        if have_all_replied { Some(last) } else { None }
     }
 
     /// Whether a node can read all its copies. `None` until it has said so.
@@ -55,19 +57,22 @@ impl CopyChecks {
         if state.ring().member(node).is_none_or(|member| !member.up) {
             return Some(Mutant::RelyOnDownHolder.is_planted());
         }
-        let asked = self.asked.entry(node).or_insert(NodeCheck { replies_since: now.mono, ..NodeCheck::default() });
-        asked.needed_at = now.mono;
-        let reply = asked.reply?;
+        let check = self.checks.entry(node).or_insert(NodeCheck { replies_since: now.mono, ..NodeCheck::default() });
+        check.needed_at = now.mono;
+        let reply = check.reply?;
         // If the ring has changed, the node may have been down since.
-        (now.mono < reply.valid_until && reply.applied.0 >= state.ring().epoch().0).then_some(reply.reads_all)
+        if now.mono >= reply.valid_until || reply.applied.0 < state.ring().epoch().0 {
+            return None;
+        }
+        Some(reply.reads_all)
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         let now = cx.now.mono;
-        self.asked.retain(|_, asked| now < asked.needed_at + COPIES_TTL);
-        for (&node, asked) in self.asked.iter_mut().filter(|(_, asked)| now >= asked.next_query) {
-            asked.next_query = now + REQUEST_RETRY;
+        self.checks.retain(|_, check| now < check.needed_at + COPIES_TTL);
+        for (&node, check) in self.checks.iter_mut().filter(|(_, check)| now >= check.next_query) {
+            check.next_query = now + REQUEST_RETRY;
             cx.send(
                 group_address(node),
                 PeerMessage::CopiesQuery { applied: state.applied(), asked_us: now.as_micros() },
@@ -77,11 +82,11 @@ impl CopyChecks {
 
     /// See `PeerMessage::CopiesReply`.
     pub fn on_reply(&mut self, node: NodeId, applied: LogIndex, asked_at: Timestamp, reads_all: bool, now: Now) {
-        let Some(asked) = self.asked.get_mut(&node) else { return };
-        let oldest = asked.replies_since.max(now.mono - COPIES_TIMEOUT);
+        let Some(check) = self.checks.get_mut(&node) else { return };
+        let oldest = check.replies_since.max(now.mono - COPIES_TIMEOUT);
         if (oldest..=now.mono).contains(&asked_at) {
-            asked.replies_since = asked_at + Duration::from_micros(1);
-            asked.reply = Some(CopiesReply { reads_all, applied, valid_until: now.mono + COPIES_TTL });
+            check.replies_since = asked_at + Duration::from_micros(1);
+            check.reply = Some(CopiesReply { reads_all, applied, valid_until: now.mono + COPIES_TTL });
         }
     }
 }

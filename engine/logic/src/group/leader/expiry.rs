@@ -38,9 +38,9 @@ impl ExpiryScheduler {
     pub fn on_expired(&mut self, state: &State, inbox: InboxId, now: Timestamp) {
         self.proposed.remove(&inbox);
         let is_done = self.receiving.contains_key(&inbox) && !state.overflows(inbox);
-        self.spared.extend(
-            state.inboxes().acked_of(inbox).filter(|_| is_done).map(|last| (inbox, (last, now + EVICTION_GRACE))),
-        );
+        if is_done && let Some(last) = state.inboxes().acked_of(inbox) {
+            self.spared.insert(inbox, (last, now + EVICTION_GRACE));
+        }
     }
 
     fn spares(&self, state: &State, inbox: InboxId) -> bool {
@@ -81,7 +81,10 @@ impl ExpiryScheduler {
         self.spared.retain(|inbox, (_, until)| now < *until && self.receiving.contains_key(inbox));
         self.proposed.retain(|_, until| now < *until);
         let next: Vec<InboxId> = state.inboxes().deleting_after(self.cursor).take(EXPIRY_SCAN_INBOXES_MAX).collect();
-        self.cursor = next.last().copied().filter(|_| next.len() == EXPIRY_SCAN_INBOXES_MAX).unwrap_or_default();
+        self.cursor = match next.last() {
+            Some(&last) if next.len() == EXPIRY_SCAN_INBOXES_MAX => last,
+            _ => InboxId::default(),
+        };
         let leasing = state.leases().first_deadline().map(|(pool, _)| pool);
         let mut records: Vec<_> =
             next.iter().chain(&leasing).filter_map(|&inbox| self.record_for(state, inbox, now, log_time)).collect();

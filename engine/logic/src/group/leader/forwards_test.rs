@@ -7,7 +7,9 @@ use crate::group::state::TestCluster;
 #[test]
 fn repeated_forward_is_not_missing_although_its_source_has_gone() {
     let mut site = TestCluster::new();
-    (0..2).for_each(|_| _ = site.send(&["a"]));
+    for _ in 0..2 {
+        site.send(&["a"]);
+    }
     assert!(site.forward("ops", "a", 1, "b"));
     site.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(2) });
     let is_missing = |place| {

@@ -64,10 +64,10 @@ impl HistoryTrimmer {
         Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
     }
 
-    /// A record that was to free `bytes` is applied. If it is unfinished, it has freed at least `freed`.
-    pub fn on_trimmed(&mut self, bytes: u64, freed: Option<u64>) {
+    /// A record was applied that has freed at least so many bytes, or all that it could.
+    pub fn on_trimmed(&mut self, freed_bytes: u64) {
         self.retry_due = Timestamp::ZERO;
-        self.wanted_bytes = self.wanted_bytes.saturating_sub(freed.unwrap_or(bytes));
+        self.wanted_bytes = self.wanted_bytes.saturating_sub(freed_bytes);
     }
 }
 

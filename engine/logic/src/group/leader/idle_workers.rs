@@ -101,7 +101,7 @@ impl IdleWorkers {
             if let Some(worker) = &mut idle.worker {
                 worker.retries = self.roster.retries_for(inbox, worker);
             }
-            has_image(idle.worker.as_deref()).then_some(key)
+            if has_image(idle.worker.as_deref()) { Some(key) } else { None }
         })?;
         let idle = self.idle.remove(&first)?;
         self.arrivals.remove(&(inbox, idle.lease));
@@ -112,7 +112,9 @@ impl IdleWorkers {
     pub fn take_due(&mut self, now: Timestamp) -> Vec<IdleWorker> {
         let is_over = |_: &_, idle: &mut IdleWorker| now >= idle.deadline.min(idle.heard_at + IDLE_WORKER_TTL);
         let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
-        over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
+        for idle in &over {
+            self.arrivals.remove(&(idle.change.inbox, idle.lease));
+        }
         over.retain(|idle| now >= idle.deadline);
         over
     }
@@ -152,7 +154,9 @@ impl IdleWorkers {
     /// How many wait for each pool.
     pub fn counts(&self) -> BTreeMap<InboxId, u64> {
         let mut counts = BTreeMap::new();
-        self.idle.keys().for_each(|(inbox, _)| *counts.entry(*inbox).or_default() += 1);
+        for (inbox, _) in self.idle.keys() {
+            *counts.entry(*inbox).or_default() += 1;
+        }
         counts
     }
 }
@@ -194,7 +198,8 @@ mod tests {
 
     #[test]
     fn workers_are_served_in_order_once_for_each_image_unless_they_have_lapsed() {
-        let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), IdleWorkers::default());
+        let feed = PoolFeed::of(true, Rules::default()).with(1);
+        let mut workers = IdleWorkers::default();
         for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
             workers.add(idle(feed.inbox, lease, Timestamp::from_micros(heard_us)));
         }

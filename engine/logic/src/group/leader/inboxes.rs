@@ -32,16 +32,18 @@ impl Admitter<'_> {
         mut change: InboxChange,
         mut worker: Option<Box<WorkerInfo>>,
     ) {
-        let (state, inbox, log_time) = (self.state, change.inbox, self.proposer.log_time);
+        let state = self.state;
+        let inbox = change.inbox;
+        let log_time = self.proposer.log_time;
         let node = asker.0.node;
         if let Some(worker) = &mut worker {
             let has_choice = matches!(change.body, InboxAction::Lease { .. })
                 && self.proposer.workers.roster.has_other_elsewhere(inbox, worker, node);
             worker.near = if has_choice { node } else { NodeId(0) };
         }
-        let mut receipts = worker.as_mut().map(|worker| std::mem::take(&mut worker.proofs)).unwrap_or_default();
-        receipts.retain(|receipt| state.contradicts(inbox, *receipt));
-        if !receipts.is_empty() && !exclude_places(&mut change.body, &receipts) {
+        let mut proofs = worker.as_mut().map(|worker| std::mem::take(&mut worker.proofs)).unwrap_or_default();
+        proofs.retain(|proof| state.contradicts(inbox, *proof));
+        if !proofs.is_empty() && !exclude_places(&mut change.body, &proofs) {
             // This leader may be deposed, and not know the images yet. So the answer waits for a record.
             change.body = InboxAction::Done { places: vec![InboxSeq(0)] };
         }
@@ -84,7 +86,11 @@ impl Admitter<'_> {
                 None
             }
             InboxAction::Lease { place, .. } if place.0 > 0 => {
-                (!state.inboxes().is_waiting(inbox, place)).then_some(nothing)
+                if state.inboxes().is_waiting(inbox, place) {
+                    None
+                } else {
+                    Some(nothing)
+                }
             }
             // It may have been called, so it does not queue again.
             InboxAction::Lease { lease, .. }
@@ -106,7 +112,8 @@ impl Admitter<'_> {
                 }
                 return self.proposer.serve_idle_workers(self.out, state, inbox);
             }
-            InboxAction::Lease { .. } => (!has_image).then_some(nothing),
+            InboxAction::Lease { .. } if has_image => None,
+            InboxAction::Lease { .. } => Some(nothing),
             InboxAction::Renew { lease, lease_ms } => {
                 let wanted_ms = if lease_ms == 0 { state.inboxes().rules_of(inbox).lease_ms() } else { lease_ms };
                 // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
@@ -139,7 +146,9 @@ impl Admitter<'_> {
             self.change_inbox(asker, change, worker);
         } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono) {
             self.proposer.activity.on_lease_request(inbox, worker.as_deref());
-            worker.iter().for_each(|worker| self.note_worker(&change, worker, asker.0.node, false));
+            if let Some(worker) = &worker {
+                self.note_worker(&change, worker, asker.0.node, false);
+            }
         } else if !self.proposer.workers.is_proposed(inbox, lease) {
             refuse(self.out, asker, Refusal::NoLeader, "the leader does not know this request; ask again");
         }
@@ -147,7 +156,8 @@ impl Admitter<'_> {
 
     /// Answers with one pool and its workers, or without a name, with a page of pools.
     pub(super) fn answer_activity(&mut self, asker: ReplyTo, name: &str, first: InboxId) {
-        let (state, activity) = (self.state, &self.proposer.activity);
+        let state = self.state;
+        let activity = &self.proposer.activity;
         let page = match state.inboxes().id_of(name) {
             _ if name.is_empty() => activity.page_from(state, first),
             Some(inbox) if state.inboxes().is_pool(inbox) => {
@@ -179,19 +189,15 @@ impl Admitter<'_> {
 
     /// Why the input of a result is not the image that its worker has had.
     pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<(Refusal, String)> {
-        let state = self.state;
-        if let Some(input) =
-            intent.input.as_ref().filter(|input| state.inboxes().name_of(input.inbox) != Some(&input.name))
-        {
+        let input = intent.input.as_ref()?;
+        if self.state.inboxes().name_of(input.inbox) != Some(&input.name) {
             return Some((
                 Refusal::NotWaiting,
                 format!("{:?} is not the pool that had the input any more", input.name),
             ));
         }
-        let seen = intent.input.as_ref().filter(|_| intent.proof != 0);
-        if seen
-            .is_some_and(|seen| state.contradicts(seen.inbox, ImageProof { place: seen.place, digest: intent.proof }))
-        {
+        let proof = ImageProof { place: input.place, digest: intent.proof };
+        if intent.proof != 0 && self.state.contradicts(input.inbox, proof) {
             return Some((Refusal::NotWaiting, TEXT_OF_RESTORED.to_owned()));
         }
         None
@@ -212,7 +218,9 @@ impl Proposer {
         self.activity.on_tick(state, self.log_time);
         self.trim(state, now);
         self.workers.forget_promises(self.log_time);
-        self.workers.counts().into_keys().for_each(|inbox| self.serve_idle_workers(out, state, inbox));
+        for inbox in self.workers.counts().into_keys() {
+            self.serve_idle_workers(out, state, inbox);
+        }
         for record in self.expiry.on_tick(state, now.mono, self.log_time) {
             self.propose(None, record);
         }
@@ -223,16 +231,19 @@ impl Proposer {
         &mut self,
         out: &mut Vec<Effect>,
         state: &State,
-        (record, outcome): (&RecordBody, &ApplyOutcome),
+        record: &RecordBody,
+        outcome: &ApplyOutcome,
         now: Now,
     ) {
         self.activity.on_record(state, record, outcome);
         if let (RecordBody::ChangeHistory(change), ApplyOutcome::History(changed, ..)) = (record, outcome)
             && let HistoryAction::Trim { bytes } = change.body
         {
-            self.trimmer.on_trimmed(bytes, changed.is_unfinished.then_some(changed.images * BLOCK_BYTES as u64));
             if changed.is_unfinished {
+                self.trimmer.on_trimmed(changed.images * BLOCK_BYTES as u64);
                 self.trim(state, now);
+            } else {
+                self.trimmer.on_trimmed(bytes);
             }
         }
         let mut inboxes = outcome.accepted().unwrap_or_default();
@@ -265,7 +276,9 @@ impl Proposer {
     /// How many workers of each pool wait for an image, or pause between two batches.
     pub fn idle_workers(&self) -> BTreeMap<InboxId, u64> {
         let mut counts = self.workers.counts();
-        self.activity.resting().for_each(|inbox| *counts.entry(inbox).or_default() += 1);
+        for inbox in self.activity.resting() {
+            *counts.entry(inbox).or_default() += 1;
+        }
         counts
     }
 
@@ -301,7 +314,7 @@ fn answer_without_image(out: &mut Vec<Effect>, idle: &IdleWorker) {
 
 /// Takes these places out of those that an action finishes. Returns whether it still does anything.
 fn exclude_places(action: &mut InboxAction, contradicted: &[ImageProof]) -> bool {
-    let is_other = |place: &InboxSeq| contradicted.iter().any(|receipt| receipt.place == *place);
+    let is_other = |place: &InboxSeq| contradicted.iter().any(|proof| proof.place == *place);
     match action {
         InboxAction::Done { places } | InboxAction::Discard { places, .. } => {
             places.retain(|place| !is_other(place));

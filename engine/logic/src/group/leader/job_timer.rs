@@ -90,7 +90,8 @@ impl JobTimer {
             let since = self.slots.pop_front().expect("a worker with images has a slot");
             self.slots.push_back(now);
             if matches!(ending, JobEnd::Done | JobEnd::Failed) {
-                (added.jobs, added.job_time) = (1, now - since);
+                added.jobs = 1;
+                added.job_time = now - since;
                 self.heard_at = now;
             }
         }

@@ -61,10 +61,10 @@ pub(super) fn answer_join_request(
         cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
     }
     let enabled = state.enabled();
-    let no = |text, is_refused| {
+    let denial = |text, is_refused| {
         PeerMessage::Bootstrap(BootstrapMessage::Deferred { incarnation: known, text, enabled, is_refused })
     };
-    let deferred = |text| no(text, false);
+    let deferred = |text| denial(text, false);
     if is_introduced {
         // Only its own request admits a node.
         return cx.send(group_address(node), deferred(String::new()));
@@ -92,7 +92,7 @@ pub(super) fn answer_join_request(
     if keeps_last_copies && !joins && !is_unjudged {
         match last_copies(context, proposer, node, cx.now) {
             None => return cx.send(from, deferred(TEXT_OF_CHECKING.to_owned())),
-            Some(last) if last.images > 0 => return cx.send(from, no(text_of_refusal(&last), true)),
+            Some(last) if last.images > 0 => return cx.send(from, denial(text_of_refusal(&last), true)),
             Some(_) => {}
         }
     }
@@ -133,7 +133,7 @@ fn last_copies(context: &JoinContext<'_>, proposer: &mut Proposer, node: NodeId,
         context.manager.unapplied_entries().into_iter().filter_map(|(_, data)| decode_record(&data).ok());
     let may_change = proposed.any(|record| may_leave_last_copy(&record.body, node))
         || proposer.due().any(|record| may_leave_last_copy(record, node));
-    (!may_change).then_some(last)
+    if may_change { None } else { Some(last) }
 }
 
 /// Whether a record gives `node` a copy, or may end another one without a replacement.

@@ -99,7 +99,8 @@ impl LeaderDuties {
     /// A turn ends. Notes whether this node leads and serves.
     pub fn update_leadership(&mut self, state: &State, is_serving: bool, now: Now) {
         if is_serving && self.leadership.is_none() {
-            let (since, log_time_then) = (now.mono, self.log_time(state, now));
+            let since = now.mono;
+            let log_time_then = self.log_time(state, now);
             self.leadership =
                 Some(Leadership { since, log_time_then, release_cursor: Some(LogIndex(0)), ..Leadership::default() });
             self.proposer.fence.begin(state.applied());
@@ -136,7 +137,9 @@ impl LeaderDuties {
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
         self.proposer.log_time = self.log_time(state, cx.now);
-        let (space, enabled, mut shown) = (manager.log_space(), state.enabled(), Vec::new());
+        let space = manager.log_space();
+        let enabled = state.enabled();
+        let mut shown = Vec::new();
         self.proposer.turn(cx.out, (space, cx.now.wall.as_millis()), |records| {
             for Record { body, .. } in &records {
                 assert!(body.min_version() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
@@ -161,7 +164,7 @@ impl LeaderDuties {
         }
         let Some(leadership) = &mut self.leadership else { return };
         self.proposer.fence.on_applied(state.applied(), outcome);
-        self.proposer.on_inboxes_changed(cx.out, state, (record, outcome), cx.now);
+        self.proposer.on_inboxes_changed(cx.out, state, record, outcome, cx.now);
         if let RecordBody::Lost(lost) = record
             && state.members().is_living(&lost.holder)
         {
@@ -183,12 +186,16 @@ impl LeaderDuties {
     pub fn on_tick(
         &mut self,
         cx: &mut Context<'_>,
-        (state, manager): (&State, &mut RaftManager),
+        state: &State,
+        manager: &mut RaftManager,
         gate: &VersionGate,
         last_heard: &LastHeard,
     ) {
-        let (now, log_time) = (cx.now, self.log_time(state, cx.now));
-        if let Some(leadership) = self.leadership.as_mut().filter(|_| may_propose(state, manager)) {
+        let now = cx.now;
+        let log_time = self.log_time(state, cx.now);
+        if may_propose(state, manager)
+            && let Some(leadership) = &mut self.leadership
+        {
             let proposer = &mut self.proposer;
             for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
                 let is_silent =
@@ -202,10 +209,12 @@ impl LeaderDuties {
             proposer.tick_inboxes(cx.out, state, now);
             leadership.release_holders(state, proposer, now);
             proposer.copy_checks.on_tick(cx, state);
-            leadership.check_members(cx, (state, manager), proposer, log_time);
+            leadership.check_members(cx, state, manager, proposer, log_time);
             let has_departed =
                 |&(_, until): &(NodeId, Timestamp)| until + ENABLE_AFTER_REMOVAL <= now.mono + REMOVED_GRACE;
-            if let Some(version) = gate.version_to_enable(state).filter(|_| self.departing.iter().all(has_departed)) {
+            if let Some(version) = gate.version_to_enable(state)
+                && self.departing.iter().all(has_departed)
+            {
                 proposer.enable(version, state.cluster().is_new());
             }
             for record in leadership.slow_nodes.on_tick(state.ring(), now) {
@@ -224,7 +233,9 @@ impl LeaderDuties {
 
     /// A node is loading its state.
     pub fn on_loading(&mut self, node: NodeId, now: Now) {
-        self.leadership.iter_mut().for_each(|leadership| leadership.rereplicator.on_loading(node, now));
+        if let Some(leadership) = &mut self.leadership {
+            leadership.rereplicator.on_loading(node, now);
+        }
     }
 
     /// A node says how long it is held up.
@@ -253,8 +264,9 @@ impl LeaderDuties {
         request: peer::BootstrapMessage,
     ) {
         let raft_status = cluster.manager.status();
-        let Some(leadership) = self.leadership.as_ref().filter(|_| may_propose(cluster.state, cluster.manager)) else {
-            return self.introduce(cx, raft_status, from.node, request);
+        let leadership = match &self.leadership {
+            Some(leadership) if may_propose(cluster.state, cluster.manager) => leadership,
+            _ => return self.introduce(cx, raft_status, from.node, request),
         };
         let has_just_run = cx.now.mono <= leadership.silent_after(cluster.last_heard, from.node);
         join_requests::answer_join_request(cx, cluster, &mut self.proposer, from, request, has_just_run);
@@ -269,8 +281,11 @@ impl LeaderDuties {
         request: peer::BootstrapMessage,
     ) {
         let is_own = matches!(request, peer::BootstrapMessage::Rejoin { node, .. } if node == from);
-        let leader = raft_status.leader.filter(|leader| *leader != cx.me.node);
-        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono >= self.next_introduction) {
+        if let Some(leader) = raft_status.leader
+            && leader != cx.me.node
+            && is_own
+            && cx.now.mono >= self.next_introduction
+        {
             self.next_introduction = cx.now.mono + REQUEST_RETRY;
             cx.send(group_address(leader), PeerMessage::Bootstrap(request));
         }
@@ -309,7 +324,10 @@ impl Leadership {
         let (record, next) = state.next_holder_removal(from, STALE_HOLDER_SCAN_MAX, reads_all);
         self.has_found_superfluous |= record.is_some();
         // A record names one holder, so the search is repeated until it finds nothing.
-        self.release_cursor = next.or_else(|| std::mem::take(&mut self.has_found_superfluous).then_some(LogIndex(0)));
+        self.release_cursor = next;
+        if next.is_none() && std::mem::take(&mut self.has_found_superfluous) {
+            self.release_cursor = Some(LogIndex(0));
+        }
         match record {
             Some(RecordBody::Lost(lost)) => proposer.propose_lost(state, lost),
             Some(record) => proposer.propose(None, record),
@@ -321,7 +339,8 @@ impl Leadership {
     fn check_members(
         &mut self,
         cx: &Context<'_>,
-        (state, manager): (&State, &mut RaftManager),
+        state: &State,
+        manager: &mut RaftManager,
         proposer: &mut Proposer,
         log_time: LogTime,
     ) {
@@ -338,7 +357,8 @@ impl Leadership {
             return;
         }
         let is_in_step = |node| manager.is_in_step(node);
-        let (node, voters) = (cx.me.node, manager.voters());
+        let node = cx.me.node;
+        let voters = manager.voters();
         let step = voters::VoterPlanner { node, state, voters, log_time, is_in_step: &is_in_step }.next();
         let is_free =
             |member: &Member| member.node != node && !voters.contains(&member.node) && state.is_removable(member);
@@ -369,6 +389,7 @@ fn genesis(membership: &Membership, config: &ShardConfig) -> RecordBody {
             ..Member::new(member.node)
         })
         .collect();
-    let (cluster, copies) = (membership.cluster, config.copies);
+    let cluster = membership.cluster;
+    let copies = config.copies;
     RecordBody::Genesis { cluster, members, copies, image_bytes_max: config.image_bytes_max, is_new: true }
 }

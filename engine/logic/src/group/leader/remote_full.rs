@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn one_image_finds_out_whether_there_is_space_again() {
-        let (mut full, gallery) = (RemoteFullInboxes::default(), ["gallery@east".to_owned()]);
+        let mut full = RemoteFullInboxes::default();
+        let gallery = ["gallery@east".to_owned()];
         let both = ["gallery@west".to_owned(), gallery[0].clone()];
         assert_eq!(full.find(&gallery, at(0, 0)), None);
         full.on_reported(gallery.to_vec(), at(0, 0));

@@ -33,7 +33,7 @@ impl ReplacementRequests {
     }
 
     /// The images that were asked for since the last call, and get no new copy yet.
-    pub fn take_wanting(&mut self, state: &State) -> Vec<CopyNeed> {
+    pub fn take_needs(&mut self, state: &State) -> Vec<CopyNeed> {
         let asked = std::mem::take(&mut self.asked);
         asked.into_iter().filter_map(|index| state.replacement_need(index, self.by_record[&index])).collect()
     }

@@ -75,17 +75,20 @@ impl Rereplicator {
         if self.throttled_until > now.mono {
             return;
         }
-        let replacing = proposer.replacements.take_wanting(state);
+        let replacing = proposer.replacements.take_needs(state);
         self.order_copies(state, proposer, now, &replacing); // Those for which there is no time are asked for again.
         let mut seen = BTreeSet::new();
         for (urgency, from) in std::mem::take(&mut self.searches) {
-            let (mut wanting, next) = match urgency.is_received {
-                true => state.copy_needs(LogIndex(from[0]), COPY_SCAN_IMAGES_MAX),
-                false => state.copy_needs_in_inboxes(from, COPY_SCAN_IMAGES_MAX),
+            let (mut needs, next) = if urgency.is_received {
+                state.copy_needs(LogIndex(from[0]), COPY_SCAN_IMAGES_MAX)
+            } else {
+                state.copy_needs_in_inboxes(from, COPY_SCAN_IMAGES_MAX)
             };
-            wanting.retain(|wanting| wanting.urgency.copies == urgency.copies && seen.insert(wanting.index));
-            let next = self.order_copies(state, proposer, now, &wanting).or(next);
-            self.searches.extend(next.map(|next| (urgency, next)));
+            needs.retain(|need| need.urgency.copies == urgency.copies && seen.insert(need.index));
+            let next = self.order_copies(state, proposer, now, &needs).or(next);
+            if let Some(next) = next {
+                self.searches.insert(urgency, next);
+            }
         }
     }
 
@@ -95,19 +98,18 @@ impl Rereplicator {
         state: &State,
         proposer: &mut Proposer,
         now: Now,
-        wanting: &[CopyNeed],
+        needs: &[CopyNeed],
     ) -> Option<[u64; 2]> {
         self.avoided.retain(|_, since| now.mono < *since + COPY_AVOID_TIME);
         let mut late = None;
         let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
-        let mut coming = if wanting.is_empty() { SmallMap::new() } else { state.images().incoming_per_node() };
+        let mut coming = if needs.is_empty() { SmallMap::new() } else { state.images().incoming_per_node() };
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
-        let is_urgent = !wanting.is_empty() && state.under_replicated() > 0;
+        let is_urgent = !needs.is_empty() && state.under_replicated() > 0;
         let mut outside: SmallMap<&str, Vec<&Member>> = SmallMap::new();
-        for CopyNeed { index, at, length, receiver, core, served, crowded_zone, is_rebalancing, replaced, .. } in
-            wanting
+        for CopyNeed { index, at, length, receiver, core, served, crowded_zone, is_rebalancing, replaced, .. } in needs
         {
             if self.throttled_until > now.mono + COPY_SCAN_INTERVAL {
                 late = Some(*at);

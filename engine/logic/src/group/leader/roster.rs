@@ -25,7 +25,9 @@ impl WorkerRoster {
     /// A worker counts as present until then.
     pub fn note_worker(&mut self, inbox: InboxId, worker: &WorkerInfo, node: NodeId, until: Timestamp) {
         let (rank, name) = key_of(worker);
-        (0..=RANK_MAX).for_each(|former| _ = self.present.remove(&(inbox, former, name)));
+        for former in 0..=RANK_MAX {
+            self.present.remove(&(inbox, former, name));
+        }
         if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
             self.present.insert((inbox, rank, name), until);
         }
@@ -75,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_another_worker_at_another_node_changes_the_order() {
-        let (mut roster, pool) = (WorkerRoster::default(), InboxId(1));
+        let mut roster = WorkerRoster::default();
+        let pool = InboxId(1);
         let [one, other] = ["one", "other"].map(|name| WorkerInfo::new(name, 0));
         roster.note_worker(pool, &one, NodeId(2), Timestamp::from_micros(20));
         roster.note_worker(pool, &other, NodeId(1), Timestamp::from_micros(20));

@@ -65,10 +65,13 @@ impl TestLeader {
             output: 0,
             proof: 0,
         };
-        let (first, holders) = (*sequences.start(), vec![holder(1, 1), holder(2, 1)]);
+        let first = *sequences.start();
+        let holders = vec![holder(1, 1), holder(2, 1)];
         let mut run =
             IntentRun { intent: intent(first), request: RequestId(first), holders: holders.clone(), rest: Vec::new() };
-        sequences.skip(1).for_each(|sequence| run.push(RequestId(sequence), &intent(sequence), holders.clone()));
+        for sequence in sequences.skip(1) {
+            run.push(RequestId(sequence), &intent(sequence), holders.clone());
+        }
         run
     }
 
@@ -106,7 +109,8 @@ impl TestLeader {
     fn commit(&mut self) {
         while !self.log.is_empty() {
             for body in std::mem::take(&mut self.log) {
-                let (index, record) = (LogIndex(self.state.applied().0 + 1), Record::new(1000, 1000, body));
+                let index = LogIndex(self.state.applied().0 + 1);
+                let record = Record::new(1000, 1000, body);
                 let outcome = self.state.apply(index, &record);
                 self.admission.on_image(&mut self.out, &self.state, &record.body, &outcome);
                 self.admission.on_applied(&mut self.out, &self.state, index, Term(1), &outcome);
@@ -177,8 +181,11 @@ fn run_that_comes_early_waits_for_the_one_before_it() {
 fn report_of_a_holder_that_has_rejoined_since_does_not_count() {
     for is_known in [false, true] {
         let mut leader = TestLeader::new();
-        let (client_address, peer_address) = ("node2:1".to_owned(), "node2:2".to_owned());
-        let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
+        let client_address = "node2:1".to_owned();
+        let peer_address = "node2:2".to_owned();
+        let node = NodeId(2);
+        let incarnation = Incarnation(2);
+        let rejoin = Some(5);
         let up = true;
         leader.propose(RecordBody::RingChange {
             node,
@@ -218,7 +225,8 @@ fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
         leader.send(2, leader.run(3..=6));
         leader.commit();
         leader.send(1, leader.run(1..=6));
-        let (first, second) = (leader.reply(1), leader.reply(2));
+        let first = leader.reply(1);
+        let second = leader.reply(2);
         assert_eq!((leader.waiting(), leader.refusals(2)), (vec![1, 2, 3, 4, 5, 6], vec![None; 4]));
         assert!(second.iter().all(|(sequence, reply)| first[sequence] == *reply), "{first:?} {second:?}");
         assert_eq!((leader.log.len(), leader.undecided()), (0, 0));

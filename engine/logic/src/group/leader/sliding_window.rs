@@ -57,7 +57,9 @@ impl SlidingWindow {
     pub fn total(&self, now: LogTime) -> (JobCounts, Duration) {
         let first = (step_number(now) + 1).saturating_sub(STEPS as u64);
         let mut total = JobCounts::default();
-        self.steps.iter().filter(|(number, _)| *number >= first).for_each(|(_, sums)| total.add(*sums));
+        for (_, sums) in self.steps.iter().filter(|(number, _)| *number >= first) {
+            total.add(*sums);
+        }
         let start = self.since.max(LogTime::from_millis(first * millis(STEP)));
         (total, (now - start).max(SPAN_MIN))
     }

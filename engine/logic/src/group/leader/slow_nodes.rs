@@ -41,7 +41,8 @@ impl SlowNodeDetector {
 
     /// Time passes. Returns the records to propose.
     pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
-        let (now, mut records) = (now.mono, Vec::new());
+        let now = now.mono;
+        let mut records = Vec::new();
         if now < self.check_due {
             return records;
         }
@@ -57,7 +58,8 @@ impl SlowNodeDetector {
         let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
         // Long pauses make a node count as down now and then. That is no recovery.
         for member in ring.members().iter().filter(|member| member.up || !member.slow) {
-            let (node, slow) = (member.node, self.seems_slow(member, &lags));
+            let node = member.node;
+            let slow = self.seems_slow(member, &lags);
             if slow == member.slow || slow && marks_left == 0 {
                 continue;
             }
@@ -93,10 +95,8 @@ impl SlowNodeDetector {
     fn seems_slow(&self, member: &Member, lags: &[Duration]) -> bool {
         let lag = self.lag(member.node);
         // To become slow, it is compared with more than half of all nodes; to stay slow, with half of the others.
-        let (lag, faster) = match member.slow {
-            false => (lag, lags.len() / 2 + 1),
-            true => (lag.saturating_mul(2), (lags.len() / 2).max(1)),
-        };
+        let (lag, faster) =
+            if member.slow { (lag.saturating_mul(2), (lags.len() / 2).max(1)) } else { (lag, lags.len() / 2 + 1) };
         let is_behind = lags.get(faster - 1).is_some_and(|other| micros(*other) <= micros(lag) / SLOW_FACTOR);
         lag >= SLOW_LAG && (is_behind || Mutant::SlowAmongEquals.is_planted())
     }
@@ -116,14 +116,16 @@ mod tests {
     /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
-        let (mut ring, mut detector) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
-        let (mut now, mut verdicts) = (Now::default(), Vec::new());
+        let mut ring = Ring::new(RingEpoch(1), members);
+        let mut detector = SlowNodeDetector::default();
+        let mut now = Now::default();
+        let mut verdicts = Vec::new();
         let ticks =
             phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / micros(TICK)).map(move |_| lags));
         for lags_ms in ticks {
-            (1..).zip(lags_ms).for_each(|(node, ms)| {
+            for (node, ms) in (1..).zip(lags_ms) {
                 detector.on_lag(NodeId(node), Duration::from_micros(ms.saturating_mul(1000)), now)
-            });
+            }
             for record in detector.on_tick(&ring, now) {
                 let RecordBody::Slow { node, slow, .. } = record else { continue };
                 ring = ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });

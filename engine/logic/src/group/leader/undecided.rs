@@ -79,27 +79,29 @@ impl UndecidedImages {
             // The next image of a session must not wait for its later ones.
             let last = ImageId { sequence: Sequence(u64::MAX), ..image };
             let later = self.images.range(image..=last).next_back().map(|(&later, _)| later);
-            match later
-                .filter(|later| *later > image && state.sessions().next_of(image.session) == Some(image.sequence))
-            {
-                Some(later) => self.images.remove(&later),
-                None => return false,
+            let is_next = state.sessions().next_of(image.session) == Some(image.sequence);
+            match later {
+                Some(later) if later > image && is_next => self.images.remove(&later),
+                _ => return false,
             };
         }
         let queue = self.queues.entry(image.session).or_default();
         queue.low_water = queue.low_water.max(intent.low_water);
         let open = self.images.entry(image).or_default();
         open.heard_at = now;
-        let is_same = |wanted: &&mut PendingIntent| identity_of(&wanted.intent) == identity_of(&intent);
+        let is_same = |pending: &&mut PendingIntent| identity_of(&pending.intent) == identity_of(&intent);
         let count = open.intents.len();
-        self.followers.extend(intent.after.map(|after| (after, image.session)));
+        if let Some(after) = intent.after {
+            self.followers.insert((after, image.session));
+        }
         match open.intents.iter_mut().find(is_same) {
-            Some(wanted) => {
-                (wanted.heard_at, wanted.intent.after) = (now, intent.after);
-                if !wanted.askers.contains(&asker) {
+            Some(pending) => {
+                pending.heard_at = now;
+                pending.intent.after = intent.after;
+                if !pending.askers.contains(&asker) {
                     // Each core has one open request for an image.
-                    wanted.askers.retain(|(core, _)| *core != asker.0);
-                    wanted.askers.push(asker);
+                    pending.askers.retain(|(core, _)| *core != asker.0);
+                    pending.askers.push(asker);
                 }
             }
             None if count >= INTENTS_PER_IMAGE_MAX => return false,
@@ -128,10 +130,12 @@ impl UndecidedImages {
         let queue = self.queues.entry(last.session).or_default();
         queue.low_water = queue.low_water.max(first.low_water);
         let is_turn = queue.next.max(next).max(queue.low_water) == first.image.sequence;
-        (is_turn && self.images.range(first.image..=last).next().is_none()).then(|| {
-            (queue.next, queue.stuck_since) = (Sequence(last.sequence.0.saturating_add(1)), Timestamp::ZERO);
-            queue.low_water
-        })
+        if !is_turn || self.images.range(first.image..=last).next().is_some() {
+            return None;
+        }
+        queue.next = Sequence(last.sequence.0.saturating_add(1));
+        queue.stuck_since = Timestamp::ZERO;
+        Some(queue.low_water)
     }
 
     /// Whether an ingest asks for the image, as far as is known.
@@ -155,10 +159,14 @@ impl UndecidedImages {
     pub fn advance(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
         let mut looked = out.len();
         self.advance_session(state, session, out);
-        while let Some(record) = out.get(looked).filter(|_| !self.followers.is_empty()) {
+        while !self.followers.is_empty()
+            && let Some(record) = out.get(looked)
+        {
             looked += 1;
             if let RecordBody::Ready(Ready { image, .. }) = *record {
-                self.followers_of(image).into_iter().for_each(|session| self.advance_session(state, session, out));
+                for session in self.followers_of(image) {
+                    self.advance_session(state, session, out);
+                }
             }
         }
     }
@@ -170,9 +178,8 @@ impl UndecidedImages {
     }
 
     fn advance_session(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
-        let (Some(next), Some(queue)) = (state.sessions().next_of(session), self.queues.get_mut(&session)) else {
-            return;
-        };
+        let Some(next) = state.sessions().next_of(session) else { return };
+        let Some(queue) = self.queues.get_mut(&session) else { return };
         queue.next = queue.next.max(next).max(queue.low_water);
         if Mutant::ReadyOutOfTurn.is_planted() {
             propose_out_of_turn(&mut self.images, state, ImageId { session, sequence: next }, queue.low_water, out);
@@ -197,20 +204,20 @@ impl UndecidedImages {
     /// An image was decided: returns its askers and what to tell them.
     pub fn on_decided(&mut self, state: &State, image: ImageId, refusal: Option<&str>) -> Vec<(ReplyTo, LeaderReply)> {
         let Some(open) = self.images.remove(&image) else { return Vec::new() };
-        let answer = |wanted: PendingIntent| {
-            let answer = answer_to(state, &wanted.intent, refusal).unwrap_or_else(|| LeaderReply::Refused {
+        let answer = |pending: PendingIntent| {
+            let answer = answer_to(state, &pending.intent, refusal).unwrap_or_else(|| LeaderReply::Refused {
                 refusal: Refusal::Busy,
                 text: "the image is not decided; try again".to_owned(),
             });
-            wanted.askers.into_iter().map(move |asker| (asker, answer.clone()))
+            pending.askers.into_iter().map(move |asker| (asker, answer.clone()))
         };
         open.intents.into_iter().flat_map(answer).collect()
     }
 
     /// Whoever asked for an image is to be told to try again.
     pub fn take_askers(&mut self, image: ImageId) -> Vec<ReplyTo> {
-        let wanted = self.images.get_mut(&image).map(|open| std::mem::take(&mut open.intents));
-        wanted.into_iter().flatten().flat_map(|wanted| wanted.askers).collect()
+        let pending = self.images.get_mut(&image).map(|open| std::mem::take(&mut open.intents));
+        pending.into_iter().flatten().flat_map(|pending| pending.askers).collect()
     }
 
     /// A record for the image did not count when it was applied: another one is proposed.
@@ -227,16 +234,16 @@ impl UndecidedImages {
     /// marks of their sessions: they are to be refused.
     pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
-            open.intents.retain(|wanted| now < wanted.heard_at + INTENT_TTL);
+            open.intents.retain(|pending| now < pending.heard_at + INTENT_TTL);
         }
         self.images.retain(|_, open| !open.intents.is_empty() || open.is_proposed || now < open.heard_at + INTENT_TTL);
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
         let has_proposals =
             |session, queue: &SessionQueue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
         self.queues.retain(|session, queue| sessions.contains(session) || has_proposals(*session, queue));
-        let wanted = self.images.values().flat_map(|open| &open.intents);
+        let pending = self.images.values().flat_map(|open| &open.intents);
         self.followers =
-            wanted.filter_map(|wanted| Some((wanted.intent.after?, wanted.intent.image.session))).collect();
+            pending.filter_map(|pending| Some((pending.intent.after?, pending.intent.image.session))).collect();
         let mut stuck = Vec::new();
         for (&session, queue) in &mut self.queues {
             let next = ImageId { session, sequence: queue.next.max(queue.low_water) };
@@ -261,9 +268,9 @@ impl OpenImage {
     /// The record that accepts what is whole first, or refuses it.
     fn record(&self, state: &State, low_water: Sequence, may_follow: impl Fn(ImageId) -> bool) -> Option<RecordBody> {
         // Who only wants the image refused names no receivers.
-        let mut wanted = self.intents.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
-        wanted.find_map(|wanted| {
-            let Intent { image, fingerprint, ref description, ref origin, after, reuses_input, .. } = wanted.intent;
+        let mut pending = self.intents.iter().filter(|pending| !pending.intent.receivers.is_empty());
+        pending.find_map(|pending| {
+            let Intent { image, fingerprint, ref description, ref origin, after, reuses_input, .. } = pending.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
             let mut holders = state.members().living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
@@ -272,8 +279,8 @@ impl OpenImage {
                 return None;
             }
             holders.truncate(copies); // The others free theirs.
-            let input = wanted.intent.finishes();
-            match state.resolve_recipients_again(&wanted.intent, wanted.choice.as_ref()) {
+            let input = pending.intent.finishes();
+            match state.resolve_recipients_again(&pending.intent, pending.choice.as_ref()) {
                 Ok(Recipients { inboxes: receivers, routed, .. }) => {
                     let description = description.clone();
                     let origin = origin.clone();
@@ -288,7 +295,7 @@ impl OpenImage {
                         after,
                         input,
                         routed,
-                        output: wanted.intent.as_output(),
+                        output: pending.intent.as_output(),
                     };
                     Some(RecordBody::Ready(ready))
                 }
@@ -304,8 +311,11 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
     // Who only wants it refused does not name them.
     let names = || receivers.iter().map(String::as_str);
-    let content = (!receivers.is_empty())
-        .then(|| with_input(content_checksum(description, names(), origin.as_ref()), intent.finishes()));
+    let content = if receivers.is_empty() {
+        None
+    } else {
+        Some(with_input(content_checksum(description, names(), origin.as_ref()), intent.finishes()))
+    };
     let mut status = state.acceptance_status(image, low_water, fingerprint, content);
     if status == AcceptanceStatus::Refused(Refusal::DifferentBytes) && origin.is_none() {
         let mut earlier = earlier_contents(intent)

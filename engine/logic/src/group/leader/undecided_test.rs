@@ -77,7 +77,9 @@ fn stored_everywhere(undecided: &mut UndecidedImages, image: ImageId) {
 /// A record has room for `HOLDERS_MAX`. Several ingests may have fed more nodes while the image waited for its turn.
 #[test]
 fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
-    let ((state, session), mut undecided, mut records) = (cluster(), UndecidedImages::default(), Vec::new());
+    let (state, session) = cluster();
+    let mut undecided = UndecidedImages::default();
+    let mut records = Vec::new();
     let intent = intent(session, 1, 1, &["a"]);
     stored_everywhere(&mut undecided, intent.image);
     assert!(undecided.add_intent(&state, asker(), intent, None, Timestamp::ZERO));
@@ -88,7 +90,9 @@ fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
 
 #[test]
 fn image_that_was_only_to_be_refused_is_never_accepted() {
-    let ((state, session), mut undecided, mut records) = (cluster(), UndecidedImages::default(), Vec::new());
+    let (state, session) = cluster();
+    let mut undecided = UndecidedImages::default();
+    let mut records = Vec::new();
     let intent = intent(session, 1, 1, &[]);
     let image = intent.image;
     stored_everywhere(&mut undecided, image);
@@ -102,8 +106,10 @@ fn image_that_was_only_to_be_refused_is_never_accepted() {
 /// from a snapshot any more.
 #[test]
 fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_session() {
-    let ((mut state, session), mut undecided) = (cluster(), UndecidedImages::default());
-    let (first, second) = (2 * SESSION_WINDOW, 2 * SESSION_WINDOW + 1);
+    let (mut state, session) = cluster();
+    let mut undecided = UndecidedImages::default();
+    let first = 2 * SESSION_WINDOW;
+    let second = 2 * SESSION_WINDOW + 1;
     let mut stuck = Vec::new();
     for now in [1, micros(WITHDRAW_AFTER) + 1].map(Timestamp::from_micros) {
         assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now));
@@ -147,7 +153,8 @@ fn records_after(state: &State, undecided: &mut UndecidedImages, intent: &Intent
 
 #[test]
 fn images_of_different_sessions_are_proposed_together_and_count_only_in_their_order() {
-    let ((mut state, _), mut undecided) = (cluster(), UndecidedImages::default());
+    let (mut state, _) = cluster();
+    let mut undecided = UndecidedImages::default();
     let [first, second, third] = chain(&mut state, &mut undecided);
     assert_eq!(records_after(&state, &mut undecided, &third), []);
     assert_eq!(records_after(&state, &mut undecided, &second), []);
@@ -162,9 +169,12 @@ fn images_of_different_sessions_are_proposed_together_and_count_only_in_their_or
 /// Otherwise the third would pass the first.
 #[test]
 fn image_after_a_refused_one_waits_until_its_sender_names_another() {
-    let ((mut state, _), mut undecided) = (cluster(), UndecidedImages::default());
+    let (mut state, _) = cluster();
+    let mut undecided = UndecidedImages::default();
     let [first, second, third] = chain(&mut state, &mut undecided);
-    let (image, low_water, refusal) = (second.image, Sequence(1), Refusal::NoSpace);
+    let image = second.image;
+    let low_water = Sequence(1);
+    let refusal = Refusal::NoSpace;
     apply(&mut state, RecordBody::Refused { image, low_water, fingerprint: BYTES, refusal, text: String::new() });
     assert_eq!(records_after(&state, &mut undecided, &third), []);
     assert_eq!(records_after(&state, &mut undecided, &Intent { after: Some(first.image), ..third }), []);

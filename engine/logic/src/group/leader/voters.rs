@@ -106,7 +106,8 @@ impl VoterPlanner<'_> {
         while chosen.len() < self.state.cluster().voters_wanted() {
             let rank = |&(member, grade): &(&Member, VoterGrade)| {
                 let beside = chosen.iter().filter(|node| !ring.is_in_other_zone(member, &[**node])).count();
-                let (votes, leads) = (self.voters.contains(&member.node), member.node == self.node);
+                let votes = self.voters.contains(&member.node);
+                let leads = member.node == self.node;
                 (grade, Reverse(beside), votes, leads, !member.slow, Reverse(member.node))
             };
             let Some(best) = (0..left.len()).max_by_key(|&place| rank(&left[place])) else { break };
@@ -119,16 +120,19 @@ impl VoterPlanner<'_> {
     fn grade(&self, member: &Member) -> Option<VoterGrade> {
         let stays = member.weight > 0 && member.leaving == LeaveMode::No;
         if !self.voters.contains(&member.node) {
-            return (stays && member.up && (self.is_in_step)(member.node)).then_some(VoterGrade::Good);
+            let could_vote = stays && member.up && (self.is_in_step)(member.node);
+            return if could_vote { Some(VoterGrade::Good) } else { None };
         }
         let away_ms = self.state.members().down_ms(member.node, self.log_time.as_millis());
-        Some(
-            match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.members().is_gone(member.node) {
-                false => VoterGrade::Dead,
-                true if stays => VoterGrade::Good,
-                true => VoterGrade::Leaving,
-            },
-        )
+        let is_dead =
+            away_ms.is_some_and(|away_ms| away_ms >= VOTER_AWAY_MS) || self.state.members().is_gone(member.node);
+        if is_dead {
+            Some(VoterGrade::Dead)
+        } else if stays {
+            Some(VoterGrade::Good)
+        } else {
+            Some(VoterGrade::Leaving)
+        }
     }
 }
 

@@ -28,7 +28,8 @@ fn check(leader: u64, nodes: &str, expected: &str) {
     for &(node, text) in &described {
         let incarnation = Incarnation(1);
         if text.contains(['d', 'g', 'm']) {
-            let (client_address, peer_address) = (String::new(), String::new());
+            let client_address = String::new();
+            let peer_address = String::new();
             let down = RecordBody::RingChange {
                 node,
                 incarnation,
@@ -51,7 +52,8 @@ fn check(leader: u64, nodes: &str, expected: &str) {
     let voters = described.iter().filter(|(_, text)| text.contains('v')).map(|&(node, _)| node).collect();
     let lags: Vec<NodeId> = described.iter().filter(|(_, text)| text.contains('s')).map(|&(node, _)| node).collect();
     let is_in_step = |node| !lags.contains(&node);
-    let (node, log_time) = (NodeId(leader), LogTime::from_millis(VOTER_AWAY_MS + 1));
+    let node = NodeId(leader);
+    let log_time = LogTime::from_millis(VOTER_AWAY_MS + 1);
     let step = VoterPlanner { node, state: &state, voters: &voters, log_time, is_in_step: &is_in_step }.next();
     let found = match step {
         VoterChange::Keep => "nothing".to_owned(),

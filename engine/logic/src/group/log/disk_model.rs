@@ -78,7 +78,9 @@ impl DiskModel {
     /// Segments that were cut short get their full length back before anything is written.
     fn fixup_lengths(&mut self) {
         let length = self.segment_bytes as usize;
-        self.segments.values_mut().filter(|bytes| bytes.len() < length).for_each(|bytes| bytes.resize(length, 0));
+        for bytes in self.segments.values_mut().filter(|bytes| bytes.len() < length) {
+            bytes.resize(length, 0);
+        }
     }
 
     pub fn write(&mut self, writes: &[LogWrite]) {

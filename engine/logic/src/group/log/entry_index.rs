@@ -109,7 +109,10 @@ impl EntryIndex {
         let is_gap =
             self.first_entries[..upto].last().is_some_and(|opener| opener.0 == of_next && opener.1 > index + 1);
         let reached = self.first_entries[..upto].iter().rfind(|(_, first)| *first <= index + 1);
-        let needed = reached.filter(|_| is_gap).map_or(of_next, |(segment, _)| *segment);
+        let needed = match reached {
+            Some(&(segment, _)) if is_gap => segment,
+            _ => of_next,
+        };
         self.first_entries.retain(|(segment, _)| *segment >= needed);
         needed
     }

@@ -199,7 +199,9 @@ impl Fetches {
 
 /// The entries of `span` from `low` on.
 fn decode(span: EntrySpan, bytes: &[u8], codec: EntryCodec, low: u64) -> Result<Vec<Entry>, FetchError> {
-    let (mut entries, mut offset, mut expected) = (Vec::new(), 0u32, span.first);
+    let mut entries = Vec::new();
+    let mut offset = 0u32;
+    let mut expected = span.first;
     while (offset as usize) < bytes.len() && expected <= span.last {
         let at = LogPosition { segment: span.segment, offset: span.offset + offset };
         let found = codec.decode(bytes, offset).map_err(|reason| FetchError::Entry { at, reason })?;

@@ -198,7 +198,8 @@ impl SegmentHeader {
         if &sector[0..8] != MAGIC {
             return Err(HeaderError::Magic);
         }
-        let (expected, found) = (crc32fast::hash(&sector[..CRC_AT]), u32_at(sector, CRC_AT));
+        let expected = crc32fast::hash(&sector[..CRC_AT]);
+        let found = u32_at(sector, CRC_AT);
         if expected != found {
             return Err(HeaderError::Checksum { expected, found });
         }
@@ -342,13 +343,12 @@ impl EntryCodec {
         assert!(payload.len() <= PAYLOAD_BYTES_MAX as usize, "payload of {} bytes", payload.len());
         assert!(header.durable < header.round, "durable {} round {}", header.durable, header.round);
         let begin = target.len();
-        let (kind, flags) = (
-            match header.kind {
-                EntryKind::Record => 1u8,
-                EntryKind::Seal => 2u8,
-            },
-            if header.round_last { FLAG_LAST } else { 0 } | if header.round_continued { FLAG_CONTINUED } else { 0 },
-        );
+        let kind = match header.kind {
+            EntryKind::Record => 1u8,
+            EntryKind::Seal => 2u8,
+        };
+        let flags =
+            if header.round_last { FLAG_LAST } else { 0 } | if header.round_continued { FLAG_CONTINUED } else { 0 };
         let mut fields = [0u8; ENTRY_HEADER_BYTES as usize];
         fields[4..8].copy_from_slice(&(payload.len() as u32).to_le_bytes());
         fields[8..16].copy_from_slice(&self.signature.to_le_bytes());
@@ -378,7 +378,8 @@ impl EntryCodec {
         if fields.iter().all(|byte| *byte == 0) {
             return Err(EntryError::Zeros);
         }
-        let (expected, found) = (crc_from(self.seed, &fields[4..]), u32_at(fields, 0));
+        let expected = crc_from(self.seed, &fields[4..]);
+        let found = u32_at(fields, 0);
         if expected != found {
             return Err(EntryError::HeaderChecksum { expected, found });
         }
@@ -392,7 +393,8 @@ impl EntryCodec {
             return Err(EntryError::DoesNotFit { bytes: u64::from(whole) });
         };
         let (payload, tail) = body.split_at(payload_bytes as usize);
-        let (expected, found) = (crc_from(found, payload), u32_at(tail, 0));
+        let expected = crc_from(found, payload);
+        let found = u32_at(tail, 0);
         if expected != found {
             return Err(EntryError::PayloadChecksum { expected, found });
         }
@@ -426,7 +428,7 @@ impl EntryCodec {
             && counters.iter().all(|counter| *counter <= POSITION_MAX)
             && header.round_start >= SEGMENT_HEADER_BYTES
             && header.round_start.is_multiple_of(ENTRY_ALIGN_BYTES);
-        sane.then_some(header)
+        if sane { Some(header) } else { None }
     }
 }
 
@@ -684,7 +686,8 @@ mod tests {
         let mut bytes = segment().encode().to_vec();
         encode_entry(&segment(), &header(1), b"same bytes", &mut bytes);
         encode_entry(&segment(), &header(2), b"same bytes", &mut bytes);
-        let (first, second) = (512 + 64, 512 + entry_bytes(10) as usize + 64);
+        let first = 512 + 64;
+        let second = 512 + entry_bytes(10) as usize + 64;
         let moved = bytes[second..second + 14].to_vec();
         bytes[first..first + 14].copy_from_slice(&moved);
         assert!(matches!(SegmentReader::new(&bytes).unwrap().entry(512), Err(EntryError::PayloadChecksum { .. })));

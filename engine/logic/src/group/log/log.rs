@@ -123,7 +123,7 @@ impl LogStore {
             append_seq: AppendSeq(0),
             unflushed_appends: VecDeque::new(),
             durable_seq: AppendSeq(0),
-            fixup: (!fixup.writes.is_empty() || fixup.drop_from.is_some()).then_some(fixup),
+            fixup: if fixup.writes.is_empty() && fixup.drop_from.is_none() { None } else { Some(fixup) },
             pending_flush: None,
             snapshot_wanted_by: RefCell::default(),
         }
@@ -223,7 +223,9 @@ impl LogStore {
         self.append_seq.0 += 1;
         // Replaced entries become durable together with their replacements.
         let last = self.tail.last();
-        self.unflushed_appends.iter_mut().filter(|(_, upto)| *upto >= first.index).for_each(|(_, upto)| *upto = last);
+        for (_, upto) in self.unflushed_appends.iter_mut().filter(|(_, upto)| *upto >= first.index) {
+            *upto = last;
+        }
         self.unflushed_appends.push_back((self.append_seq, last));
         self.append_seq
     }
@@ -280,7 +282,8 @@ impl LogStore {
         }
         let waiting = self.tail.range(self.segments.pending(), self.tail.last() + 1);
         let flush = self.segments.write(waiting, self.commit)?;
-        let (last, mut upto) = (self.segments.pending() - 1, self.durable_seq);
+        let last = self.segments.pending() - 1;
+        let mut upto = self.durable_seq;
         while let Some((append_seq, _)) = self.unflushed_appends.front().filter(|(_, index)| *index <= last) {
             upto = *append_seq;
             self.unflushed_appends.pop_front();
@@ -293,7 +296,8 @@ impl LogStore {
     pub fn on_flushed(&mut self, round: u64) -> Flushed {
         if let PendingFlush::Round { last, upto } = self.pending_flush.take().expect("a flush is under way") {
             assert_eq!(self.segments.on_durable(), round, "one flush at a time");
-            (self.durable, self.durable_seq) = (last, upto);
+            self.durable = last;
+            self.durable_seq = upto;
             self.shrink();
         }
         let term = self.term_of(self.durable).expect("the last durable entry has a term");
@@ -462,12 +466,17 @@ impl LogStore {
         if index == truncated.index.0 {
             return Some(truncated.term.0);
         }
-        (truncated.index.0 < index && index <= self.tail.last()).then(|| self.terms.get(index)).flatten()
+        if index < truncated.index.0 || index > self.tail.last() {
+            return None;
+        }
+        self.terms.get(index)
     }
 
     /// Checks what must always hold; scans the tail.
     pub fn check_invariants(&self) {
-        let (truncated, first, last) = (self.segments.truncated().index.0, self.tail.first(), self.tail.last());
+        let truncated = self.segments.truncated().index.0;
+        let first = self.tail.first();
+        let last = self.tail.last();
         let pending = self.segments.pending();
         assert!(truncated <= self.applied && self.applied <= last, "{truncated} {} {last}", self.applied);
         assert!(self.durable <= last && pending <= last + 1, "{} {pending} {last}", self.durable);
@@ -492,7 +501,8 @@ impl Storage for LogStore {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> RaftResult<Vec<Entry>> {
-        let (first, last) = (self.tail.first(), self.tail.last());
+        let first = self.tail.first();
+        let last = self.tail.last();
         assert!(low <= high && high <= last + 1, "entries {low}..{high}, last {last}");
         let max_size = max_size.into();
         if low <= self.segments.truncated().index.0 {

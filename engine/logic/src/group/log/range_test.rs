@@ -73,7 +73,8 @@ fn counter_at_the_end_of_the_number_range_is_damage_in_an_entry() {
     ];
     for (field, set) in set.into_iter().enumerate() {
         let decode = |value| {
-            let (mut header, mut bytes) = (ENTRY, SEGMENT.encode().to_vec());
+            let mut header = ENTRY;
+            let mut bytes = SEGMENT.encode().to_vec();
             set(&mut header, value);
             encode_entry(&SEGMENT, &header, b"bytes", &mut bytes);
             bytes.resize(SEGMENT.segment_bytes as usize, 0);
@@ -100,7 +101,8 @@ fn counter_at_the_end_of_the_number_range_is_unreadable_in_a_round_identifier() 
     ];
     for (field, set) in set.into_iter().enumerate() {
         let slot = |value| {
-            let (mut record, mut bytes) = (ROUND, vec![0; ROUNDS_BYTES as usize]);
+            let mut record = ROUND;
+            let mut bytes = vec![0; ROUNDS_BYTES as usize];
             set(&mut record, value);
             bytes[record.offset() as usize..][..SECTOR_BYTES].copy_from_slice(&record.encode(STORE));
             (Rounds::new(&bytes, STORE).slot(record.round % ROUNDS_SLOTS), record)

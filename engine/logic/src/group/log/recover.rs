@@ -12,7 +12,7 @@
 //!   sectors. If it is present or unreadable, the round may have finished.
 //! - **Tail.** Whether there are bytes after the end: remains of the torn round, which must be zeroed.
 //!
-//! Entries that a snapshot covers are not needed: damage there does not prevent the start (`walk`). A snapshot that
+//! Entries that a snapshot covers are not needed: damage there does not prevent the start (`scan`). A snapshot that
 //! cannot be read proves that its entries were there: the log may have been emptied because of it.
 //!
 //! A log that a snapshot replaces first voids all its identifiers, and then removes its segments. So a ring that still
@@ -100,27 +100,27 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<ExaminedLog<'a>, RecoverE
     let rounds = Rounds::new(input.rounds, input.config.store);
     let slots = open_segments(input)?;
     let snapshot = input.snapshots.last().copied().unwrap_or_default();
-    let mut walk = LogScan::after(snapshot);
-    let mut fault = walk.run(&slots);
-    let counted = if is_replaced(&walk, &slots, &rounds) {
-        walk = LogScan::after(snapshot);
-        fault = walk.run(&[]);
+    let mut scan = LogScan::after(snapshot);
+    let mut fault = scan.run(&slots);
+    let counted = if is_replaced(&scan, &slots, &rounds) {
+        scan = LogScan::after(snapshot);
+        fault = scan.run(&[]);
         &[]
     } else {
         &slots[..]
     };
     let readers: Vec<SegmentReader<'a>> = counted.iter().filter_map(|slot| slot.reader.ok()).collect();
-    let broken = first_broken(&walk, counted);
-    let evidence = TailEvidence::gather(&walk, &readers, &rounds);
-    let of_snapshot = (walk.snapshot.index, walk.snapshot.term);
+    let broken = first_broken(&scan, counted);
+    let evidence = TailEvidence::gather(&scan, &readers, &rounds);
+    let of_snapshot = (scan.snapshot.index, scan.snapshot.term);
     let of_entry = evidence.term_max;
-    let (vote_term, (index, entry_term)) =
-        (input.vote_term, if of_snapshot.1 > of_entry.1 { of_snapshot } else { of_entry });
+    let vote_term = input.vote_term;
+    let (index, entry_term) = if of_snapshot.1 > of_entry.1 { of_snapshot } else { of_entry };
     if entry_term > vote_term {
         return Err(RecoverError::VoteLost { index, entry_term, vote_term });
     }
-    let mut finding = gather_finding(&walk, fault, broken, &evidence, &rounds);
-    if walk.last < input.covered.0 {
+    let mut finding = gather_finding(&scan, fault, broken, &evidence, &rounds);
+    if scan.last < input.covered.0 {
         finding.proof = finding.proof.or(Some(DurabilityProof::Snapshot { index: input.covered }));
     }
     let judgement = judge(finding, evidence.cut);
@@ -138,43 +138,43 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<ExaminedLog<'a>, RecoverE
         return Err(RecoverError::Exhausted { position });
     }
     if Mutant::ApplyUncommitted.is_planted() {
-        walk.commit = walk.last;
+        scan.commit = scan.last;
     }
-    let drop_from = first_unusable(&walk, &slots, broken, &evidence);
-    if walk.starts_over {
-        start_over(&mut walk, &slots);
+    let drop_from = first_unusable(&scan, &slots, broken, &evidence);
+    if scan.starts_over {
+        start_over(&mut scan, &slots);
     }
     let kept: Vec<SegmentReader<'a>> =
         readers.iter().copied().filter(|reader| drop_from.is_none_or(|from| reader.header().segment < from)).collect();
-    let fixup = fixup_writes(&walk, evidence.round_max, &kept, &rounds, input.config.store);
-    let truncated = truncation_point(&mut walk, input.snapshots);
+    let fixup = fixup_writes(&scan, evidence.round_max, &kept, &rounds, input.config.store);
+    let truncated = truncation_point(&mut scan, input.snapshots);
     Ok(ExaminedLog {
         judgement,
-        last: (LogIndex(walk.last), Term(walk.last_term)),
-        commit: LogIndex(walk.commit),
-        round: walk.round,
-        end: walk.end,
+        last: (LogIndex(scan.last), Term(scan.last_term)),
+        commit: LogIndex(scan.commit),
+        round: scan.round,
+        end: scan.end,
         round_next: evidence.round_max + 1,
         signature_next: evidence.signature_max + 1,
         fixup,
-        runs: walk.runs,
-        terms: walk.terms,
-        entry_bytes: walk.entry_bytes,
-        replaced_upto: walk.replaced_upto,
+        runs: scan.runs,
+        terms: scan.terms,
+        entry_bytes: scan.entry_bytes,
+        replaced_upto: scan.replaced_upto,
         readers: kept,
         truncated,
-        snapshot: walk.snapshot.index,
+        snapshot: scan.snapshot.index,
         drop_from,
     })
 }
 
 /// Whether the segments are left over from a log that the snapshot was replacing. Then any of them may be gone.
-fn is_replaced(walk: &LogScan, slots: &[SegmentSlot<'_>], rounds: &Rounds<'_>) -> bool {
+fn is_replaced(scan: &LogScan, slots: &[SegmentSlot<'_>], rounds: &Rounds<'_>) -> bool {
     let is_voided = slots.last().is_some_and(|last| rounds.begins_after(last.segment));
     // Otherwise the ring is older than the entries, or has lost their identifiers.
-    let is_current = walk.round == 0 || rounds.has_reached(walk.round);
+    let is_current = scan.round == 0 || rounds.has_reached(scan.round);
     // Otherwise the snapshot that replaced them is gone.
-    let is_covered = walk.snapshot.index.0 > 0 && walk.commit <= walk.snapshot.index.0;
+    let is_covered = scan.snapshot.index.0 > 0 && scan.commit <= scan.snapshot.index.0;
     is_voided && is_current && is_covered && !Mutant::ReplacedIsLost.is_planted()
 }
 
@@ -195,29 +195,32 @@ fn judge(finding: LogFinding, cut: bool) -> LogVerdict {
 }
 
 /// Removes all segments. The log continues in a new one after them.
-fn start_over(walk: &mut LogScan, slots: &[SegmentSlot<'_>]) {
-    let last = slots.last().map_or(walk.end.segment.0 - 1, |slot| slot.segment.0);
-    walk.end = LogPosition::first(SegmentId(last + 1));
-    (walk.round, walk.round_durable, walk.round_start, walk.round_whole) = (0, 0, walk.end, true);
+fn start_over(scan: &mut LogScan, slots: &[SegmentSlot<'_>]) {
+    let last = slots.last().map_or(scan.end.segment.0 - 1, |slot| slot.segment.0);
+    scan.end = LogPosition::first(SegmentId(last + 1));
+    scan.round = 0;
+    scan.round_durable = 0;
+    scan.round_start = scan.end;
+    scan.round_whole = true;
 }
 
 /// The first segment that is unusable. After the segment in which the log continues, there may only be one that was
 /// prepared.
 fn first_unusable(
-    walk: &LogScan,
+    scan: &LogScan,
     slots: &[SegmentSlot<'_>],
     broken: Option<BrokenSegment>,
     evidence: &TailEvidence,
 ) -> Option<SegmentId> {
-    let end = walk.end.segment;
-    if walk.starts_over {
+    let end = scan.end.segment;
+    if scan.starts_over {
         return slots.first().map(|slot| slot.segment);
     }
     let is_active_there = slots.iter().any(|slot| slot.segment == end && slot.reader.is_ok());
     let has_later = slots.last().is_some_and(|slot| slot.segment >= end);
     // A prepared segment that proves more entries than there are.
     let proves_more = |slot: &SegmentSlot<'_>| {
-        let is_later = |reader: &SegmentReader<'_>| reader.header().durable_upto > walk.end;
+        let is_later = |reader: &SegmentReader<'_>| reader.header().durable_upto > scan.end;
         slot.segment > end && slot.reader.as_ref().is_ok_and(is_later)
     };
     let is_useless = broken.is_some() || evidence.segments > 1 || slots.iter().any(proves_more);
@@ -230,17 +233,17 @@ fn first_unusable(
 
 /// The position just before the first entry that can be sent to others: the oldest snapshot after which no entry is
 /// missing.
-fn truncation_point(walk: &mut LogScan, snapshots: &[SnapshotId]) -> SnapshotId {
-    if walk.first == 1 {
+fn truncation_point(scan: &mut LogScan, snapshots: &[SnapshotId]) -> SnapshotId {
+    if scan.first == 1 {
         return SnapshotId::default();
     }
     let is_joined = |id: &&SnapshotId| {
         let SnapshotId { index, term } = **id;
-        index.0 + 1 == walk.first || (index.0 >= walk.first && walk.terms.get(index.0) == Some(term.0))
+        index.0 + 1 == scan.first || (index.0 >= scan.first && scan.terms.get(index.0) == Some(term.0))
     };
-    let id = *snapshots.iter().find(is_joined).expect("the walk joins the last snapshot");
-    walk.runs.drop_upto(id.index.0);
-    walk.terms.drop_upto(id.index.0);
+    let id = *snapshots.iter().find(is_joined).expect("the scan joins the last snapshot");
+    scan.runs.drop_upto(id.index.0);
+    scan.terms.drop_upto(id.index.0);
     id
 }
 
@@ -254,12 +257,15 @@ struct BrokenSegment {
 }
 
 /// The first segment at or after the end that cannot be opened.
-fn first_broken(walk: &LogScan, slots: &[SegmentSlot<'_>]) -> Option<BrokenSegment> {
-    let (at, slot, fault) = slots.iter().enumerate().find_map(|(at, slot)| {
-        let fault = slot.reader.err()?;
-        (slot.segment >= walk.end.segment).then_some((at, slot, fault))
-    })?;
-    Some(BrokenSegment { segment: slot.segment, fault, followed: at + 1 < slots.len() })
+fn first_broken(scan: &LogScan, slots: &[SegmentSlot<'_>]) -> Option<BrokenSegment> {
+    for (at, slot) in slots.iter().enumerate() {
+        if let Err(fault) = slot.reader
+            && slot.segment >= scan.end.segment
+        {
+            return Some(BrokenSegment { segment: slot.segment, fault, followed: at + 1 < slots.len() });
+        }
+    }
+    None
 }
 
 /// Opens the segments.
@@ -305,24 +311,28 @@ fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<SegmentSlot<'a>>, R
 
 /// Collects the facts for the decision table.
 fn gather_finding(
-    walk: &LogScan,
+    scan: &LogScan,
     fault: Option<LogFault>,
     broken: Option<BrokenSegment>,
     evidence: &TailEvidence,
     rounds: &Rounds<'_>,
 ) -> LogFinding {
+    let proof = match evidence.proven {
+        (upto, Some(proof)) if upto > scan.end => Some(proof),
+        _ => later_round(scan, rounds),
+    };
     let mut finding = LogFinding {
-        at: walk.end,
-        fault: fault.unwrap_or(if walk.sealed { LogFault::Missing } else { LogFault::Entry(EntryError::Zeros) }),
-        last: LogIndex(walk.last),
-        round: walk.round,
-        proof: evidence.proven.1.filter(|_| evidence.proven.0 > walk.end).or_else(|| later_round(walk, rounds)),
-        identifier: identifier_status(walk, evidence, rounds),
+        at: scan.end,
+        fault: fault.unwrap_or(if scan.sealed { LogFault::Missing } else { LogFault::Entry(EntryError::Zeros) }),
+        last: LogIndex(scan.last),
+        round: scan.round,
+        proof,
+        identifier: identifier_status(scan, evidence, rounds),
         remains: evidence.remains,
     };
     match (broken, finding.fault) {
-        // The walk reached the segment that cannot be opened, or others follow it: it was in use.
-        (Some(broken), _) if broken.followed || (walk.sealed && broken.segment == walk.end.segment) => {
+        // The scan reached the segment that cannot be opened, or others follow it: it was in use.
+        (Some(broken), _) if broken.followed || (scan.sealed && broken.segment == scan.end.segment) => {
             finding.at = LogPosition::first(broken.segment);
             finding.fault = broken.fault;
             finding.proof = finding.proof.or(Some(DurabilityProof::Sequence));
@@ -332,7 +342,7 @@ fn gather_finding(
             finding.at = LogPosition::first(broken.segment);
             finding.fault = broken.fault;
             if finding.identifier == IdentifierStatus::Absent {
-                finding.identifier = IdentifierStatus::Unreadable { round: walk.round + 1 };
+                finding.identifier = IdentifierStatus::Unreadable { round: scan.round + 1 };
             }
         }
         // The second segment after this one is made only once this one is sealed.
@@ -347,28 +357,28 @@ fn gather_finding(
 }
 
 /// If the identifiers of several missing rounds are there, returns the last: all earlier rounds were durable before it.
-fn later_round(walk: &LogScan, rounds: &Rounds<'_>) -> Option<DurabilityProof> {
-    let lost = rounds.records().filter(|record| record.round > walk.round && !record.is_void());
+fn later_round(scan: &LogScan, rounds: &Rounds<'_>) -> Option<DurabilityProof> {
+    let lost = rounds.records().filter(|record| record.round > scan.round && !record.is_void());
     let (first, last) =
         lost.fold((u64::MAX, 0), |(first, last), record| (first.min(record.round), last.max(record.round)));
-    (first < last).then_some(DurabilityProof::Identifier { round: last })
+    if first < last { Some(DurabilityProof::Identifier { round: last }) } else { None }
 }
 
 /// Whether the identifier of the round that is missing at the end is there. In doubt, the answer is not `Absent`.
-fn identifier_status(walk: &LogScan, evidence: &TailEvidence, rounds: &Rounds<'_>) -> IdentifierStatus {
-    if let Some(record) = rounds.records().find(|record| record.round > walk.round && !record.is_void()) {
+fn identifier_status(scan: &LogScan, evidence: &TailEvidence, rounds: &Rounds<'_>) -> IdentifierStatus {
+    if let Some(record) = rounds.records().find(|record| record.round > scan.round && !record.is_void()) {
         return IdentifierStatus::Present { round: record.round };
     }
     // A new store has no ring yet. In a log that began anew, every round is void.
     let is_new = rounds.is_missing() || rounds.is_void();
-    if is_new && walk.round == 0 && evidence.remains == 0 {
+    if is_new && scan.round == 0 && evidence.remains == 0 {
         return IdentifierStatus::Absent;
     }
-    let has_holes = rounds.has_holes(walk.round);
-    let cut = evidence.cut.then_some(walk.round);
+    let has_holes = rounds.has_holes(scan.round);
+    let cut = if evidence.cut { Some(scan.round) } else { None };
     // Remains of the last round, if it is known to be whole, were truncated earlier and are not yet zeroed.
-    let remains = evidence.rounds.iter().copied().filter(|round| *round != walk.round);
-    for round in cut.into_iter().chain([walk.round + 1]).chain(remains) {
+    let remains = evidence.rounds.iter().copied().filter(|round| *round != scan.round);
+    for round in cut.into_iter().chain([scan.round + 1]).chain(remains) {
         match rounds.identifier(round) {
             Identifier::Absent if has_holes && rounds.is_empty(round) => return IdentifierStatus::Unreadable { round },
             Identifier::Absent => {}
@@ -382,16 +392,16 @@ fn identifier_status(walk: &LogScan, evidence: &TailEvidence, rounds: &Rounds<'_
 /// The writes that must be durable before the log is used: zeros over the remains, an identifier for the last round if
 /// it has none, and void records for skipped rounds, for lost rounds and for damaged slots.
 fn fixup_writes(
-    walk: &LogScan,
+    scan: &LogScan,
     round_max: u64,
     readers: &[SegmentReader<'_>],
     rounds: &Rounds<'_>,
     store: StoreId,
 ) -> Vec<LogWrite> {
     let mut writes = Vec::new();
-    for reader in readers.iter().filter(|reader| reader.header().segment >= walk.end.segment) {
+    for reader in readers.iter().filter(|reader| reader.header().segment >= scan.end.segment) {
         let segment = reader.header().segment;
-        let mut offset = if segment == walk.end.segment { walk.end.offset } else { SEGMENT_HEADER_BYTES };
+        let mut offset = if segment == scan.end.segment { scan.end.offset } else { SEGMENT_HEADER_BYTES };
         let end = reader.used_end(offset);
         while offset < end {
             let length = (end - offset).min(ZERO_WRITE_BYTES);
@@ -400,22 +410,22 @@ fn fixup_writes(
             offset += length;
         }
     }
-    let last = readers.iter().find(|reader| reader.header().segment == walk.end.segment);
+    let last = readers.iter().find(|reader| reader.header().segment == scan.end.segment);
     let signature = last.map_or(0, |reader| reader.header().signature);
     let whole = RoundRecord {
-        round: walk.round,
-        durable: walk.round_durable,
-        start: walk.round_start,
-        end: walk.end,
+        round: scan.round,
+        durable: scan.round_durable,
+        start: scan.round_start,
+        end: scan.end,
         signature,
     };
-    let void = |round| RoundRecord { round, durable: walk.round, start: walk.end, end: walk.end, signature };
-    let last = last.filter(|_| walk.round > 0).map(|_| whole);
+    let void = |round| RoundRecord { round, durable: scan.round, start: scan.end, end: scan.end, signature };
+    let last = if last.is_some() && scan.round > 0 { Some(whole) } else { None };
     // A round number a whole turn ahead shares the slot of the last round, whose identifier matters more.
-    let passed_over = (walk.round + 1..=round_max).rev().take(VOID_ROUNDS_MAX);
+    let passed_over = (scan.round + 1..=round_max).rev().take(VOID_ROUNDS_MAX);
     // After a loss, no identifier may refer to lost entries: their positions are written again.
     // A log that begins anew also moves the void ones, which would prove that its segments were there.
-    let lost = rounds.records().filter(|record| record.round > walk.round && (walk.starts_over || !record.is_void()));
+    let lost = rounds.records().filter(|record| record.round > scan.round && (scan.starts_over || !record.is_void()));
     let passed_over: BTreeSet<u64> = passed_over.chain(lost.map(|record| record.round)).collect();
     let passed_over =
         passed_over.into_iter().map(void).filter(|void| last.is_none_or(|last| last.offset() != void.offset()));
@@ -426,13 +436,13 @@ fn fixup_writes(
         if written.iter().all(|record| record.offset() != offset) {
             let bytes = round.map_or_else(
                 || vec![0; SECTOR_BYTES],
-                |round| RoundRecord { durable: walk.round.min(round - 1), ..void(round) }.encode(store).to_vec(),
+                |round| RoundRecord { durable: scan.round.min(round - 1), ..void(round) }.encode(store).to_vec(),
             );
             writes.push(LogWrite { file: LogFile::Rounds, offset, bytes });
         }
     }
     for record in written {
-        let differs = |found: RoundRecord| if walk.starts_over { found != record } else { found.end != record.end };
+        let differs = |found: RoundRecord| if scan.starts_over { found != record } else { found.end != record.end };
         if rounds.record(record.round).is_none_or(differs) {
             let bytes = record.encode(store).to_vec();
             writes.push(LogWrite { file: LogFile::Rounds, offset: record.offset(), bytes });

@@ -302,7 +302,8 @@ fn entry_is_accepted_only_in_order() {
         for round in 11..header.round {
             let at = LogPosition { segment: SegmentId(1), offset: end };
             let void = RoundRecord { round, durable: 10, start: at, end: at, signature: segment.signature };
-            let (offset, bytes) = (void.offset(), void.encode(segment.store).to_vec());
+            let offset = void.offset();
+            let bytes = void.encode(segment.store).to_vec();
             disk.write(&[LogWrite { file: LogFile::Rounds, offset, bytes }]);
         }
         examined(&disk)
@@ -455,7 +456,8 @@ impl CrashRun {
             self.durable = self.after(&flush, &whole, count);
             self.disk = whole;
             let flushed = self.log.on_flushed(flush.round);
-            let (last, term) = (flushed.index.0 as usize, flushed.term.0);
+            let last = flushed.index.0 as usize;
+            let term = flushed.term.0;
             assert!(last <= self.durable.len());
             assert!(last == 0 || self.memory[last - 1].0 == term);
             self.log.check_invariants();
@@ -578,7 +580,8 @@ fn corruption_of_flushed_entries_is_always_detected() {
 }
 
 fn check_corruption(sector_bytes: usize) {
-    let (mut refused, mut harmless) = (0, 0);
+    let mut refused = 0;
+    let mut harmless = 0;
     for seed in 0..60 {
         let Some(mut run) = run((seed, sector_bytes), 120, &mut Observed::default()) else { continue };
         run.disk.settle(&mut run.log);
@@ -667,7 +670,8 @@ fn mangle(random: &mut ModelRandom, disk: &mut DiskModel) {
             // An entry that is repeated later.
             let bytes = disk.segments.get_mut(&id).unwrap();
             let eighths = (bytes.len() / 8).max(1) as u64;
-            let (from, to) = (random.below(eighths) as usize * 8, random.below(eighths) as usize * 8);
+            let from = random.below(eighths) as usize * 8;
+            let to = random.below(eighths) as usize * 8;
             let length = (random.below(800) as usize).min(bytes.len() - from.max(to));
             bytes.copy_within(from..from + length, to);
         }

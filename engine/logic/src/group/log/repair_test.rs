@@ -33,7 +33,8 @@ fn goes_on(mut disk: DiskModel, mut log: LogStore, kept: &LogContent) {
 #[test]
 fn log_keeps_the_entries_before_any_damage_and_continues_after_them() {
     let (disk, whole) = several_segments();
-    let (mut random, mut shorter) = (ModelRandom::new(3), 0);
+    let mut random = ModelRandom::new(3);
+    let mut shorter = 0;
     let ids: Vec<u64> = disk.segments.keys().copied().collect();
     for turn in 0..600 {
         let mut damaged = disk.clone();

@@ -69,7 +69,9 @@ fn check_begins_anew(mut disk: DiskModel, snapshot: SnapshotId) {
 fn check_replacement(disk: &DiskModel, log: &LogStore, snapshot: SnapshotId) {
     let (started, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
     for mut log in [log.install(snapshot), started] {
-        cuts(disk, &log.take_flush().unwrap()).into_iter().for_each(|cut| check_begins_anew(cut, snapshot));
+        for cut in cuts(disk, &log.take_flush().unwrap()) {
+            check_begins_anew(cut, snapshot);
+        }
     }
 }
 
@@ -111,7 +113,9 @@ fn start_that_continues_a_replacement_may_be_cut_again() {
     disk.write(&log.install(snapshot).take_flush().unwrap().writes);
     disk.segments.retain(|id, _| *id <= 2);
     let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
-    cuts(&disk, &log.take_flush().unwrap()).into_iter().for_each(|cut| check_begins_anew(cut, snapshot));
+    for cut in cuts(&disk, &log.take_flush().unwrap()) {
+        check_begins_anew(cut, snapshot);
+    }
 }
 
 #[test]
@@ -142,7 +146,9 @@ fn segments_that_are_lost_before_or_after_a_replacement_are_repaired() {
     disk.settle(&mut log);
     append_flushed(&mut disk, &mut log, 2, 100);
     check_losses(&disk);
-    (0..30).for_each(|_| append_flushed(&mut disk, &mut log, 2, 200));
+    for _ in 0..30 {
+        append_flushed(&mut disk, &mut log, 2, 200);
+    }
     check_losses(&disk);
 }
 
@@ -186,7 +192,9 @@ fn repair_of_a_corrupt_log_that_is_cut_at_any_step_keeps_the_intact_entries() {
         let (mut log, content) = cut.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
         assert_eq!(content, intact);
         cut.settle(&mut log);
-        (0..30).for_each(|_| append_flushed(&mut cut, &mut log, 2, 200));
+        for _ in 0..30 {
+            append_flushed(&mut cut, &mut log, 2, 200);
+        }
         let (log, content) = cut.recover().unwrap();
         assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, intact.len() + 30));
     }

@@ -129,7 +129,7 @@ impl RoundRecord {
             && record.durable < record.round
             && record.start <= record.end
             && counters.iter().all(|counter| *counter <= POSITION_MAX);
-        sane.then_some((record, store))
+        if sane { Some((record, store)) } else { None }
     }
 
     /// Whether the round was torn and none of its entries were kept.
@@ -181,7 +181,7 @@ impl<'a> Rounds<'a> {
                 // A missing ring is created again, with zeros.
                 RoundSlot::Unreadable => newest.is_some() || !rounds.is_missing(),
             };
-            is_damaged.then_some((slot, newest))
+            if is_damaged { Some((slot, newest)) } else { None }
         })
     }
 

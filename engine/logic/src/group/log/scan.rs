@@ -1,6 +1,6 @@
 //! Reads a log from its beginning to its end, and gathers the evidence about what was after the end.
 //!
-//! Entries that a snapshot covers are not needed. If one of them is damaged, the walk continues at the next intact
+//! Entries that a snapshot covers are not needed. If one of them is damaged, the scan continues at the next intact
 //! entry, provided that the snapshot covers everything up to that entry. If a log has nothing after the snapshot, or
 //! has another history, it is useless: the log begins anew, in a segment after all existing ones.
 
@@ -178,8 +178,8 @@ impl LogScan {
                 .filter(|found| found.header.kind == EntryKind::Record && is_in_its_round(slot.segment, found));
             if let Some(found) = records.next() {
                 let cursor = ScanCursor { slot: at, offset: found.offset, skips_damage: true };
-                return (leaves_space_for_seal(reader, &found) && self.is_reached(slot.segment, &found))
-                    .then_some(cursor);
+                let is_usable = leaves_space_for_seal(reader, &found) && self.is_reached(slot.segment, &found);
+                return if is_usable { Some(cursor) } else { None };
             }
         }
         None
@@ -290,24 +290,24 @@ pub(super) struct TailEvidence {
 }
 
 impl TailEvidence {
-    pub fn gather(walk: &LogScan, readers: &[SegmentReader<'_>], rounds: &Rounds<'_>) -> TailEvidence {
+    pub fn gather(scan: &LogScan, readers: &[SegmentReader<'_>], rounds: &Rounds<'_>) -> TailEvidence {
         let mut evidence = TailEvidence {
             proven: (LogPosition::default(), None),
             rounds: Vec::new(),
-            round_max: walk.round,
+            round_max: scan.round,
             signature_max: 0,
-            term_max: walk.term_max,
+            term_max: scan.term_max,
             remains: 0,
-            segments: readers.iter().filter(|reader| reader.header().segment > walk.end.segment).count(),
-            cut: !walk.round_whole,
+            segments: readers.iter().filter(|reader| reader.header().segment > scan.end.segment).count(),
+            cut: !scan.round_whole,
         };
         for reader in readers {
             let header = reader.header();
             evidence.signature_max = evidence.signature_max.max(header.signature);
             evidence.round_max = evidence.round_max.max(header.durable);
             evidence.prove(header.durable_upto, DurabilityProof::Segment { segment: header.segment });
-            if header.segment >= walk.end.segment {
-                evidence.examine_tail(walk, reader);
+            if header.segment >= scan.end.segment {
+                evidence.examine_tail(scan, reader);
             }
         }
         for record in rounds.records() {
@@ -318,7 +318,7 @@ impl TailEvidence {
                 evidence.prove(record.start, DurabilityProof::Identifier { round: record.round });
             }
             // A torn round. Its remaining entries got an identifier when the log was mended.
-            if record.round == walk.round && record.end == walk.end {
+            if record.round == scan.round && record.end == scan.end {
                 evidence.cut = false;
             }
         }
@@ -326,12 +326,13 @@ impl TailEvidence {
     }
 
     /// Examines what an open segment has after the end.
-    fn examine_tail(&mut self, walk: &LogScan, reader: &SegmentReader<'_>) {
+    fn examine_tail(&mut self, scan: &LogScan, reader: &SegmentReader<'_>) {
         let segment = reader.header().segment;
-        let from = if segment == walk.end.segment { walk.end.offset } else { SEGMENT_HEADER_BYTES };
+        let from = if segment == scan.end.segment { scan.end.offset } else { SEGMENT_HEADER_BYTES };
         self.remains += u64::from(reader.used_end(from) - from);
         for found in reader.resync(from) {
-            let (round, at) = (found.header.round, LogPosition { segment, offset: found.offset });
+            let round = found.header.round;
+            let at = LogPosition { segment, offset: found.offset };
             self.prove(found.round_start(segment), DurabilityProof::Entry { at, round });
             self.round_max = self.round_max.max(round);
             self.term_max = max_by_term(self.term_max, &found.header);

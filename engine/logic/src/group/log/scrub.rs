@@ -110,7 +110,9 @@ impl LogScrub {
     pub fn begin(&mut self, segments: &Segments) {
         self.at = segments.first_position().map(begin_of);
         self.end = segments.durable_end();
-        (self.round, self.entry_bytes, self.budget) = (0, 0, u32::MAX);
+        self.round = 0;
+        self.entry_bytes = 0;
+        self.budget = u32::MAX;
     }
 
     /// Whether a pass is under way.
@@ -133,13 +135,19 @@ impl LogScrub {
     }
 
     pub fn on_tick(&mut self) {
-        self.failed.iter_mut().for_each(|(_, reread)| reread.on_tick());
+        if let Some((_, reread)) = &mut self.failed {
+            reread.on_tick();
+        }
     }
 
     /// The next part to read. `None` while another part is being read, without budget, and at the end of a pass.
     pub fn take(&mut self, segments: &Segments) -> Option<LogRead> {
-        if let Some((read, reread)) = self.failed.as_mut().filter(|_| self.in_flight.is_none()) {
-            self.in_flight = reread.take_due().then_some(*read);
+        if self.in_flight.is_none()
+            && let Some((read, reread)) = &mut self.failed
+        {
+            if reread.take_due() {
+                self.in_flight = Some(*read);
+            }
             return self.in_flight;
         }
         if self.in_flight.is_some() || self.budget == 0 {
@@ -157,7 +165,8 @@ impl LogScrub {
     fn next_read(&self, segments: &Segments, at: LogPosition) -> Option<LogRead> {
         let first = segments.first_position()?;
         let at = if at.offset == 0 { at.max(begin_of(first)) } else { at.max(first) };
-        let (segment, offset) = (at.segment, at.offset);
+        let segment = at.segment;
+        let offset = at.offset;
         let end = self.end_in(segments, segment)?;
         if offset == 0 {
             // Without its header the whole segment is lost. The scrub can continue only in a later segment.
@@ -168,7 +177,7 @@ impl LogScrub {
             return self.next_read(segments, first_entry_in(segments, segment));
         }
         let length = SCRUB_LOG_BYTES.max(self.entry_bytes).min(end.checked_sub(offset)?);
-        (length > 0).then_some(LogRead { segment, offset, length })
+        if length > 0 { Some(LogRead { segment, offset, length }) } else { None }
     }
 
     /// Checks the bytes that were read and moves on. Remembers corruption.
@@ -178,8 +187,9 @@ impl LogScrub {
         if let Some((_, reread)) = self.failed.take_if(|(failed, _)| *failed == read) {
             return self.on_reread(segments, read, reread, bytes.map(drop));
         }
-        let Some(header) = segments.header_of(read.segment).filter(|_| still_exists(segments, at)) else {
-            return; // Deleted meanwhile: the pass continues with the rest.
+        let header = match segments.header_of(read.segment) {
+            Some(header) if still_exists(segments, at) => header,
+            _ => return, // Deleted meanwhile: the pass continues with the rest.
         };
         // After an error the bytes may be good: the same part is read again.
         let bytes = match bytes {
@@ -210,7 +220,10 @@ impl LogScrub {
         // Any of its sectors may be the bad one.
         let offset = if read.offset == 0 { 0 } else { read.offset + read.length - 1 };
         let last = LogPosition { segment: read.segment, offset };
-        let Some(error) = result.err().filter(|_| still_exists(segments, last)) else { return };
+        let Err(error) = result else { return };
+        if !still_exists(segments, last) {
+            return;
+        }
         reread.on_failure();
         if !reread.is_permanent() {
             self.failed = Some((read, reread));
@@ -252,12 +265,14 @@ impl LogScrub {
             };
         }
         let end = self.end_in(segments, segment).unwrap_or(0);
-        let (codec, mut offset) = (EntryCodec::new(header), 0);
+        let codec = EntryCodec::new(header);
+        let mut offset = 0;
         self.entry_bytes = 0;
         while offset < read.length {
             match codec.decode(bytes, offset) {
                 Ok(found) => {
-                    let (index, round) = (found.header.index, found.header.round);
+                    let index = found.header.index;
+                    let round = found.header.round;
                     if round < self.round || found.round_start(segment) > at(offset) {
                         return Err((at(offset), ScrubError::Order { index, round }));
                     }
@@ -307,7 +322,7 @@ impl LogScrub {
         if segment == self.end.segment {
             return Some(self.end.offset);
         }
-        (segment < self.end.segment).then_some(header.segment_bytes)
+        if segment < self.end.segment { Some(header.segment_bytes) } else { None }
     }
 }
 

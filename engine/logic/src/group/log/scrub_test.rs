@@ -85,7 +85,8 @@ fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
 #[test]
 fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
     let mut random = ModelRandom::new(12);
-    let (mut found, mut headers) = (0, 0);
+    let mut found = 0;
+    let mut headers = 0;
     for turn in 0..scaled(3000) {
         let (mut disk, mut log) = random_log(&mut random);
         let (_, active) = disk.segments.iter().rfind(|(_, bytes)| bytes[512..].iter().any(|byte| *byte != 0)).unwrap();
@@ -152,7 +153,9 @@ fn part_deleted_while_it_is_read_is_not_corruption() {
     for _ in 0..crate::io::limits::READ_RETRIES_MAX {
         assert!(log.is_unreadable() && log.corruption().is_none(), "only a lasting error has the part replaced");
         assert_eq!(log.take_scrub(), None, "not at once");
-        (0..20).for_each(|_| log.tick_scrub());
+        for _ in 0..20 {
+            log.tick_scrub();
+        }
         assert_eq!(log.take_scrub(), Some(next));
         log.on_scrubbed(Err(DiskError::Unreadable));
     }

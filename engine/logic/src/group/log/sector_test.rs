@@ -18,7 +18,9 @@ const ROUNDS: u64 = 36;
 fn after_each_round(mut check: impl FnMut(&DiskModel)) {
     for before in [0, ROUNDS_SLOTS - ROUNDS / 2] {
         let (mut disk, mut log) = start(SEGMENT_BYTES);
-        (0..before).for_each(|_| append_flushed(&mut disk, &mut log, 1, 0));
+        for _ in 0..before {
+            append_flushed(&mut disk, &mut log, 1, 0);
+        }
         for round in 0..ROUNDS {
             append_flushed(&mut disk, &mut log, 1, 50 + round as usize * 137 % 700);
             check(&disk);

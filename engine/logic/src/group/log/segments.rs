@@ -187,7 +187,8 @@ impl Segments {
     /// next segment is prepared. `commit`: the last entry known to be committed.
     pub fn write<'a>(&mut self, waiting: impl Iterator<Item = &'a Entry>, commit: u64) -> Option<LogFlush> {
         let RoundPlan { entries, roll } = self.plan(waiting)?;
-        let (start, round) = (self.end, self.round_next);
+        let start = self.end;
+        let round = self.round_next;
         self.round_next += 1;
         let (head, rest) = entries.split_at(roll.unwrap_or(entries.len()));
         let mut writes = vec![self.put(head, start, commit, roll.is_none())];
@@ -218,7 +219,8 @@ impl Segments {
     /// Chooses the entries of the next round.
     fn plan<'a>(&self, waiting: impl Iterator<Item = &'a Entry>) -> Option<RoundPlan<'a>> {
         let mut free_bytes = self.active_free_bytes()?;
-        let (mut plan, mut sum) = (RoundPlan { entries: Vec::new(), roll: None }, 0);
+        let mut plan = RoundPlan { entries: Vec::new(), roll: None };
+        let mut sum = 0;
         for entry in waiting {
             let bytes = entry_bytes(entry.data.len() as u32);
             if !plan.entries.is_empty() && sum + bytes > FLUSH_BYTES_MAX {
@@ -237,12 +239,13 @@ impl Segments {
             sum += bytes;
             plan.entries.push(entry);
         }
-        (!plan.entries.is_empty()).then_some(plan)
+        if plan.entries.is_empty() { None } else { Some(plan) }
     }
 
     /// Encodes entries of the round that began at `start`, and puts them at the end of the active segment.
     fn put(&mut self, entries: &[&Entry], start: LogPosition, commit: u64, is_last: bool) -> LogWrite {
-        let (active, begin) = (*self.active(), self.end);
+        let active = *self.active();
+        let begin = self.end;
         let codec = EntryCodec::new(&active);
         let length: u32 = entries.iter().map(|entry| entry_bytes(entry.data.len() as u32)).sum();
         let mut bytes = Vec::with_capacity((length + SEAL_BYTES) as usize);
@@ -387,7 +390,7 @@ impl Segments {
         let before = self.headers.len();
         self.headers.retain(|header| header.segment >= first);
         self.entry_bytes = self.bytes_after(upto.index);
-        (self.headers.len() < before).then_some(first)
+        if self.headers.len() < before { Some(first) } else { None }
     }
 
     /// Estimates how many bytes of the segments come after the entry `index`.

@@ -84,7 +84,8 @@ fn truncated_log_does_not_begin_with_replaced_entries_that_no_snapshot_reaches()
 #[test]
 fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost() {
     let (disk, _, whole) = several_segments();
-    let (mut random, last) = (ModelRandom::new(5), whole.len() as u64);
+    let mut random = ModelRandom::new(5);
+    let last = whole.len() as u64;
     let mut clean = 0;
     for turn in 0..scaled(3000) {
         let at = 1 + random.below(last);
@@ -128,7 +129,8 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
 #[test]
 fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
     let (disk, _, whole) = several_segments();
-    let (mut random, last) = (ModelRandom::new(7), whole.len() as u64);
+    let mut random = ModelRandom::new(7);
+    let last = whole.len() as u64;
     for turn in 0..scaled(6000) {
         let at = 1 + random.below(last);
         let newest = mark(at, whole[at as usize - 1].0);
@@ -136,11 +138,13 @@ fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
         let bytes = damaged.segments.get_mut(&(1 + random.below(6))).unwrap();
         let length = 8 * (1 + random.below(200)) as usize;
         let place = |random: &mut ModelRandom| 512 + 8 * random.below((3584 - length as u64) / 8) as usize;
-        let (source, target) = (place(&mut random), place(&mut random));
+        let source = place(&mut random);
+        let target = place(&mut random);
         if random.below(2) == 0 {
             bytes.copy_within(source..source + length, target);
         } else {
-            let (one, other) = (bytes[source..source + length].to_vec(), bytes[target..target + length].to_vec());
+            let one = bytes[source..source + length].to_vec();
+            let other = bytes[target..target + length].to_vec();
             bytes[target..target + length].copy_from_slice(&one);
             bytes[source..source + length].copy_from_slice(&other);
         }

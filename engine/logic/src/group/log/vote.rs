@@ -127,7 +127,8 @@ impl Vote {
         if !is_intact {
             return VoteCopy::Bad;
         }
-        let (counter, term) = (u64_at(16), u64_at(24));
+        let counter = u64_at(16);
+        let term = u64_at(24);
         let log_loss = match sector[64] {
             0 => LogLoss::Nothing,
             1 => LogLoss::Uncertain,
@@ -176,7 +177,8 @@ mod tests {
 
     #[test]
     fn newer_intact_copy_counts() {
-        let (old, new) = (vote(4, 7), vote(5, 8));
+        let old = vote(4, 7);
+        let new = vote(5, 8);
         assert_eq!(Vote::choose([&old.encode(), &new.encode()]), Ok(Some(new)));
         assert_eq!(Vote::choose([&new.encode(), &old.encode()]), Ok(Some(new)));
         assert_eq!(Vote::choose([&new.encode(), &ZERO]), Ok(Some(new)));
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn every_bit_flip_is_detected() {
-        let (sector, other) = (vote(5, 8).encode(), vote(4, 7));
+        let sector = vote(5, 8).encode();
+        let other = vote(4, 7);
         for bit in 0..SECTOR_BYTES * 8 {
             let mut flipped = *sector;
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -204,7 +207,8 @@ mod tests {
 
     #[test]
     fn counter_or_term_at_the_end_of_the_number_range_is_bad() {
-        let (good, most) = (vote(1, 1), vote(POSITION_MAX, POSITION_MAX));
+        let good = vote(1, 1);
+        let most = vote(POSITION_MAX, POSITION_MAX);
         assert_eq!(Vote::choose([&good.encode(), &most.encode()]), Ok(Some(most)));
         for huge in [POSITION_MAX + 1, u64::MAX] {
             for bad in [Vote { counter: huge, ..most }, Vote { term: Term(huge), ..most }] {

@@ -113,7 +113,10 @@ impl FormedCluster {
     pub fn from_message(cluster: ClusterId, members: &[(NodeId, u128, u16)]) -> Option<FormedCluster> {
         let founders: Vec<_> =
             members.iter().map(|&(node, nonce, cores)| MemberIdentity { node, nonce, cores }).collect();
-        (derive_cluster_id(&founders) == cluster).then_some(FormedCluster { cluster, founders })
+        if derive_cluster_id(&founders) != cluster {
+            return None;
+        }
+        Some(FormedCluster { cluster, founders })
     }
 
     /// What a member of this cluster stores about it.
@@ -183,7 +186,9 @@ mod tests {
 
     #[test]
     fn member_that_missed_the_last_handshake_joins_and_an_emptied_one_does_not() {
-        let (mut one, mut three, mut emptied) = (node(1, 11), node(3, 33), node(3, 44));
+        let mut one = node(1, 11);
+        let mut three = node(3, 33);
+        let mut emptied = node(3, 44);
         one.on_message(NodeId(2), &node(2, 22).handshake().0);
         let formed = one.on_message(NodeId(3), &three.handshake().0).unwrap();
         let members = formed.founders.iter().map(|founder| (founder.node, founder.nonce, founder.cores)).collect();

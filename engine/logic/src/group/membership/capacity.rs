@@ -30,7 +30,11 @@ impl CapacityReporter {
             return;
         }
         let known = state.cluster().capacities().get(&cx.me.node).copied();
-        let Some(drives) = drives.map(|drives| classify(known.unwrap_or_default(), drives)).or(known) else { return };
+        let drives = match (drives, known) {
+            (Some((used, free_bytes)), _) => classify(known.unwrap_or_default(), used, free_bytes),
+            (None, Some(known)) => known,
+            (None, None) => return,
+        };
         let capacity = NodeCapacity { node: cx.me.node, memory_bytes, ..drives };
         if Some(capacity) != known {
             self.due = cx.now.mono + 2 * REPORT_INTERVAL;
@@ -39,7 +43,7 @@ impl CapacityReporter {
     }
 }
 
-fn classify(known: NodeCapacity, (used, free_bytes): (u64, u64)) -> NodeCapacity {
+fn classify(known: NodeCapacity, used: u64, free_bytes: u64) -> NodeCapacity {
     // The simulator's few images fill no file.
     let free_bytes = free_bytes.saturating_sub(sized(0, 256 << 20));
     let all = used.saturating_add(free_bytes);

@@ -15,6 +15,7 @@ use crate::io::events::CoreNote;
 pub(crate) struct CopiesQuery {
     pub from: CoreAddress,
     pub applied: LogIndex,
+    /// On the leader's clock. It is only echoed.
     pub asked_us: u64,
 }
 
@@ -39,7 +40,9 @@ impl CopySampler {
         if self.reading == 0 && self.query.as_ref().is_some_and(|query| query.applied <= applied) {
             self.reading = cores;
             self.have_all_read = true;
-            (0..cores).for_each(|core| cx.notify(CoreId(core), CoreNote::SampleRequest));
+            for core in 0..cores {
+                cx.notify(CoreId(core), CoreNote::SampleRequest);
+            }
         }
     }
 
@@ -47,7 +50,9 @@ impl CopySampler {
     pub fn on_sampled(&mut self, cx: &mut Context<'_>, has_read: bool, reads_all: impl FnOnce() -> bool) {
         self.reading -= 1;
         self.have_all_read &= has_read;
-        if let Some(CopiesQuery { from, applied, asked_us }) = self.query.take_if(|_| self.reading == 0) {
+        if self.reading == 0
+            && let Some(CopiesQuery { from, applied, asked_us }) = self.query.take()
+        {
             cx.send(from, PeerMessage::CopiesReply { applied, asked_us, reads_all: self.have_all_read && reads_all() });
         }
     }

@@ -58,7 +58,8 @@ mod tests {
 
     /// It is down at these seconds, so long after a pause and after a silence.
     fn flaps(seconds: [u64; 2], awake_s: u64, silent_s: u64) -> bool {
-        let (mut flaps, mut now) = (FlapDetector::default(), Now::default());
+        let mut flaps = FlapDetector::default();
+        let mut now = Now::default();
         for second in seconds {
             now.mono = Timestamp::from_micros(second * 1_000_000);
             flaps.on_serving();

@@ -177,7 +177,9 @@ impl NodeIdentity {
             return Err(IdentityError::Magic);
         }
         let mut fields = FieldReader { bytes, at: 8 };
-        let (version, cores, length) = (fields.u16()?, fields.u16()?, u64::from(fields.u32()?));
+        let version = fields.u16()?;
+        let cores = fields.u16()?;
+        let length = u64::from(fields.u32()?);
         if ![VERSION, VERSION_WITH_MINIMUM].contains(&version) {
             return Err(IdentityError::Version { found: version });
         }
@@ -191,7 +193,9 @@ impl NodeIdentity {
             return Err(IdentityError::Checksum { expected, found: stored });
         }
         fields.bytes = content;
-        let (node, nonce, state) = (NodeId(fields.u64()?), fields.u128()?, fields.u16()?);
+        let node = NodeId(fields.u64()?);
+        let nonce = fields.u128()?;
+        let state = fields.u16()?;
         let field = fields.u16()?;
         let min_version = Version::from_field(field);
         if (format_for(min_version), min_version.to_field()) != (version, field) {
@@ -235,11 +239,13 @@ impl Membership {
     }
 
     fn decode(fields: &mut FieldReader<'_>) -> Result<Membership, IdentityError> {
-        let (incarnation, cluster) = (Incarnation(fields.u32()?), ClusterId(fields.u128()?));
+        let incarnation = Incarnation(fields.u32()?);
+        let cluster = ClusterId(fields.u128()?);
         if incarnation.0 == 0 || cluster == ClusterId::UNKNOWN {
             return Err(fields.wrong());
         }
-        let (member_count, voter_count) = (fields.u16()?, fields.u16()?);
+        let member_count = fields.u16()?;
+        let voter_count = fields.u16()?;
         if usize::from(member_count) > NODES_MAX || voter_count > member_count {
             return Err(fields.wrong());
         }

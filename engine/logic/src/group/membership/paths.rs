@@ -56,7 +56,9 @@ impl PathMonitor {
         path.ignore_stalls_until = cx.now.mono + STALLS_APART;
         path.test(cx, node);
         if !Mutant::KeepSilentConnections.is_planted() {
-            (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::Reconnect(node)));
+            for core in 0..self.cores {
+                cx.notify(CoreId(core), CoreNote::Reconnect(node));
+            }
         }
     }
 
@@ -70,7 +72,7 @@ impl PathMonitor {
             PacketTestResult::None => was_small,
         };
         let wait = path.small.map_or(RETEST_MIN, |retest| RETEST_MAX.min(2 * retest.wait));
-        path.small = is_small.then_some(Retest { due: cx.now.mono + wait, wait });
+        path.small = if is_small { Some(Retest { due: cx.now.mono + wait, wait }) } else { None };
         if is_small == was_small {
             return;
         }
@@ -79,7 +81,9 @@ impl PathMonitor {
         } else {
             tracing::info!(%node, "large packets reach a node again");
         }
-        (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::SmallPackets { node, is_small }));
+        for core in 0..self.cores {
+            cx.notify(CoreId(core), CoreNote::SmallPackets { node, is_small });
+        }
     }
 
     /// Time passes.

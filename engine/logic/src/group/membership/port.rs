@@ -158,7 +158,9 @@ mod tests {
 
     /// The peers tell these peaks, in kB a second.
     fn is_slow_beside(peaks: &[u64], is_near: bool, phases: &[Phase]) -> bool {
-        let (mut port, mut now, mut is_slow) = (PortMonitor::default(), Now::default(), false);
+        let mut port = PortMonitor::default();
+        let mut now = Now::default();
+        let mut is_slow = false;
         for &(seconds, clients, nodes, queued, active) in phases {
             for _ in 0..2 * seconds {
                 let bytes = NetworkBytes { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };

@@ -67,20 +67,22 @@ impl Reachability {
         self.round_due = cx.now.mono + ROUND_INTERVAL;
         let ring = state.ring();
         if ring.members().len() <= ALL_PAIRS_MAX {
-            ring.members().iter().for_each(|member| self.suspect(member.node));
+            for member in ring.members() {
+                self.suspect(member.node);
+            }
         } else if leads(cx) {
-            state
-                .members()
-                .down()
-                .filter(|(_, down)| !down.is_gone)
-                .take(PROBES_MAX / 2)
-                .for_each(|(node, _)| self.suspect(node));
+            let expected_back = state.members().down().filter(|(_, down)| !down.is_gone);
+            for (node, _) in expected_back.take(PROBES_MAX / 2) {
+                self.suspect(node);
+            }
         } else if !cx.view.has_leader {
-            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
+            for member in ring.members().iter().filter(|member| member.voter) {
+                self.suspect(member.node);
+            }
         }
         self.probes.retain(|node, probe| {
-            let member = ring.member(*node).filter(|_| *node != cx.me.node);
-            member.is_some_and(|member| probe.suspect_rounds > 0 || member.up && probe.missed > 0)
+            *node != cx.me.node
+                && ring.member(*node).is_some_and(|member| probe.suspect_rounds > 0 || member.up && probe.missed > 0)
         });
         let silent = self.probes.iter().filter(|(_, probe)| probe.missed >= MISSED_MIN);
         let unreached: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
@@ -92,10 +94,14 @@ impl Reachability {
             probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
         }
         if leads(cx) && !self.unreached.is_empty() {
-            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
+            for member in ring.members().iter().filter(|member| member.voter) {
+                self.suspect(member.node);
+            }
         }
         let me = cx.me.node;
-        self.probes.keys().filter(|node| **node != me).for_each(|node| self.ping(cx, *node));
+        for node in self.probes.keys().filter(|node| **node != me) {
+            self.ping(cx, *node);
+        }
     }
 
     /// Answers a ping. `missing`: whom the sender does not reach, if it leads.
@@ -107,7 +113,9 @@ impl Reachability {
         can_lead: bool,
         peaks: PeakRates,
     ) {
-        missing.iter().for_each(|node| self.suspect(*node));
+        for &node in &missing {
+            self.suspect(node);
+        }
         // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
         let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));
         let answers =
@@ -142,7 +150,7 @@ impl Reachability {
     }
 
     fn ping(&self, cx: &mut Context<'_>, node: NodeId) {
-        let unreached = self.unreached.iter().copied().filter(|_| leads(cx)).collect();
+        let unreached = if leads(cx) { self.unreached.iter().copied().collect() } else { Vec::new() };
         cx.send(group_address(node), PeerMessage::Ping { unreached });
     }
 }

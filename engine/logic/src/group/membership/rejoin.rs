@@ -98,13 +98,17 @@ impl JoinRequester {
             }
             peer::BootstrapMessage::Admitted { cluster, members, incarnation, nonce, term } => {
                 let is_sane = nonce == self.nonce && term.0 > 0 && term.0 <= POSITION_START_MAX;
-                let minted = FormedCluster::from_message(cluster, &members).filter(|_| is_sane)?;
+                if !is_sane {
+                    return None;
+                }
+                let formed = FormedCluster::from_message(cluster, &members)?;
                 // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot vote
                 // again until it has everything that this leader had.
                 let log_loss = if Mutant::RejoinVotes.is_planted() { LogLoss::Nothing } else { LogLoss::Corruption };
-                let (counter, node) = (self.counter + 1, cx.me.node);
+                let counter = self.counter + 1;
+                let node = cx.me.node;
                 let vote = Vote { counter, term, voted: from, cluster, node, log_loss, others_vote: true };
-                Some((minted.membership(incarnation), vote))
+                Some((formed.membership(incarnation), vote))
             }
             // These are for members, and for nodes that form a cluster.
             peer::BootstrapMessage::Empty { .. }
@@ -150,8 +154,10 @@ mod tests {
     #[test]
     fn new_incarnations_are_found_among_records_that_are_not_applied() {
         let change = |node, incarnation, rejoin| {
-            let (client_address, peer_address) = (String::new(), String::new());
-            let (node, incarnation) = (NodeId(node), Incarnation(incarnation));
+            let client_address = String::new();
+            let peer_address = String::new();
+            let node = NodeId(node);
+            let incarnation = Incarnation(incarnation);
             RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin }
         };
         let bodies = [change(1, 7, None), change(2, 2, Some(5)), change(2, 3, Some(6))];

@@ -51,8 +51,10 @@ impl RestoreDetector {
             LeaderRequest::Batch { runs } => runs.iter().any(|run| run.intent.input.is_some()),
             _ => false,
         };
-        (names_places && self.is_unsettled())
-            .then(|| (Refusal::NoLeader, "this node was copied, and has had no leader since".to_owned()))
+        if !(names_places && self.is_unsettled()) {
+            return None;
+        }
+        Some((Refusal::NoLeader, "this node was copied, and has had no leader since".to_owned()))
     }
 
     /// A turn ends. Returns whether anything has changed.
@@ -63,7 +65,11 @@ impl RestoreDetector {
         let raft_status = manager.status();
         let is_led = raft_status.leader.is_some()
             && manager.snapshot_id_at(state.applied()).is_some_and(|id| id.term == raft_status.term);
-        self.led_since = is_led.then(|| self.led_since.unwrap_or(now.mono));
+        if is_led {
+            self.led_since.get_or_insert(now.mono);
+        } else {
+            self.led_since = None;
+        }
         let is_over = |since: Timestamp| now.mono >= since + DECISION_TIMEOUT;
         let has_timeline = state.timelines().is_open();
         if self.led_since.is_some_and(|led_since| has_timeline || is_over(led_since)) {

@@ -22,7 +22,8 @@ pub(crate) struct PendingRevocations {
 impl PendingRevocations {
     /// From the entries that are not applied at the start.
     pub fn from_entries(entries: &[(LogIndex, Vec<u8>)]) -> PendingRevocations {
-        let (mut keys, mut upto) = (BTreeSet::new(), LogIndex(0));
+        let mut keys = BTreeSet::new();
+        let mut upto = LogIndex(0);
         for (index, data) in entries.iter().filter(|(_, data)| !data.is_empty()) {
             if let Some(key) = decode_record(data).ok().and_then(|record| revoked_by(&record.body)) {
                 keys.insert(key);

@@ -48,15 +48,23 @@ impl VersionGate {
 
     /// A higher floor is durable.
     pub fn on_min_version_durable(&mut self, min_version: Version) {
-        (self.own.min_version, self.reported_at) = (min_version, None);
+        self.own.min_version = min_version;
+        self.reported_at = None;
     }
 
     /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        let (now, incarnation) = (cx.now.mono, cx.view.incarnation);
-        self.led_since = cx.view.has_leader.then(|| self.led_since.unwrap_or(now));
-        let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
-        let Some(me) = me.filter(|me| me.up && cx.view.has_leader) else { return };
+        let now = cx.now.mono;
+        let incarnation = cx.view.incarnation;
+        if !cx.view.has_leader {
+            self.led_since = None;
+            return;
+        }
+        self.led_since.get_or_insert(now);
+        let Some(me) = state.ring().member(cx.me.node) else { return };
+        if me.incarnation != incarnation || !me.up {
+            return;
+        }
         let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
             known if known.running != self.own.running || known.min_version < self.own.min_version => {
                 VERSION_REPORT_MS / 2
@@ -70,7 +78,8 @@ impl VersionGate {
         self.reported_at = Some(now);
         let body =
             LeaderRequest::Probe { payload: VersionReport { node: me.node, incarnation, versions: self.own }.encode() };
-        let (origin, request) = (cx.me, cx.requests.next_id());
+        let origin = cx.me;
+        let request = cx.requests.next_id();
         cx.send(
             group_address(cx.view.leader),
             PeerMessage::Request { origin, request, hops: REQUEST_HOPS, is_repeat: false, body, by: None },
@@ -97,8 +106,11 @@ impl VersionGate {
             span if Mutant::EnableAboveMinVersion.is_planted() => span.running,
             span => span.min_version,
         };
-        let is_newer = |version: &Version| *version > state.enabled();
-        Some(self.own.running).filter(is_newer).map(|own| own.min(lowest(state, min_version))).filter(is_newer)
+        if self.own.running <= state.enabled() {
+            return None;
+        }
+        let version = self.own.running.min(lowest(state, min_version));
+        if version > state.enabled() { Some(version) } else { None }
     }
 
     /// Why a request cannot be passed on or judged now.
@@ -133,7 +145,8 @@ impl VersionGate {
         if needs <= state.enabled() {
             return None;
         }
-        let (mut older, mut down) = (Vec::new(), Vec::new());
+        let mut older = Vec::new();
+        let mut down = Vec::new();
         for member in state.ring().members() {
             let span = state.cluster().span_of(member, state.log_time_ms());
             if span.running < needs {
@@ -148,14 +161,14 @@ impl VersionGate {
         let report_interval = Duration::from_millis(state.cluster().report_interval_ms());
         let is_sure = self.led_since.is_some_and(|since| now.mono >= since + 2 * report_interval);
         let text = format!("this needs version {needs} on every node");
-        Some(match steps.is_empty() {
-            true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),
-            false if !is_sure => (Refusal::Busy, format!("{text}, and not all have reported theirs yet; try again")),
-            false => (
-                Refusal::VersionUnsupported,
-                format!("{text}: {}; `helio status` shows the versions", steps.join(", and ")),
-            ),
-        })
+        if steps.is_empty() {
+            return Some((Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")));
+        }
+        if !is_sure {
+            return Some((Refusal::Busy, format!("{text}, and not all have reported theirs yet; try again")));
+        }
+        let text = format!("{text}: {}; `helio status` shows the versions", steps.join(", and "));
+        Some((Refusal::VersionUnsupported, text))
     }
 }
 

@@ -17,8 +17,11 @@ fn report(node: u64, min_version: u16, runs: u16) -> RecordBody {
 }
 
 fn ring(node: u64, life: u32, up: bool) -> RecordBody {
-    let (client_address, peer_address) = (String::new(), String::new());
-    let (node, incarnation, rejoin) = (NodeId(node), Incarnation(life), (life > 1).then_some(5));
+    let client_address = String::new();
+    let peer_address = String::new();
+    let node = NodeId(node);
+    let incarnation = Incarnation(life);
+    let rejoin = (life > 1).then_some(5);
     RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct SnapshotDownload {
     own_upto: LogIndex, // this node has the descriptions up to here
     first_part: u32,
     offset: u64, // of the root's next part
-    loading: Option<SnapshotLoader>,
+    loader: Option<SnapshotLoader>,
     job: Option<(State, SnapshotJob)>, // once the rows have arrived
     is_durable: bool,
     wanted: VecDeque<PageRef>,
@@ -65,12 +65,13 @@ impl SnapshotDownload {
     ) -> SnapshotDownload {
         let id = header.id;
         tracing::info!(index = id.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
-        let loading = Some(SnapshotLoader::after(header, own));
-        let (own_upto, last_data_at) = (own.applied(), cx.now.mono);
-        let mut incoming =
-            SnapshotDownload { from, id, own_upto, first_part, loading, last_data_at, ..SnapshotDownload::default() };
-        incoming.ask(cx);
-        incoming
+        let loader = Some(SnapshotLoader::after(header, own));
+        let own_upto = own.applied();
+        let last_data_at = cx.now.mono;
+        let mut download =
+            SnapshotDownload { from, id, own_upto, first_part, loader, last_data_at, ..SnapshotDownload::default() };
+        download.ask(cx);
+        download
     }
 
     /// Past the end of the root, this only makes the source keep it, and the log after it.
@@ -81,7 +82,7 @@ impl SnapshotDownload {
     }
 
     fn lacks_root(&self) -> bool {
-        self.loading.as_ref().is_some_and(|loading| !loading.is_complete())
+        self.loader.as_ref().is_some_and(|loader| !loader.is_complete())
     }
 
     fn unanswered(&self) -> impl Iterator<Item = PageRef> {
@@ -106,7 +107,9 @@ impl SnapshotDownload {
             self.ask(cx);
         }
         if repeats && self.asks > 1 {
-            self.unanswered().for_each(|page| cx.send(self.from, PeerMessage::PageFetch { page }));
+            for page in self.unanswered() {
+                cx.send(self.from, PeerMessage::PageFetch { page });
+            }
         }
         Ok(())
     }
@@ -131,21 +134,25 @@ impl SnapshotDownload {
         &mut self,
         cx: &mut Context<'_>,
         from: CoreAddress,
-        (id, offset): (SnapshotId, u64),
+        id: SnapshotId,
+        offset: u64,
         data: &[u8],
     ) -> Result<(), DownloadFailed> {
         if !data.is_empty() {
             self.note_progress(from, cx.now);
         }
         let is_asked = (from, id, offset) == (self.from, self.id, self.offset) && self.lacks_root();
-        let Some(loading) = self.loading.as_mut().filter(|_| is_asked) else { return Ok(()) };
+        if !is_asked {
+            return Ok(());
+        }
+        let Some(loader) = &mut self.loader else { return Ok(()) };
         if data.is_empty() {
             return Err(failed("it ends too early"));
         }
-        loading.feed(data).map_err(failed)?;
+        loader.feed(data).map_err(failed)?;
         self.offset += data.len() as u64;
-        if loading.is_complete() {
-            self.wanted = loading.pages().clone();
+        if loader.is_complete() {
+            self.wanted = loader.pages().clone();
             return self.advance(cx);
         }
         self.ask(cx);
@@ -189,13 +196,13 @@ impl SnapshotDownload {
     /// Uses the pages that have come, in order, and asks for the next ones.
     fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
         let mut take = || self.asked.pop_front_if(|(_, bytes)| bytes.is_some())?.1;
-        while let Some(loading) = &mut self.loading
+        while let Some(loader) = &mut self.loader
             && let Some(bytes) = take()
         {
-            loading.feed_page(&bytes).map_err(failed)?;
+            loader.feed_page(&bytes).map_err(failed)?;
         }
-        if let Some(loading) = self.loading.take_if(|loading| loading.pages().is_empty()) {
-            let mut state = loading.finish().map_err(failed)?;
+        if let Some(loader) = self.loader.take_if(|loader| loader.pages().is_empty()) {
+            let mut state = loader.finish().map_err(failed)?;
             self.wanted = state.descriptions().stored_after(self.own_upto).map(|(_, page)| page).collect();
             let base = SnapshotBase {
                 foreign_after: Some(self.own_upto),
@@ -208,7 +215,8 @@ impl SnapshotDownload {
         while let Some((state, job)) = &mut self.job {
             let wait = job.advance(cx, state);
             self.is_durable = matches!(wait, JobWait::Nothing);
-            let Some(bytes) = matches!(wait, JobWait::Page(..)).then(&mut take).flatten() else { break };
+            let JobWait::Page(..) = wait else { break };
+            let Some(bytes) = take() else { break };
             if !job.writer.supply(Some(&bytes)) {
                 return Err(failed("a page has no descriptions"));
             }
@@ -228,12 +236,15 @@ impl SnapshotDownload {
     }
 
     pub fn remove_files(&self, cx: &mut Context<'_>) {
-        self.job.iter().for_each(|(_, job)| job.remove_files(cx));
+        if let Some((_, job)) = &self.job {
+            job.remove_files(cx);
+        }
     }
 
     /// The snapshot must be durable.
     pub fn into_state(self) -> (State, WrittenSnapshot) {
-        let (mut state, job) = self.job.filter(|_| self.is_durable).expect("the caller looked");
+        assert!(self.is_durable);
+        let (mut state, job) = self.job.expect("a durable snapshot was written by a job");
         let written = job.writer.finish(&mut state);
         (state, written)
     }

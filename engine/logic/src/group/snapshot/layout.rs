@@ -123,7 +123,8 @@ impl SnapshotHeader {
         if &sector[0..8] != MAGIC {
             return Err(SnapshotFormatError::Magic);
         }
-        let (expected, found) = (crc32fast::hash(&sector[..CRC_AT]), u32_at(sector, CRC_AT));
+        let expected = crc32fast::hash(&sector[..CRC_AT]);
+        let found = u32_at(sector, CRC_AT);
         if expected != found {
             return Err(SnapshotFormatError::Header { expected, found });
         }
@@ -131,11 +132,12 @@ impl SnapshotHeader {
         if version != VERSION {
             return Err(SnapshotFormatError::Version { found: version });
         }
-        let (index, term) = (u64_at(sector, 16), u64_at(sector, 24));
+        let index = u64_at(sector, 16);
+        let term = u64_at(sector, 24);
         let cluster = ClusterId(u128::from_le_bytes(sector[32..48].try_into().expect("sixteen bytes were asked for")));
         let is_sane = index > 0 && index <= POSITION_MAX && term > 0 && term <= POSITION_MAX;
         let id = SnapshotId { index: LogIndex(index), term: Term(term) };
-        is_sane.then_some(SnapshotHeader { id, cluster }).ok_or(SnapshotFormatError::Value { number: 0 })
+        if is_sane { Ok(SnapshotHeader { id, cluster }) } else { Err(SnapshotFormatError::Value { number: 0 }) }
     }
 
     /// The initial value of every checksum of this file's pieces.
@@ -197,7 +199,8 @@ pub fn piece_at(seed: u32, number: u64, bytes: &[u8]) -> Result<Option<FoundPiec
     let whole = piece_bytes(length);
     let Some(piece) = bytes.get(..whole) else { return Ok(None) };
     let payload = &piece[PIECE_HEADER_BYTES..PIECE_HEADER_BYTES + length];
-    let (expected, found) = (checksum(seed, fields, payload), u32_at(fields, 0));
+    let expected = checksum(seed, fields, payload);
+    let found = u32_at(fields, 0);
     if expected != found {
         return Err(SnapshotFormatError::Piece { number, expected, found });
     }

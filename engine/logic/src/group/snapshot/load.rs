@@ -99,7 +99,7 @@ impl SnapshotChecker {
 
     /// The file has no more bytes.
     pub fn finish(&self) -> Result<(), LoadError> {
-        self.is_complete.then_some(()).ok_or(LoadError::CutOff { number: self.number.saturating_sub(1) })
+        if self.is_complete { Ok(()) } else { Err(LoadError::CutOff { number: self.number.saturating_sub(1) }) }
     }
 
     /// Like `feed`, but also passes each piece with its number to `on_piece`.
@@ -194,7 +194,9 @@ impl SnapshotLoader {
                 return Err(LoadError::Foreign { index: self.header.id.index.0, cluster: head.cluster });
             }
             let listed = piece.description_pages.iter().map(|item| &item.page).chain(&piece.pages);
-            listed.for_each(|page| self.catalog.count(page, page.length.into()));
+            for page in listed {
+                self.catalog.count(page, page.length.into());
+            }
             self.pages.extend(&piece.pages);
             self.rebuild.add(piece).map_err(|error| LoadError::State { number, error })
         })

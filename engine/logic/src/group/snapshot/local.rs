@@ -108,9 +108,14 @@ impl LocalSnapshots {
         2 * (rows + self.unstored_bytes) + self.files.carried_bytes_max()
     }
 
-    /// Bytes of the kept roots, and whether one is being made.
-    pub fn root_usage(&self) -> (u64, bool) {
-        (self.kept.iter().map(|kept| kept.bytes).sum(), self.job.is_some())
+    /// Bytes of the kept roots.
+    pub fn root_bytes(&self) -> u64 {
+        self.kept.iter().map(|kept| kept.bytes).sum()
+    }
+
+    /// Whether a snapshot is being made.
+    pub fn is_writing(&self) -> bool {
+        self.job.is_some()
     }
 
     /// The newest snapshot.
@@ -169,7 +174,8 @@ impl LocalSnapshots {
         if state.cluster().id() == ClusterId::UNKNOWN || state.applied() <= newest {
             return false;
         }
-        let is_corrupt = log.corruption().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
+        let is_corrupt =
+            log.corruption().is_some_and(|corruption| newest < corruption.upto && corruption.upto <= state.applied());
         let frees_a_segment = log.is_full() && log.stats().segments > 1;
         let next_bytes = state.snapshot_bytes();
         is_corrupt
@@ -183,9 +189,11 @@ impl LocalSnapshots {
     /// Deletes corrupt log entries that the newest snapshot covers.
     pub fn cover_corruption(&self, cx: &mut Context<'_>, log: &mut LogStore) {
         let Some(index) = self.newest().map(|newest| newest.id.index) else { return };
-        if log.corruption().is_some_and(|rot| rot.upto <= index) {
+        if log.corruption().is_some_and(|corruption| corruption.upto <= index) {
             tracing::info!(%index, "the corrupt part of the log was deleted: a snapshot covers it");
-            cx.out.extend(log.compact(index).map(|end| Effect::SegmentsRetire { end }));
+            if let Some(end) = log.compact(index) {
+                cx.out.push(Effect::SegmentsRetire { end });
+            }
         }
     }
 
@@ -250,7 +258,10 @@ impl LocalSnapshots {
 
     /// Takes the next step, if none is under way and there is budget left.
     fn advance(&mut self, cx: &mut Context<'_>, state: &mut State, log: &mut LogStore) {
-        let Some(job) = self.job.as_mut().filter(|_| self.budget > 0) else { return };
+        if self.budget == 0 {
+            return;
+        }
+        let Some(job) = &mut self.job else { return };
         match job.advance(cx, state) {
             JobWait::Disk(bytes) => self.budget = self.budget.saturating_sub(bytes),
             JobWait::Page(first, page) => {
@@ -271,7 +282,8 @@ impl LocalSnapshots {
     pub fn on_page(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut LogStore),
+        state: &mut State,
+        log: &mut LogStore,
         ticket: Ticket,
         bytes: Option<&[u8]>,
     ) {
@@ -287,8 +299,10 @@ impl LocalSnapshots {
     pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut LogStore),
-        (ticket, result): (Ticket, Result<(), DiskError>),
+        state: &mut State,
+        log: &mut LogStore,
+        ticket: Ticket,
+        result: Result<(), DiskError>,
     ) -> bool {
         if !self.job.as_mut().is_some_and(|job| job.take_done(ticket)) {
             return false;
@@ -347,7 +361,9 @@ impl LocalSnapshots {
             cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(index) });
         }
         self.sweep(cx);
-        cx.out.extend(log.compact(self.kept[0].id.index).map(|end| Effect::SegmentsRetire { end }));
+        if let Some(end) = log.compact(self.kept[0].id.index) {
+            cx.out.push(Effect::SegmentsRetire { end });
+        }
     }
 
     /// Removes the page files that nothing uses. While a damaged root is there, they may be what `helio salvage` needs.
@@ -358,7 +374,7 @@ impl LocalSnapshots {
     }
 
     /// A node that lags asks for a page.
-    pub fn on_page_ask(&mut self, cx: &mut Context<'_>, to: CoreAddress, page: PageRef) {
+    pub fn on_page_fetch(&mut self, cx: &mut Context<'_>, to: CoreAddress, page: PageRef) {
         if !self.files.has(PageFile::from_page(&page)) {
             cx.send(to, PeerMessage::Page { page, data: Vec::new() });
         } else if self.files.reads() < SNAPSHOT_READS_MAX {
@@ -369,7 +385,7 @@ impl LocalSnapshots {
     }
 
     /// A node that lags asks for a part of a snapshot.
-    pub fn on_ask(&mut self, cx: &mut Context<'_>, to: CoreAddress, id: SnapshotId, offset: u64) {
+    pub fn on_fetch(&mut self, cx: &mut Context<'_>, to: CoreAddress, id: SnapshotId, offset: u64) {
         let Some(kept) = self.kept.iter_mut().find(|kept| kept.id == id) else {
             return cx.send(to, PeerMessage::SnapshotGone { index: id.index, term: id.term });
         };
@@ -387,7 +403,9 @@ impl LocalSnapshots {
     pub fn on_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Vec<u8>, DiskError>) {
         if let Some(mut failed) = self.failed.take_if(|failed| failed.in_flight == Some(ticket)) {
             failed.reread.on_failure();
-            self.failed = result.is_err().then_some(FailedRead { in_flight: None, ..failed });
+            if result.is_err() {
+                self.failed = Some(FailedRead { in_flight: None, ..failed });
+            }
             return;
         }
         // Otherwise it was such an attempt, and its snapshot was replaced meanwhile.

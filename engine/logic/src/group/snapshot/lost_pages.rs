@@ -96,7 +96,9 @@ impl LostPages {
                 grown.insert(first);
             }
         }
-        grown.into_iter().for_each(|first| self.advance(cx, state, first, from));
+        for first in grown {
+            self.advance(cx, state, first, from);
+        }
     }
 
     /// The images of stranded pages get empty descriptions.
@@ -130,6 +132,8 @@ fn needed(state: &State, first: LogIndex) -> BTreeSet<LogIndex> {
 
 fn restore(state: &mut State, first: LogIndex, mut found: FetchedDescriptions) {
     let mut texts = PackedDescriptions::default();
-    needed(state, first).into_iter().for_each(|record| texts.push(record, &found.remove(&record).unwrap_or_default()));
+    for record in needed(state, first) {
+        texts.push(record, &found.remove(&record).unwrap_or_default());
+    }
     state.descriptions_mut().replace(first, texts);
 }

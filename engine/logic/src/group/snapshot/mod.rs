@@ -67,8 +67,10 @@ impl SnapshotManager {
     pub fn new(
         config: &ShardConfig,
         cluster: ClusterId,
-        (kept, bad): (Vec<KeptSnapshot>, Vec<LogIndex>),
-        (pages, catalog): (&dyn PageSource, Catalog),
+        kept: Vec<KeptSnapshot>,
+        bad: Vec<LogIndex>,
+        pages: &dyn PageSource,
+        catalog: Catalog,
     ) -> SnapshotManager {
         let files = PageFiles::new(&pages.files(), catalog);
         let local = LocalSnapshots::new(kept, bad, files, config.segment_bytes, config.address.node.0);
@@ -113,9 +115,11 @@ impl SnapshotManager {
     /// Reads a description that a row needs, and that is not in memory. Returns false if it is lost for now.
     pub fn fetch(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
         let (first, page) = state.descriptions().page_of(record).expect("a page covers each row");
-        match page.stored.filter(|_| page.texts.is_none() && !self.lost.has(first)) {
-            Some(page) => self.local.files.read(cx, PageReadPurpose::Describe(first), page),
-            None => self.lost.add(first),
+        match page.stored {
+            Some(stored) if page.texts.is_none() && !self.lost.has(first) => {
+                self.local.files.read(cx, PageReadPurpose::Describe(first), stored)
+            }
+            _ => self.lost.add(first),
         }
         !self.lost.has(first)
     }
@@ -150,7 +154,7 @@ impl SnapshotManager {
         match message {
             PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, id_of(index, term)),
             PeerMessage::SnapshotFetch { index, term, offset } => {
-                self.local.on_ask(cx, from, id_of(index, term), offset)
+                self.local.on_fetch(cx, from, id_of(index, term), offset)
             }
             PeerMessage::SnapshotPart { .. } | PeerMessage::SnapshotGone { .. } | PeerMessage::Page { .. }
                 if self.download.is_none() =>
@@ -158,12 +162,12 @@ impl SnapshotManager {
                 cx.discard(DiscardReason::Outdated)
             }
             PeerMessage::SnapshotPart { index, term, offset, data } => {
-                self.with_download(cx, |download, cx| download.on_part(cx, from, (id_of(index, term), offset), &data))
+                self.with_download(cx, |download, cx| download.on_part(cx, from, id_of(index, term), offset, &data))
             }
             PeerMessage::SnapshotGone { index, term } => {
                 self.with_download(cx, |download, _| download.on_gone(from, id_of(index, term)))
             }
-            PeerMessage::PageFetch { page } => self.local.on_page_ask(cx, from, page),
+            PeerMessage::PageFetch { page } => self.local.on_page_fetch(cx, from, page),
             PeerMessage::Page { page, data } => {
                 self.with_download(cx, |download, cx| download.on_page(cx, from, page, data))
             }
@@ -206,11 +210,12 @@ impl SnapshotManager {
     pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
-        parts: (&mut State, &mut LogStore),
+        state: &mut State,
+        log: &mut LogStore,
         ticket: Ticket,
         result: Result<(), DiskError>,
     ) {
-        if !self.local.on_done(cx, parts, (ticket, result)) {
+        if !self.local.on_done(cx, state, log, ticket, result) {
             self.with_download(cx, |download, cx| download.on_done(cx, ticket, result));
         }
     }
@@ -219,7 +224,8 @@ impl SnapshotManager {
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut LogStore),
+        state: &mut State,
+        log: &mut LogStore,
         ticket: Ticket,
         result: Result<Vec<u8>, DiskError>,
     ) {
@@ -242,7 +248,7 @@ impl SnapshotManager {
             }
         }
         if let PageReadPurpose::Carry(_, ticket) = purpose {
-            self.local.on_page(cx, (state, log), ticket, bytes.as_deref());
+            self.local.on_page(cx, state, log, ticket, bytes.as_deref());
         }
     }
 
@@ -285,17 +291,16 @@ impl SnapshotManager {
     pub fn growth_bytes(&self, state: &State, log: &LogStore, config: &ShardConfig) -> u64 {
         let segment = u64::from(config.segment_bytes);
         let bound = 6 * segment + 2 * self.local.bytes_bound();
-        let taken = log.stats().segments * segment + self.local.root_usage().0;
+        let taken = log.stats().segments * segment + self.local.root_bytes();
         (bound.saturating_sub(taken) + self.local.pages_bound(state)).next_multiple_of(GROWTH_STEP_BYTES)
     }
 
     /// A status with only the figures of the snapshots.
     pub fn status(&self) -> NodeStatus {
-        let (snapshot_bytes, is_making) = self.local.root_usage();
         NodeStatus {
             snapshot_index: self.local.newest().map_or(LogIndex(0), |kept| kept.id.index),
-            snapshot_bytes: snapshot_bytes + self.local.files.bytes(),
-            snapshot_under_way: is_making || self.download.is_some(),
+            snapshot_bytes: self.local.root_bytes() + self.local.files.bytes(),
+            snapshot_under_way: self.local.is_writing() || self.download.is_some(),
             ..NodeStatus::default()
         }
     }

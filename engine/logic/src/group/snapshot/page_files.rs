@@ -53,10 +53,14 @@ impl PageFiles {
         for (file, &length) in found {
             let SnapshotFile::Pages(file, _) = *file else { continue };
             lengths.insert(file, length);
-            files.damaged.extend(file.copies().iter().any(|copy| found.get(copy) != Some(&length)).then_some(file));
+            if file.copies().iter().any(|copy| found.get(copy) != Some(&length)) {
+                files.damaged.insert(file);
+            }
         }
         for file in catalog.files() {
-            files.damaged.extend((!lengths.contains_key(&file)).then_some(file));
+            if !lengths.contains_key(&file) {
+                files.damaged.insert(file);
+            }
             lengths.entry(file).or_default();
         }
         files.add(lengths, catalog);
@@ -112,13 +116,17 @@ impl PageFiles {
         for (&file, &used) in &self.catalog.used_bytes {
             let is_sparse = 2 * used < self.lengths[&file].max(sized(FILE_BYTES_MIN, 0));
             let is_sound = !self.damaged.contains(&file);
-            candidates.extend((is_sparse || !is_sound).then_some((is_sound, used, file)));
+            if is_sparse || !is_sound {
+                candidates.push((is_sound, used, file));
+            }
         }
         candidates.sort_unstable();
         let mut carried = BTreeSet::new();
         let mut bytes = 0;
         for (_, used, file) in candidates.into_iter().take(CARRIED_MAX) {
-            carried.extend((bytes < CARRIED_BYTES).then_some(file));
+            if bytes < CARRIED_BYTES {
+                carried.insert(file);
+            }
             bytes += used;
         }
         SnapshotBase {
@@ -162,7 +170,7 @@ impl PageFiles {
     /// Does nothing if the same read is under way.
     pub fn read(&mut self, cx: &mut Context<'_>, purpose: PageReadPurpose, page: PageRef) {
         if !self.reads.values().any(|read| (read.0, read.1) == (purpose, page)) {
-            self.read_copy(cx, (purpose, page, 0));
+            self.read_copy(cx, purpose, page, 0);
         }
     }
 
@@ -180,12 +188,13 @@ impl PageFiles {
             Ok(_) | Err(_) => self.note_damaged(PageFile::from_page(&page)),
         }
         if copy == 0 {
-            self.read_copy(cx, (purpose, page, 1));
+            self.read_copy(cx, purpose, page, 1);
+            return None;
         }
-        (copy == 1).then_some((purpose, page, None))
+        Some((purpose, page, None))
     }
 
-    fn read_copy(&mut self, cx: &mut Context<'_>, (purpose, page, copy): (PageReadPurpose, PageRef, u8)) {
+    fn read_copy(&mut self, cx: &mut Context<'_>, purpose: PageReadPurpose, page: PageRef, copy: u8) {
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, (purpose, page, copy));
         let file = SnapshotFile::Pages(PageFile::from_page(&page), copy);

@@ -63,11 +63,10 @@ impl GroupScrub {
 
     pub fn resume(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
         self.next = Some(progress.due(now, micros(self.pass_interval)));
-        self.phase = progress
-            .cursor
-            .filter(|_| !self.pass_interval.is_zero())
-            .map(SnapshotFile::Root)
-            .map_or(ScrubPhase::Idle, ScrubPhase::Snapshots);
+        self.phase = match progress.cursor {
+            Some(index) if !self.pass_interval.is_zero() => ScrubPhase::Snapshots(SnapshotFile::Root(index)),
+            _ => ScrubPhase::Idle,
+        };
     }
 
     /// Time passes: continues a pass, or begins one.

@@ -121,7 +121,9 @@ impl SnapshotWriter {
                 return WriteStep::Done;
             }
             if Mutant::SettledBeforeRoot.is_planted() {
-                self.described.drain(..).for_each(|item| state.descriptions_mut().mark_stored(&item));
+                for item in self.described.drain(..) {
+                    state.descriptions_mut().mark_stored(&item);
+                }
             }
             self.advance(state);
         }
@@ -140,7 +142,9 @@ impl SnapshotWriter {
 
     /// Answers `WriteStep::Done`.
     pub fn finish(self, state: &mut State) -> WrittenSnapshot {
-        self.described.iter().for_each(|item| state.descriptions_mut().mark_stored(item));
+        for item in &self.described {
+            state.descriptions_mut().mark_stored(item);
+        }
         self.written
     }
 

@@ -115,7 +115,9 @@ fn history_forwards_and_unfinished_erasures_survive_a_snapshot() {
         let mut site = TestCluster::new();
         let mut disk = WriterTestDisk::default();
         for round in 0..30 {
-            (0..15).for_each(|_| site.step(seed));
+            for _ in 0..15 {
+                site.step(seed);
+            }
             let then = disk.described(site.state.clone());
             with_tiny_pages(|| disk.snapshot(&mut site.state, round % 2 == 1));
             assert_eq!(debug_dump(&disk.described(disk.load(&then))), debug_dump(&then), "seed {seed}");

@@ -31,7 +31,10 @@ impl RaftTestDisk {
         let segments: Vec<(SegmentId, &[u8])> = self.segments.iter().map(|(id, bytes)| (*id, &bytes[..])).collect();
         let store = StoreId { cluster: CLUSTER, nonce: node.0.into() };
         let config = LogConfig { store, segment_bytes: self.segment_bytes };
-        let (rounds, vote_term, accepted_loss, snapshots) = (&self.rounds[..], vote.term, LogLoss::Nothing, &[]);
+        let rounds = &self.rounds[..];
+        let vote_term = vote.term;
+        let accepted_loss = LogLoss::Nothing;
+        let snapshots = &[];
         let input = RecoverInput {
             segments: &segments,
             rounds,
@@ -71,7 +74,8 @@ impl RaftTestDisk {
 
     /// Restores the log of `old`; the votes stay.
     pub fn put_log_back(&mut self, old: RaftTestDisk) {
-        (self.segments, self.rounds) = (old.segments, old.rounds);
+        self.segments = old.segments;
+        self.rounds = old.rounds;
     }
 
     /// Carries out only the first `sectors` sectors of the writes.
@@ -89,7 +93,8 @@ impl RaftTestDisk {
             while at < begin + write.bytes.len() && sectors > 0 {
                 let end = ((at / SECTOR + 1) * SECTOR).min(begin + write.bytes.len());
                 file[at..end].copy_from_slice(&write.bytes[at - begin..end - begin]);
-                (at, sectors) = (end, sectors - 1);
+                at = end;
+                sectors -= 1;
             }
         }
     }

@@ -77,7 +77,9 @@ fn vote_that_comes_in_the_turn_in_which_its_term_began_does_not_count() {
     world.propose(1, &["a"]).unwrap();
     world.settle();
     world.cut.insert(1);
-    (0..20).for_each(|_| world.tick(2));
+    for _ in 0..20 {
+        world.tick(2);
+    }
     world.settle();
     let granted = |kind| RaftMessage {
         kind: convert::number_of(kind),
@@ -86,7 +88,8 @@ fn vote_that_comes_in_the_turn_in_which_its_term_began_does_not_count() {
         term: Term(2),
         ..RaftMessage::default()
     };
-    let (now, connection) = (world.now, world.nodes[&3].connection);
+    let now = world.now;
+    let connection = world.nodes[&3].connection;
     world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestPreVoteResponse));
     let flush = world.node(2).ops.iter().find_map(|op| match op {
         Op::Flush(ticket, _) => Some(*ticket),
@@ -131,10 +134,13 @@ fn committed_backlog_is_handed_out_in_portions_within_the_bound() {
     }
     world.pass(6);
     // The current flush has few entries; the next one has all the rest.
-    disks.iter().for_each(|(node, kind)| world.finish(*node, *kind));
+    for (node, kind) in disks.iter() {
+        world.finish(*node, *kind);
+    }
     let handed = world.records(2).len();
     world.complete(2, OpKind::Flush);
-    let (mut portions, mut effects) = (Vec::new(), Vec::new());
+    let mut portions = Vec::new();
+    let mut effects = Vec::new();
     let manager = world.node(2).up();
     loop {
         manager.release(&mut effects);
@@ -209,7 +215,8 @@ fn too_much_uncommitted_is_busy_and_nothing_of_the_batch_is_proposed() {
     let mut world = RaftTestCluster::elected(3, 0);
     world.cut.extend([2, 3]);
     let big = "x".repeat(4000);
-    let (batch, batch_bytes) = ([&big[..]; 100], 400_000);
+    let batch = [&big[..]; 100];
+    let batch_bytes = 400_000;
     // A batch above the limit is refused even if nothing is uncommitted.
     let more = vec![&big[..]; UNCOMMITTED_BYTES_MAX as usize / 4000 + 1];
     assert_eq!(world.propose(1, &more), Err(ProposeError::Busy));
@@ -266,7 +273,8 @@ fn message_of_an_older_connection_is_dropped() {
     world.propose(1, &["a"]).unwrap();
     let late = world.wire.iter().find(|envelope| envelope.to == 2).unwrap().clone();
     world.settle();
-    let (now, dropped) = (world.now, world.node(2).up().dropped());
+    let now = world.now;
+    let dropped = world.node(2).up().dropped();
     let newer = RaftMessage {
         kind: convert::number_of(MessageType::MsgHeartbeat),
         entries: Vec::new(),
@@ -398,13 +406,16 @@ fn node_with_a_hanging_disk_accepts_a_bounded_number_of_messages() {
         term: Term(1),
         ..RaftMessage::default()
     };
-    let (now, connection) = (world.now, world.nodes[&1].connection);
+    let now = world.now;
+    let connection = world.nodes[&1].connection;
     for _ in 0..WAITING_MAX + 100 {
         world.node(2).up().on_message(now, NodeId(1), connection, beat.clone());
         world.turn(2);
     }
     assert!((100..=110).contains(&world.node(2).up().dropped().overloaded));
-    (0..50).for_each(|_| world.tick(2));
+    for _ in 0..50 {
+        world.tick(2);
+    }
     assert_eq!(world.node(2).up().status().role, RaftRole::Follower, "time stands still for it");
     assert!(world.sent.iter().all(|envelope| envelope.from != 2));
     world.wire.clear();
@@ -427,7 +438,8 @@ fn only_voter_that_was_deposed_leads_again_when_its_log_is_durable() {
         term: Term(9),
         ..RaftMessage::default()
     };
-    let (now, connection) = (world.now, world.nodes[&2].connection);
+    let now = world.now;
+    let connection = world.nodes[&2].connection;
     world.node(1).up().on_message(now, NodeId(2), connection, newer);
     world.turn(1);
     assert_eq!(world.node(1).up().status().role, RaftRole::Follower);
@@ -448,7 +460,9 @@ fn votes_that_come_before_the_request_has_left_do_not_count() {
     world.propose(1, &["a"]).unwrap();
     world.settle();
     world.cut.insert(1);
-    (0..20).for_each(|_| world.tick(2));
+    for _ in 0..20 {
+        world.tick(2);
+    }
     assert_eq!(world.node(2).up().status().role, RaftRole::Candidate);
     let granted = |kind| RaftMessage {
         kind: convert::number_of(kind),
@@ -457,7 +471,8 @@ fn votes_that_come_before_the_request_has_left_do_not_count() {
         term: Term(2),
         ..RaftMessage::default()
     };
-    let (now, connection) = (world.now, world.nodes[&3].connection);
+    let now = world.now;
+    let connection = world.nodes[&3].connection;
     world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestPreVoteResponse));
     world.turn(2);
     world.settle();
@@ -511,7 +526,9 @@ fn lagging_follower_is_fed_from_the_leaders_disk() {
 #[test]
 fn leader_with_a_corrupt_log_hands_leadership_over() {
     let (mut world, ticket, count) = far_behind();
-    let (now, mut effects, mut sink) = (world.now, Vec::new(), RecordingSink::default());
+    let now = world.now;
+    let mut effects = Vec::new();
+    let mut sink = RecordingSink::default();
     let manager = world.node(1).up();
     manager.on_log_read(ticket, Ok(vec![0xa5; 512]));
     manager.turn(now, &mut sink, &mut effects);

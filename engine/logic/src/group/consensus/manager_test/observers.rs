@@ -80,7 +80,8 @@ fn node_in_a_newer_term_follows_again() {
         reject: true,
         ..RaftMessage::default()
     };
-    let (now, connection) = (world.now, world.nodes[&3].connection);
+    let now = world.now;
+    let connection = world.nodes[&3].connection;
     world.node(4).up().on_message(now, NodeId(3), connection, newer);
     world.turn(4);
     assert_eq!(world.node(4).up().status().term, Term(9));

@@ -363,8 +363,12 @@ fn group_that_restarts_together_keeps_what_was_committed() {
     }
     let records = world.records(1);
     assert_eq!(records.len(), 300);
-    (1..=3).for_each(|node| world.crash(node, 0, 0));
-    (1..=3).for_each(|node| world.start(node));
+    for node in 1..=3 {
+        world.crash(node, 0, 0);
+    }
+    for node in 1..=3 {
+        world.start(node);
+    }
     world.pass(60);
     assert!(world.node(1).up().log().stats().segments > 3);
     for node in 1..=3 {
@@ -378,7 +382,9 @@ fn only_voter_commits_what_its_own_disk_has() {
     let mut world = RaftTestCluster::new(1, 1, 1);
     world.settle();
     world.held.insert((1, OpKind::Vote));
-    (0..30).for_each(|_| world.tick(1));
+    for _ in 0..30 {
+        world.tick(1);
+    }
     world.settle();
     assert!(world.leads(1), "it needs no other vote");
     assert!(world.sent.is_empty(), "a term that is not durable must not be sent");

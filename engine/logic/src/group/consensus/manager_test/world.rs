@@ -162,7 +162,9 @@ impl RaftTestCluster {
             };
             world.nodes.insert(node, blank);
         }
-        world.ids().into_iter().for_each(|node| world.start(node));
+        for node in world.ids() {
+            world.start(node);
+        }
         world
     }
 
@@ -211,7 +213,9 @@ impl RaftTestCluster {
             "the log must recover exactly what the disk has"
         );
         it.manager = Some(RaftManager::new(config, log, vote, applied));
-        (it.handed, it.connection, it.lives) = (applied.0, connection, it.lives + 1);
+        it.handed = applied.0;
+        it.connection = connection;
+        it.lives += 1;
         it.sink = RecordingSink::default();
         self.turn(node);
     }
@@ -224,7 +228,11 @@ impl RaftTestCluster {
         for op in std::mem::take(&mut it.ops) {
             match op {
                 Op::Flush(_, writes) => it.disk.write(&writes, sectors),
-                Op::Vote(_, sector) => it.disk.votes.iter_mut().take(copies).for_each(|copy| *copy = sector.clone()),
+                Op::Vote(_, sector) => {
+                    for copy in it.disk.votes.iter_mut().take(copies) {
+                        *copy = sector.clone();
+                    }
+                }
                 Op::Prepare(..) | Op::Read(..) => {}
             }
         }
@@ -238,7 +246,9 @@ impl RaftTestCluster {
             let it = self.node(node);
             let mut effects = Vec::new();
             it.manager.as_mut().unwrap().turn(now, &mut it.sink, &mut effects);
-            effects.into_iter().for_each(|effect| self.carry_out(node, effect));
+            for effect in effects {
+                self.carry_out(node, effect);
+            }
             let committed = self.node(node).up().take_committed();
             let Some(last) = committed.last().map(|entry| entry.index) else { break };
             for entry in committed {
@@ -249,7 +259,9 @@ impl RaftTestCluster {
         let mut effects = Vec::new();
         let audience = self.audience.clone();
         self.node(node).up().announce(&audience, &mut effects);
-        effects.into_iter().for_each(|effect| self.carry_out(node, effect));
+        for effect in effects {
+            self.carry_out(node, effect);
+        }
         self.check_leader(node);
     }
 
@@ -350,7 +362,9 @@ impl RaftTestCluster {
         if !self.is_up(to) || self.cut.contains(&from) || self.cut.contains(&to) {
             return;
         }
-        let (now, sender, mut effects) = (self.now, NodeId(from), Vec::new());
+        let now = self.now;
+        let sender = NodeId(from);
+        let mut effects = Vec::new();
         let manager = self.node(to).up();
         match message {
             PeerMessage::Heartbeat { term, committed, parent } => {
@@ -360,7 +374,9 @@ impl RaftTestCluster {
             PeerMessage::LogEntries { entries } => manager.on_passed(sender, entries, &mut effects),
             other => panic!("unexpected {other:?}"),
         }
-        effects.into_iter().for_each(|effect| self.carry_out(to, effect));
+        for effect in effects {
+            self.carry_out(to, effect);
+        }
         self.maybe_turn(to);
     }
 
@@ -409,7 +425,9 @@ impl RaftTestCluster {
     /// Time passes for all nodes. Everything is settled in between.
     pub fn pass(&mut self, ticks: usize) {
         for _ in 0..ticks {
-            self.ids().into_iter().for_each(|node| self.tick(node));
+            for node in self.ids() {
+                self.tick(node);
+            }
             self.settle();
         }
     }
