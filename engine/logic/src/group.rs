@@ -1,10 +1,12 @@
-//! The consensus group, on core 0: bootstrap, the replicated state, who is up, and what the other cores are told.
+//! This node's part in the Raft group, on core 0: bootstrap, the replicated state, failure detection, and the view of
+//! the cluster that the other cores get.
 //!
 //! ```text
 //! empty directory -> Bootstrapping -> identity durable -> Running
-//!                 -> Rejoining -> vote durable -> identity durable -> Running, healing
+//!                 -> Rejoining -> vote durable -> identity durable -> Running, log repair
 //! ```
-//! A member (`member`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each `snapshot`.
+//! A member (`member`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each
+//! `snapshot`.
 //!
 //! | file | decides |
 //! |---|---|
@@ -13,10 +15,10 @@
 //! | `consensus`, `log` | elections and replication; the log on disk |
 //! | `state`, `snapshot` | what the records mean; the files that replace old entries |
 //! | `leader`, `queries` | the leader's duties; answers from the state |
-//! | `divergence_guard` | whom this node may follow, and when a majority contradicts it |
+//! | `divergence_guard` | whom this node may follow, and when its log has diverged from the majority's |
 //! | `claims` | which image bytes the cores of this node keep |
 //! | `audit_logger` | when an event of the audit trail gets its line in the log of the process |
-//! | `forecast`, `offline_repair` | what a start would do to the files, for `helio log verify` and `repair` |
+//! | `forecast`, `offline_repair` | what a start would do to the files; the same changes without a start |
 
 mod audit_logger;
 mod claims;
@@ -87,15 +89,20 @@ pub(crate) struct Group {
     config: ShardConfig,
     identity: NodeIdentity,
     phase: GroupPhase,
-    pending_min_version: Option<(Ticket, Version)>, // a higher floor that is not durable yet
-    view: Arc<View>,                                // as last told to the cores
+    /// A higher minimum version that is not durable yet.
+    pending_min_version: Option<(Ticket, Version)>,
+    /// As last told to the cores.
+    view: Arc<View>,
     reports: CoreReports,
     last_heard: LastHeard,
     pub path_monitor: PathMonitor,
     pub faults: MachineFaults,
-    handshake_due: Timestamp,             // when the next greeting, or request to return, is due
-    session_expiry_due: Timestamp,        // when the next look for ended sessions is due
-    shutdown_deadline: Option<Timestamp>, // this node is to end, at this time at the latest
+    /// When the next bootstrap message, or request to return, is due.
+    handshake_due: Timestamp,
+    /// When the next look for ended sessions is due.
+    session_expiry_due: Timestamp,
+    /// This node is to end, at this time at the latest.
+    shutdown_deadline: Option<Timestamp>,
 }
 
 enum GroupPhase {
@@ -111,7 +118,8 @@ enum GroupPhase {
     WritingMembership(Ticket, Box<(Membership, Option<VoteSector>)>),
     /// A member of the cluster.
     Running(Box<GroupMember>),
-    /// A majority has another history. The node does nothing more, and ends when its identity says so durably.
+    /// This node's log has diverged from the majority's. The node does nothing more, and ends when its identity says so
+    /// durably.
     Diverged(Ticket),
 }
 
@@ -182,7 +190,7 @@ impl Group {
         Some((running.membership.cluster, running.membership.incarnation, running.recorded_members()))
     }
 
-    /// See `View::shut_out`.
+    /// See `View::excluded_because`.
     pub fn shut_out_reason(&self) -> Option<&str> {
         self.view.excluded_because.as_deref()
     }
@@ -216,8 +224,8 @@ impl Group {
         message: PeerMessage,
     ) {
         let source = MessageSource { address: from, incarnation, connection };
-        // A greeting does not show that a node is up: a node that lost its directory sends them for ever, and must not
-        // stay a home.
+        // A bootstrap message does not show that a node is up: a node that lost its directory sends them for ever, and
+        // must not stay a home.
         if from.node != cx.me.node && !matches!(message, PeerMessage::Bootstrap(_)) {
             if let GroupPhase::Running(running) = &self.phase
                 && running.is_of_former_incarnation(from.node, incarnation, &message)
@@ -273,7 +281,7 @@ impl Group {
                     self.shut_out(cx, &why);
                 }
             }
-            // One write of the identity at a time. The question is repeated.
+            // One write of the identity at a time. The request is repeated.
             (GroupPhase::Rejoining(_), _) if self.pending_min_version.is_some() => cx.discard(DiscardReason::NotMember),
             (GroupPhase::Rejoining(_), peer::BootstrapMessage::Deferred { enabled, .. })
                 if enabled > self.identity.min_version && enabled <= self.config.version =>
@@ -330,8 +338,8 @@ impl Group {
         }
     }
 
-    /// Stops for good if a majority has another history. After many more terms nobody could tell any more, so the directory
-    /// remembers it.
+    /// Stops for good if this node's log has diverged from the majority's. After many more terms nobody could tell any
+    /// more, so the directory remembers it.
     fn stop_if_diverged(&mut self, cx: &mut Context<'_>) {
         let is_outvoted =
             self.running().is_some_and(|running| running.divergence.is_outvoted(running.manager.voters()));
@@ -673,7 +681,7 @@ fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeId
         return Err(ShardStartError::amnesia(TEXT_OF_DIVERGED));
     }
     // The ring of round identifiers is created before a process writes its identity. If it is missing together with all
-    // segments, the log was emptied. If only one of the two is missing, the log can heal.
+    // segments, the log was emptied. If only one of the two is missing, the log can be repaired from peers.
     let is_emptied = start.rounds.is_empty() && start.segments.is_empty();
     if start.identity.is_some() && is_emptied && !Mutant::EmptiedVotes.is_planted() {
         let text = "the data directory has an identity but nothing in log: is the log's filesystem mounted? With an empty \
@@ -683,7 +691,8 @@ fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeId
     Ok(NodeIdentity { cores: config.cores, ..identity })
 }
 
-/// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it ask for them.
+/// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it
+/// ask for them.
 fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
     let node = config.address.node;
     let ring = match (status.ring.member(node), config.members.iter().find(|member| member.node == node)) {

@@ -21,11 +21,15 @@ const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 /// The audit logger: it writes each event of the trail into the node's log.
 #[derive(Debug, Default)]
 pub(super) struct AuditLogger {
-    written: LogIndex,   // the newest step that has a line
-    written_events: u64, // how many had begun by then
-    newest: LogIndex,    // the newest step of all
+    /// The newest step that has a line.
+    written: LogIndex,
+    /// How many had begun by then.
+    written_events: u64,
+    /// The newest step of all.
+    newest: LogIndex,
     newest_seen_at: Timestamp,
-    unwritten_since: Option<Timestamp>, // since when one waits
+    /// Since when one waits.
+    unwritten_since: Option<Timestamp>,
 }
 
 impl AuditLogger {

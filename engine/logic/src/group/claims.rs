@@ -1,7 +1,7 @@
 //! Tells the cores of this node which image bytes to keep, and which no longer.
 //!
-//! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken it. Each batch
-//! is of the present state, and travels in order with the claims that records make and end.
+//! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken
+//! it. Each batch is of the present state, and travels in order with the claims that records make and end.
 //!
 //! Every core hears of every erasure, since it may once have had the bytes. For those that a snapshot covers, the audit
 //! trail answers.
@@ -25,10 +25,13 @@ pub(super) struct ClaimNotifier {
     node: NodeId,
     incarnation: Incarnation,
     cores: u16,
-    walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
-    replaced: VecDeque<(ImageTable, LogIndex)>, // of states whose claims may have ended, and where to continue in them
+    /// Where it continues, and the last record that it must tell.
+    walk: Option<(LogIndex, LogIndex)>,
+    /// Of states whose claims may have ended, and where to continue in them.
+    replaced: VecDeque<(ImageTable, LogIndex)>,
     unsent: SmallMap<CoreId, Vec<ClaimChange>>,
-    cores_awaited: u16, // cores that have not taken the last batch
+    /// Cores that have not taken the last batch.
+    cores_awaited: u16,
     broadcast_due: Timestamp,
     /// A record at or after the last erasure, unless the cores know it.
     erasure: Option<LogIndex>,

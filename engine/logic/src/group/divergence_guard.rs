@@ -1,8 +1,8 @@
-//! Notices when two nodes have applied different entries, as after a data directory was rolled back.
+//! Detects divergent logs: two nodes that have applied different entries, as after a data directory was rolled back.
 //!
-//! Raft takes equal indices and terms for equal entries, so it would append one history to the other, and acknowledgements of the one
-//! would free images of the other. Therefore a node follows nobody with whom it has not lately compared its `Chain`: such messages
-//! wait here for one round trip. See `docs/design/log.md#two-histories`.
+//! Raft takes equal indices and terms for equal entries, so it would append one log to the other, and acknowledgements
+//! of the one would free images of the other. Therefore a node follows nobody with whom it has not lately compared its
+//! checksum chain: such messages wait here for one round trip. See `docs/design/log.md#two-histories`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -23,14 +23,15 @@ use crate::io::small_map::SmallMap;
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// It counts for this long.
 const VALIDITY: Duration = Duration::from_secs(8);
-/// An unanswered question is repeated after this long.
+/// An unanswered query is repeated after this long.
 const QUERY_RETRY: Duration = Duration::from_millis(50);
 /// Messages that wait for a comparison. Raft repeats those that are dropped.
 const HELD_MAX: usize = 64;
-/// They wait for this long after the last one. On a thin line, the answer queues behind appends that each take seconds.
+/// They wait for this long after the last one. On a slow network, the answer queues behind appends that each take
+/// seconds.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a contradicted node does not run.
+/// Why a node with a divergent log does not run.
 pub(super) const TEXT_OF_DIVERGED: &str = "most voters have applied other log entries than this node: somebody has \
     restored a node from a backup or a snapshot. This node may have the only copies of accepted images, and has kept them. Get \
     them with `helio salvage`, and then start it with --rejoin";
@@ -49,15 +50,19 @@ pub(super) struct DivergenceGuard {
     peers: SmallMap<NodeId, ComparedPeer>,
     diverged_peers: SmallMap<NodeId, Incarnation>,
     held: VecDeque<(MessageSource, PeerMessage)>,
-    poll_due: Timestamp, // when to ask all voters again, while somebody contradicts
+    /// When to ask all voters again, while a peer's log diverges.
+    poll_due: Timestamp,
 }
 
 /// A node that was asked.
 #[derive(Debug, Default)]
 struct ComparedPeer {
-    next_query: Timestamp,    // no question before this time
-    trusted_until: Timestamp, // it may be followed until then,
-    connection: u64,          // on connections up to this one. A later one may lead to another process
+    /// No query before this time.
+    next_query: Timestamp,
+    /// It may be followed until then.
+    trusted_until: Timestamp,
+    /// It may be followed only on connections up to this one. A later one may lead to another process.
+    connection: u64,
 }
 
 impl DivergenceGuard {
@@ -102,7 +107,8 @@ impl DivergenceGuard {
         None
     }
 
-    /// Another node tells its history. This node's log ends at `last`. Returns the messages that need not wait any more.
+    /// Another node sends its checksum. This node's log ends at `last`. Returns the messages that need not wait any
+    /// more.
     pub fn on_comparison(
         &mut self,
         cx: &mut Context<'_>,
@@ -145,7 +151,7 @@ impl DivergenceGuard {
         released
     }
 
-    /// Time passes. While somebody contradicts this node, it asks the voters who is right.
+    /// Time passes. While a peer's log diverges, this node asks the voters who is right.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
         let now = cx.now.mono;
         self.peers.retain(|_, peer| now < peer.trusted_until.max(peer.next_query + HOLD_TIMEOUT));
@@ -162,18 +168,19 @@ impl DivergenceGuard {
         }
     }
 
-    /// Whether the sender has another history. Its votes, acknowledgements and requests mean other entries and images.
+    /// Whether the sender's log has diverged from this one. Its votes, acknowledgements and requests mean other entries
+    /// and images.
     pub fn is_ignored(&self, from: MessageSource) -> bool {
         self.diverged_peers.get(&from.address.node) == Some(&from.incarnation)
     }
 
-    /// Whether a majority of the voters has another history.
+    /// Whether a majority of the voters has a divergent log.
     pub fn is_outvoted(&self, voters: &BTreeSet<NodeId>) -> bool {
         let against = voters.iter().filter(|node| self.diverged_peers.contains_key(node)).count();
         2 * against > voters.len() || against > 0 && Mutant::OneContradicts.is_planted()
     }
 
-    /// The nodes that have another history.
+    /// The nodes that have a divergent log.
     pub fn diverged_peers(&self) -> Vec<NodeId> {
         self.diverged_peers.keys().copied().collect()
     }

@@ -48,7 +48,7 @@ pub fn forecast(node: NodeId, cores: u16, start: &GroupOnDisk<'_>) -> (StartFore
     }
 }
 
-/// What `--forecast_rejoin` will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
+/// What a rejoin will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RejoinPlan {
     /// The node asks to rejoin: its directory is empty, or it asked earlier and got no answer.
@@ -57,13 +57,14 @@ pub enum RejoinPlan {
     SetsAside(String),
     /// The directory has no fault, and is set aside all the same.
     Usable,
-    /// The node rejoined earlier, with this incarnation, and its directory is usable. The flag may be left over.
+    /// The node rejoined earlier, with this incarnation, and its directory is usable.  The request to rejoin may be
+    /// left over.
     Admitted(Incarnation),
     /// The node refuses to start, and changes nothing.
     Refuses(String),
 }
 
-/// Judges the files as a start with `--forecast_rejoin` does. Only reads.
+/// Judges the files as a start that rejoins does. Only reads.
 pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
     let is_empty = start.segments.is_empty() && start.rounds.is_empty();
     let identity = match start.identity.as_deref().map(NodeIdentity::decode) {

@@ -1,5 +1,5 @@
-//! A member's part in the consensus group, on core 0: drives raft, applies committed entries, and tells its parts and the
-//! cores what changes for them.
+//! A member's part in the consensus group, on core 0: drives raft, applies committed entries, and tells its parts and
+//! the cores what changes for them.
 //!
 //! ```text
 //! requests -> role (follower forwards, candidate holds, leader admits) -> records -> raft
@@ -72,18 +72,22 @@ pub(super) struct GroupMember {
     pub queries: Queries,
     pub snapshots: SnapshotManager,
     pub gate: VersionGate,
-    pub last_accepted_at: Option<Timestamp>, // when the record of a new image was applied last
+    /// When the record of a new image was applied last.
+    pub last_accepted_at: Option<Timestamp>,
     pub lag_reporter: LagReporter,
     pub catch_up: CatchUp,
     pub capacity_reporter: CapacityReporter,
     pub copy_sampler: CopySampler,
     pub reachability: Reachability,
     pub divergence: DivergenceGuard,
-    leader_contact_at: Option<Timestamp>, // when it last had contact with a leader, or began to run
-    log_exhausted_since: Option<Timestamp>, // since when its log takes no more entries
+    /// When it last had contact with a leader, or began to run.
+    leader_contact_at: Option<Timestamp>,
+    /// Since when its log takes no more entries.
+    log_exhausted_since: Option<Timestamp>,
     pub claims: ClaimNotifier,
     pending_revocations: PendingRevocations,
-    is_removed: bool, // this node: its process ends
+    /// This node: its process ends.
+    is_removed: bool,
     restore_detector: RestoreDetector,
     audit_logger: AuditLogger,
 }
@@ -382,7 +386,7 @@ impl GroupMember {
 
     fn on_request(&mut self, cx: &mut Context<'_>, mut request: RoutedRequest) {
         if let LeaderRequest::Batch { runs } = &mut request.body {
-            // A node of another history may free the bytes. Its own `Stored` would not count either.
+            // A node with a divergent log may free the bytes. Its own `Stored` would not count either.
             for node in self.divergence.diverged_peers() {
                 for run in &mut *runs {
                     run.forget_holders_on(node);
@@ -585,8 +589,8 @@ impl GroupMember {
     }
 
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes and
-    /// listeners of the receivers (`announce_applied`), the node of a worker, and the node that set a read barrier. Whoever
-    /// asked for the record gets an answer anyway.
+    /// listeners of the receivers (`announce_applied`), the node of a worker, and the node that set a read barrier.
+    /// Whoever asked for the record gets an answer anyway.
     fn widen_audience(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody) {
         let is_work = matches!(record, RecordBody::ChangeInbox(change, _) if change.body.is_work());
         if !is_work
@@ -644,8 +648,8 @@ impl GroupMember {
         true
     }
 
-    /// If this node is marked as down, or its address or cores changed: asks the leader to update the ring. Without contact to a
-    /// leader it asks in any case: it may have been removed, or others may vote now.
+    /// If this node is marked as down, or its address or cores changed: asks the leader to update the ring. Without
+    /// contact to a leader it asks in any case: it may have been removed, or others may vote now.
     pub fn request_return(&mut self, cx: &mut Context<'_>, config: &ShardConfig) {
         let Some(me) = config.members.iter().find(|member| member.node == cx.me.node) else { return };
         let Some(known) = self.state.ring().member(cx.me.node) else { return };
@@ -743,7 +747,8 @@ impl GroupMember {
         }
     }
 
-    /// Why this node must stop, if it cannot apply what follows. Its floor prevents that, unless the directory is from a backup.
+    /// Why this node must stop, if it cannot apply what follows. Its minimum version prevents that, unless the
+    /// directory is from a backup.
     fn why_outdated(&self) -> Option<String> {
         let own = self.gate.runs();
         let enabled = self.state.enabled();
@@ -767,7 +772,7 @@ impl GroupMember {
         if known > own { Some(text_of_replaced(node, known, own)) } else { None }
     }
 
-    /// The new view, if it differs from the one that the cores `know`.
+    /// The new view, if it differs from the one that the cores have (`known`).
     pub fn changed_view(
         &self,
         cx: &Context<'_>,

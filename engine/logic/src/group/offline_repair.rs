@@ -1,6 +1,5 @@
-//! Mends a node's log and vote as a start does before the node takes part in anything. Runs the group's own turns,
-//! without time and without other nodes. For callers that mend the files apart from a start, or only want to know what
-//! a start would change.
+//! Repairs a node's log and vote files without starting it, or shows what a start would change. It runs the group's own
+//! turns, without time and without other nodes.
 
 use std::sync::Arc;
 
@@ -17,14 +16,15 @@ use crate::io::lanes::Lanes;
 use crate::io::requests::LeaderRequests;
 use crate::io::start::{GroupOnDisk, ShardStartError};
 
-/// Most turns until the files are mended: for the vote, for the log, and one that finds nothing more.
+/// Most turns until the files are repaired: for the vote, for the log, and one that finds nothing more.
 const TURNS_MAX: u32 = 8;
 
-/// A start that only mends the files.
+/// A start that only repairs the files.
 pub struct OfflineRepair {
     group: Group,
     me: CoreAddress,
-    is_vote_due: bool, // its copies differ, or do not record yet that the log lost entries
+    /// Its copies differ, or do not record yet that the log lost entries.
+    is_vote_due: bool,
     turns: u32,
 }
 
@@ -41,8 +41,8 @@ impl OfflineRepair {
         Ok(OfflineRepair { group, me, is_vote_due, turns: 0 })
     }
 
-    /// The next change: `Effect::VoteWrite` or `Effect::LogFlush`. Make it durable and call `on_durable` before asking for
-    /// the next.
+    /// The next change: `Effect::VoteWrite` or `Effect::LogFlush`. Make it durable and call `on_durable` before asking
+    /// for the next.
     pub fn take_next(&mut self) -> Option<Effect> {
         while self.group.consensus().is_some_and(|manager| manager.log().needs_fixup()) || self.is_vote_due {
             assert!(self.turns < TURNS_MAX, "a start mends its files in {TURNS_MAX} turns");

@@ -23,7 +23,8 @@ pub(super) const TEXT_OF_REMEDY: &str = "restore the directory as it was. If tha
 pub(super) struct RecoveredMember {
     pub vote: Vote,
     pub log: LogStore,
-    pub state: State, // with all entries that the log knows to be committed
+    /// With all entries that the log knows to be committed.
+    pub state: State,
     pub snapshots: SnapshotManager,
 }
 
@@ -50,11 +51,12 @@ impl RecoveredMember {
             },
             snapshots: &snapshot_ids,
             covered: start.snapshots.last().map_or(LogIndex(0), |&(index, _)| index),
-            // The only voter has no other node to heal from. It decides alone about a round that may not have finished.
+            // The only voter has no other node to repair its log from. It decides alone about a round that may not have
+            // finished.
             accepted_loss: if vote.others_vote { LogLoss::Corruption } else { LogLoss::Uncertain },
         };
         let log = replay(input, &mut state);
-        // Healing would cut off the log that continues the snapshot.
+        // A log repair would cut off the log that continues the snapshot.
         let is_intact = log.as_ref().is_ok_and(|log| log.loss() == LogLoss::Nothing);
         if !is_intact && let Some(doubt) = doubt {
             return Err(ShardStartError::new(format!("a snapshot is needed, and {doubt}")));
@@ -166,11 +168,15 @@ fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<String
 /// The readable snapshots found at start.
 #[derive(Default)]
 struct FoundSnapshots {
-    state: State,            // of the last one
-    kept: Vec<KeptSnapshot>, // ascending
+    /// Of the last one.
+    state: State,
+    /// Ascending.
+    kept: Vec<KeptSnapshot>,
     damaged: Vec<LogIndex>,
-    catalog: Catalog,      // of the last one
-    doubt: Option<String>, // why a bad one may be intact after all, and what to do
+    /// Of the last one.
+    catalog: Catalog,
+    /// Why a bad one may be intact after all, and what to do.
+    doubt: Option<String>,
 }
 
 impl FoundSnapshots {

@@ -7,7 +7,8 @@
 //!
 //! A follower does not answer a notice, since that would only repeat its last answer.
 //!
-//! To raft, a message that is held back looks like a slow link, and one that is left out looks like a lost message.
+//! To raft, a message that is held back looks like a slow connection, and one that is left out looks like a lost
+//! message.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +49,8 @@ impl Audience {
 #[derive(Debug, Default)]
 pub(super) struct CommitNotices {
     held: SmallMap<NodeId, RaftMessage>,
-    answered: (Term, LogIndex, LogIndex), // as follower: term, index and commit of the last answer to an append
+    /// As follower: term, index and commit of the last answer to an append.
+    answered: (Term, LogIndex, LogIndex),
     has_ticked: bool,
 }
 
@@ -63,7 +65,7 @@ impl CommitNotices {
     }
 
     /// Returns the messages to send now, in order, and holds back the notices. Only notices to followers known to be in
-    /// step (`is_in_step`) are held back: to any other follower, an empty append is a question.
+    /// step (`is_in_step`) are held back: to any other follower, an empty append is a probe.
     pub fn hold(&mut self, messages: Vec<RaftMessage>, is_in_step: impl Fn(NodeId) -> bool) -> Vec<RaftMessage> {
         let mut leaving = Vec::with_capacity(messages.len());
         for message in messages {
@@ -80,8 +82,8 @@ impl CommitNotices {
         leaving
     }
 
-    /// Leaves out answers that differ from the one before only by a higher commit. If that one was lost, the leader asks again, and
-    /// gets an answer then.
+    /// Leaves out answers that differ from the one before only by a higher commit. If that one was lost, the leader
+    /// asks again, and gets an answer then.
     pub fn without_echoes(&mut self, mut messages: Vec<RaftMessage>) -> Vec<RaftMessage> {
         messages.retain(|message| {
             if message.kind != convert::number_of(MessageType::MsgAppendResponse) || message.reject {

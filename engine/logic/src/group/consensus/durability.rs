@@ -32,13 +32,13 @@ struct PendingReady {
 /// The writes that were requested, and those that are durable.
 #[derive(Debug)]
 pub(super) struct Durability {
-    // Ascending by number, vote and entries.
+    /// Ascending by number, vote and entries.
     waiting: VecDeque<PendingReady>,
-    // The current term and vote. The counter identifies the write.
+    /// The current term and vote. The counter identifies the write.
     vote: Vote,
     vote_done: u64,
     vote_writing: Option<u64>,
-    // Marks of the log: each append has a higher one. Not indexes, since an entry may be replaced.
+    // Values of `AppendSeq`: each append has a higher one. Not indexes, since an entry may be replaced.
     entries_added: u64,
     entries_done: u64,
     flushing: bool,

@@ -1,11 +1,12 @@
-//! When the leader's process ends, its connections are refused. Nobody has to wait for the election timeout then: the other voters
-//! campaign in turns, one with each tick, or with every other round trip if they are distant, so that they do not take each other's votes.
-//! Slow ones come last.
+//! Fast failover: an election without the election timeout, when the leader's process has ended and its connections are
+//! refused. The other voters campaign in turns, so that they do not split the vote: one with each tick, or with every
+//! other round trip if they are distant. Slow ones come last.
 //!
-//! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its question is kept
-//! for a moment, and answered when they know.
+//! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its
+//! request is kept for a moment, and answered when they know.
 //!
-//! A false alarm does no harm: whoever still hears the leader refuses the pre-vote, and the leader's next heartbeat ends this.
+//! A false alarm does no harm: whoever still hears the leader refuses the pre-vote, and the leader's next heartbeat
+//! ends this.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +24,10 @@ use crate::io::limits::SUCCESSION_TICKS;
 pub(super) struct FastFailover {
     dead: NodeId,
     ticks_left: u32,
-    wait_ticks: u8,                                     // until the next turn
-    early_pre_vote: Option<(NodeId, u64, RaftMessage)>, // a question for a pre-vote while the leader seemed alive, with sender and link
+    /// Until the next turn.
+    wait_ticks: u8,
+    /// A pre-vote request while the leader seemed alive, with sender and connection.
+    early_pre_vote: Option<(NodeId, u64, RaftMessage)>,
 }
 
 impl FastFailover {
@@ -42,14 +45,14 @@ impl FastFailover {
         true
     }
 
-    /// A message comes. raft ignores questions for votes while a leader is known.
+    /// A message comes. raft ignores vote requests while a leader is known.
     pub fn on_message(&mut self, raw: &RawNode<LogStore>, from: NodeId, connection: u64, message: &RaftMessage) {
         if kind_of(message.kind) == Some(MessageType::MsgRequestPreVote) && raw.raft.leader_id != INVALID_ID {
             self.early_pre_vote = Some((from, connection, message.clone()));
         }
     }
 
-    /// The question that was ignored, if there was one.
+    /// The pre-vote request that was ignored, if there was one.
     pub fn take_early_pre_vote(&mut self) -> Option<(NodeId, u64, RaftMessage)> {
         self.early_pre_vote.take()
     }

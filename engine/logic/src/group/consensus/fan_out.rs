@@ -1,11 +1,11 @@
-//! Passing the log on: from a parent to its children. `observers` says who is whose parent.
+//! Tree replication: a parent passes committed entries on to its children. `observers` builds the tree.
 //!
 //! ```text
-//! child -> parent: Follow     what it has; may the parent send again from there, or only further
-//! parent -> child: Passed     committed entries as soon as the parent knows of them, at most `FANOUT_BYTES_MAX` past the last `Follow`
+//! child -> parent: FollowLog    what it has; whether the parent must send again from there
+//! parent -> child: LogEntries   committed entries, at most `FANOUT_BYTES_MAX` past the last `FollowLog`
 //! ```
-//! Only committed entries are passed on. They are the same on all nodes, so it does not matter who sent them, in which term, or how often.
-//! A child asks anew when its parent changes, and when entries that the leader named do not come.
+//! Only committed entries are passed on. They are the same on all nodes, so it does not matter who sent them, in which
+//! term, or how often. A child asks anew when its parent changes, and when entries that the leader named do not come.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +26,12 @@ use crate::io::small_map::SmallMap;
 /// A node that gets the log from this one.
 #[derive(Debug)]
 struct Child {
-    next: u64,         // the next entry to send
-    bytes_left: usize, // until it asks again
-    ticks: u32,        // since it asked
+    /// The next entry to send.
+    next: u64,
+    /// Until it asks again.
+    bytes_left: usize,
+    /// Since it asked.
+    ticks: u32,
 }
 
 /// The nodes that get the log from this one.
@@ -95,11 +98,16 @@ impl Children {
 #[derive(Debug, Default)]
 pub(super) struct Upstream {
     parent: Option<NodeId>,
-    beats_since_request: u32, // since it asked
-    bytes: usize,             // that came since then
-    leader_commit: u64,       // what the leader said last that is committed
-    own_commit: u64,          // what this node had then
-    pub is_stuck: bool,       // nothing came between the last two beats, although something was due
+    /// Since it asked.
+    beats_since_request: u32,
+    /// That came since then.
+    bytes: usize,
+    /// What the leader said last that is committed.
+    leader_commit: u64,
+    /// What this node had then.
+    own_commit: u64,
+    /// Nothing came between the last two beats, although something was due.
+    pub is_stuck: bool,
 }
 
 impl Upstream {
@@ -108,8 +116,8 @@ impl Upstream {
         self.parent
     }
 
-    /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the parent, and if so,
-    /// whether anew.
+    /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the
+    /// parent, and if so, whether it must send everything again.
     pub fn on_beat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
         self.is_stuck = own.0 < self.leader_commit && own.0 == self.own_commit;
         let from_scratch = self.is_stuck || self.parent != Some(parent);

@@ -1,10 +1,10 @@
-//! How far apart the voters are, so that distant ones get more time than those on a local network.
+//! Measures the round trips between voters, and gives distant ones longer timeouts.
 //!
 //! ```text
 //! context of a heartbeat:  0  8  the leader's clock in microseconds     8  1  slack of the follower, in ticks
 //! ```
-//! raft returns the context in the answer, so the leader learns the round trip. It tells each follower its slack: the ticks by which
-//! both wait longer for each other. On a local network that is 0.
+//! raft returns the context in the answer, so the leader learns the round trip. It tells each follower its slack: the
+//! ticks by which both wait longer for each other. On a local network that is 0.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,9 +22,12 @@ use crate::io::small_map::SmallMap;
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
 pub(super) struct LatencySlack {
-    round_trips: SmallMap<NodeId, VecDeque<Duration>>, // of voters; the last ones, at least one
-    own_ticks: u8,                                     // by the last leader
-    skipped: usize,                                    // see `skips_tick`
+    /// Of voters; the last ones, at least one.
+    round_trips: SmallMap<NodeId, VecDeque<Duration>>,
+    /// By the last leader.
+    own_ticks: u8,
+    /// See `skips_tick`.
+    skipped: usize,
 }
 
 impl LatencySlack {
@@ -33,7 +36,8 @@ impl LatencySlack {
         self.own_ticks
     }
 
-    /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the last leader.
+    /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the
+    /// last leader.
     pub fn ticks_of(&self, node: NodeId) -> u8 {
         let Some(&shortest) = self.round_trips.get(&node).and_then(|all| all.iter().min()) else {
             return self.own_ticks;
@@ -64,7 +68,8 @@ impl LatencySlack {
         }
     }
 
-    /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack` longer.
+    /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack`
+    /// longer.
     pub fn skips_tick(&mut self, ticks: usize, slack: u8) -> bool {
         let slack = usize::from(slack);
         let all = ticks + slack;

@@ -1,7 +1,8 @@
-//! A leader whose log is corrupt on disk or has no room, whose vote another node gets, or that ends, hands leadership over (Ongaro, "Consensus: Bridging Theory
-//! and Practice", 3.10). No other node in the same state takes it.
+//! Leadership transfer (Ongaro's thesis, section 3.10). A leader hands over when it is *unfit*: its log is corrupt or
+//! out of space, it is about to lose its vote, or it shuts down. No other unfit node takes over.
 //!
-//! A slow leader hands over, too, but only to a node that is not slow. A slow node is still fit to lead if no other one is.
+//! A slow leader hands over, too, but only to a node that is not slow. A slow node is still fit to lead if no other one
+//! is.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,7 +17,7 @@ use crate::io::mutant::Mutant;
 /// The wait between the attempts of a slow leader doubles so many times.
 const DOUBLINGS_MAX: usize = 6;
 
-/// For which records the leader's log has room.
+/// For which records the leader's log has space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogSpace {
     /// All.
@@ -30,11 +31,15 @@ pub enum LogSpace {
 /// When leadership is handed over, and to whom.
 #[derive(Debug, Default)]
 pub(super) struct LeaderTransfer {
-    wait_ticks: u32,      // until the next attempt
-    slow_wait_ticks: u32, // the same, if this node is only slow, or cut off from some
-    attempts: usize,      // since this node leads
-    unfit_ticks: u32,     // since when this node leads without room for its log
-    // Whether the disk refused the last requested segment, and whether a batch of records has lacked room since.
+    /// Until the next attempt.
+    wait_ticks: u32,
+    /// The same, if this node is only slow, or cut off from some.
+    slow_wait_ticks: u32,
+    /// Since this node leads.
+    attempts: usize,
+    /// Since when this node leads without space for its log.
+    unfit_ticks: u32,
+    // Whether the disk refused the last requested segment, and whether a batch of records has lacked space since.
     is_refused: bool,
     is_starved: bool,
     /// Another node gets the vote of this one.
@@ -81,7 +86,7 @@ impl LeaderTransfer {
         }
     }
 
-    /// For which records the log has room. `others`: how many voters can be asked to lead instead.
+    /// For which records the log has space. `others`: how many voters can be asked to lead instead.
     pub fn space(&self, log: &LogStore, others: usize) -> LogSpace {
         if !self.lacks_space(log) {
             LogSpace::Enough
@@ -103,8 +108,8 @@ impl LeaderTransfer {
         true
     }
 
-    /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose log goes
-    /// furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
+    /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose
+    /// log goes furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
     pub fn on_tick(&mut self, raft: &Raft<LogStore>, slow: &BTreeSet<NodeId>) -> Option<u64> {
         let log = raft.store();
         let is_serving = raft.state == StateRole::Leader && raft.apply_to_current_term();
@@ -151,8 +156,8 @@ impl LeaderTransfer {
     }
 }
 
-/// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack room, too. Then
-/// nobody could be elected after a hand-over, because a node whose log waits for room cannot vote.
+/// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack
+/// space, too. Then nobody could be elected after a hand-over, because a node whose log waits for space cannot vote.
 fn can_elect_another(leader: &Raft<LogStore>, votes: bool) -> bool {
     let committed = leader.raft_log.committed;
     let has_all = |progress: &Progress| progress.recent_active && progress.matched >= committed;

@@ -1,13 +1,13 @@
-//! A member whose log lost entries takes part again only when it has everything that it may have acknowledged. The loss
-//! is corruption, or a last round of which nobody knows whether it finished.
+//! Log repair: a member whose log lost entries fetches them from its peers, and votes again only when it has everything
+//! that it may have acknowledged. The loss is corruption, or a last flush round that may not have finished.
 //!
 //! Meanwhile raft runs on the intact entries, but the node neither votes nor campaigns: a vote may rest on an entry
 //! that this node acknowledged and no longer has (Raft paper, section 5.4.1). It accepts and acknowledges entries of a
 //! leader as usual: they are durable here again, and say nothing about others.
 //!
 //! ```text
-//! healing node -> every voter: HealAsk      a leader that expects more sends again from this node's last entry
-//! voter -> healing node: HealAnswer         its term, its last entry, whether it leads
+//! this node -> every voter: LogRepairQuery   a leader that expects more sends again from this node's last entry
+//! voter -> this node: LogRepairReply         its term, its last entry, whether it leads
 //! ```
 //! The log is complete again once this node knows everything to be committed that the leader of its term had when it
 //! answered. Whatever this node acknowledged in that term or earlier, and may count, is in that leader's log (Leader
@@ -35,7 +35,7 @@ use crate::io::limits::POSITION_MAX;
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Ticks between two `HealAsk` messages.
+/// Ticks between two `LogRepairQuery` messages.
 const QUERY_TICKS: u32 = 4;
 
 /// Ticks between two reports of what the node waits for.
@@ -57,26 +57,29 @@ pub struct RepairReply {
     pub voters: Vec<NodeId>,
 }
 
-/// What is known during healing.
+/// The progress of this node's log repair.
 #[derive(Debug)]
 pub(super) struct LogRepair {
     lost: LogLoss,
     nonce: u64,
     node: NodeId,
     replies: SmallMap<NodeId, RepairReply>,
-    heard: BTreeSet<NodeId>, // nodes that sent something: the log may have lost who votes
-    leader: Option<(NodeId, Term, LogIndex)>, // who leads, and what it had
-    ticks: u32,              // since it began
+    /// Nodes that sent something: the log may have lost who votes.
+    heard: BTreeSet<NodeId>,
+    /// Who leads, and what it had.
+    leader: Option<(NodeId, Term, LogIndex)>,
+    /// Since it began.
+    ticks: u32,
 }
 
 impl LogRepair {
-    /// Begins to heal `node`, whose log lost `lost`.
+    /// Begins to repair the log of `node`.
     pub fn new(lost: LogLoss, nonce: u64, node: NodeId) -> LogRepair {
         LogRepair { lost, nonce, node, replies: SmallMap::new(), heard: BTreeSet::new(), leader: None, ticks: 0 }
     }
 
-    /// `leader` relies on an entry that `node` acknowledged and does not have. The disk does not show such a loss: somebody
-    /// may have put an old copy of the log in its place. The node heals as after any other loss.
+    /// `leader` relies on an entry that `node` acknowledged and does not have. The disk does not show such a loss:
+    /// somebody may have put an old copy of the log in its place. The log is repaired as after any other loss.
     pub fn after_loss(nonce: u64, node: NodeId, leader: NodeId, counted: LogIndex, last: LogIndex) -> LogRepair {
         tracing::error!(
             %node, %leader, counted = counted.0, last = last.0,
@@ -99,7 +102,7 @@ impl LogRepair {
         }
     }
 
-    /// Whether the healing is over: the log has everything again, and the vote file says so.
+    /// Whether the repair is over: the log has everything again, and the vote file says so.
     pub fn try_finish(&self, raft: &Raft<LogStore>, is_serving: bool, durability: &mut Durability) -> bool {
         let log = &raft.raft_log;
         let leader = report::leader_of(raft);
@@ -117,7 +120,7 @@ impl LogRepair {
         is_over
     }
 
-    /// A tick has passed. Returns the number of the question to send to the others now, if it is time.
+    /// A tick has passed. Returns the nonce of the query to send to the others now, if it is time.
     fn on_tick(&mut self) -> Option<u64> {
         let is_due = self.ticks.is_multiple_of(QUERY_TICKS);
         self.ticks = self.ticks.wrapping_add(1);
@@ -171,7 +174,7 @@ impl LogRepair {
         self.leader.is_some_and(|(from, of, last)| of == term && leader == Some(from) && committed >= last)
     }
 
-    /// Whether raft may receive a message. `own`: how far this node's log goes, and who votes by it; a leader may still assume
+    /// Whether raft may receive a message. `own` is how far this node's log goes; a leader may still assume
     /// that it goes further.
     pub fn admits(&mut self, from: NodeId, message: &mut RaftMessage, own: LogEnd, voters: &BTreeSet<NodeId>) -> bool {
         if self.heard.len() < VOTERS_MAX {
@@ -190,8 +193,8 @@ impl LogRepair {
         }
     }
 
-    /// Whether the node may vote for a log that goes so far, its own included. The furthest log says who must have answered: it has
-    /// every change of the voters that was committed.
+    /// Whether the node may vote for a log that goes so far, its own included. The furthest log says who must have
+    /// answered: it has every change of the voters that was committed.
     pub fn may_elect(&self, log_end: LogEnd, own: LogEnd, voters: &BTreeSet<NodeId>) -> bool {
         let furthest = self.replies.values().max_by_key(|answer| answer.log_end).filter(|answer| answer.log_end > own);
         let voters: Vec<NodeId> =
@@ -208,8 +211,8 @@ pub(super) fn log_end(raft: &Raft<LogStore>) -> LogEnd {
     (Term(raft.raft_log.last_term()), LogIndex(raft.raft_log.last_index()))
 }
 
-/// Answers a member whose log lost entries, or now begins after a snapshot. A leader sends entries again from `last`, the
-/// end of that log.
+/// Answers a member whose log lost entries, or now begins after a snapshot. A leader sends entries again from `last`,
+/// the end of that log.
 pub(super) fn reply_to_query(
     raft: &mut Raft<LogStore>,
     voters: &BTreeSet<NodeId>,

@@ -264,7 +264,7 @@ impl RaftManager {
     /// `take_committed` gives an entry of the same index and term; they are lost when it gives one of another term at
     /// one of these indexes.
     ///
-    /// `room`: from `log_space`. If it is not `Enough`, the batch has only records that may use the reserved room.
+    /// `space`: from `log_space`. If it is not `Enough`, the batch has only records that may use the reserved space.
     pub fn propose(&mut self, batch: Vec<Vec<u8>>, space: LogSpace) -> Result<ProposedBatch, ProposeError> {
         assert!(!batch.is_empty());
         if !self.is_serving() {
@@ -306,7 +306,7 @@ impl RaftManager {
 
     /// Processes raft's `Ready` states. Call it once all pending inputs were given, and again after
     /// committed entries were taken and applied, until `take_committed` gives none. A leader that has just begun to
-    /// serve admits the requests it held: propose what the desk got, and call it once more.
+    /// serve admits the requests it held: propose what the sink got, and call it once more.
     pub fn turn(&mut self, now: Now, sink: &mut dyn RequestSink, effects: &mut Vec<Effect>) {
         if self.log().needs_fixup() {
             // The vote file must say that the log lost entries before the log is changed.
@@ -347,8 +347,9 @@ impl RaftManager {
         self.router.on_tick(now, sink);
     }
 
-    /// Passes committed entries on to the children. As leader, tells these nodes now how far the log is committed. The others learn it
-    /// from the next append, or after a tick at the latest. Call it once the entries from `take_committed` are applied and answered.
+    /// Passes committed entries on to the children. As leader, tells these nodes now how far the log is committed. The
+    /// others learn it from the next append, or after a tick at the latest. Call it once the entries from
+    /// `take_committed` are applied and answered.
     pub fn announce(&mut self, audience: &Audience, effects: &mut Vec<Effect>) {
         let roots = match audience {
             // Whoever gets the log from another voter learns of the commit when that one does.
@@ -397,18 +398,18 @@ impl RaftManager {
         }
     }
 
-    /// For which records the log has room.
+    /// For which records the log has space.
     pub fn log_space(&self) -> LogSpace {
         self.elections.transfer.space(self.log(), self.voters.current().len().saturating_sub(1))
     }
 
-    /// Whether entries wait that not even the reserve of the log has room for.
+    /// Whether entries wait that not even the reserve of the log has space for.
     pub fn is_log_exhausted(&self) -> bool {
         self.log_space() != LogSpace::Enough && self.log().free_bytes() < self.log().waiting_bytes()
     }
 
-    /// Whether messages and ticks reach raft. They do not while the log is being repaired or replaced, or too much
-    /// waits for the disk. The others continue without this node then.
+    /// Whether messages and ticks reach raft. They do not while recovery fixes the log up, a snapshot replaces it, or
+    /// too much waits for the disk. The others continue without this node then.
     fn is_participating(&self) -> bool {
         self.durability.has_capacity() && !self.log().needs_fixup() && !self.is_paused
     }
@@ -500,9 +501,9 @@ impl RaftManager {
     }
 }
 
-/// Healing after a log lost entries, on this node or another. `log_repair` explains why it is safe.
+/// Log repair, on this node or another. `log_repair` explains why it is safe.
 impl RaftManager {
-    /// A tick has passed. If this node heals, it asks the others from time to time how far their logs go.
+    /// A tick has passed. While this node repairs its log, it asks the others from time to time how far their logs go.
     pub fn tick_log_repair(&mut self, effects: &mut Vec<Effect>) {
         if !self.log().needs_fixup()
             && let Some(repair) = &mut self.log_repair
@@ -609,7 +610,8 @@ impl RaftManager {
         self.voters.current()
     }
 
-    /// Whether a record that says who votes is in the log and not handed out yet. Until it is, no other may be proposed.
+    /// Whether a record that says who votes is in the log and not handed out yet. Until it is, no other may be
+    /// proposed.
     pub fn is_changing_voters(&self) -> bool {
         self.voters.is_changing()
     }
@@ -688,7 +690,7 @@ impl RaftManager {
     }
 }
 
-/// Members without a vote. See `observers` and `upstream`.
+/// Members without a vote. See `observers` and `fan_out`.
 impl RaftManager {
     /// The leader of a term says so, and whom to follow.
     pub fn on_beat(

@@ -1,12 +1,12 @@
-//! Observers: members that follow the log without a vote. raft knows only the voters, so a record costs the leader the same however
-//! many nodes there are.
+//! Observers: members that follow the log without a vote. raft knows only the voters, so a record costs the leader the
+//! same however many nodes there are.
 //!
 //! ```text
-//! leader -> observer: Beat        I lead; this is committed; follow that parent      to each, a few times a second
-//! observer -> leader: raft's answer to a heartbeat, with what it has                 so the leader knows who is up
+//! leader -> observer: Heartbeat   the commit index and its parent; a few times a second
+//! observer -> leader: raft's heartbeat response, with its commit index; so the leader knows who is up
 //! ```
-//! The leader computes who follows whom: a tree whose root it is. It passes the log on to two observers only. The other voters, and then the
-//! observers themselves, have up to `CHILDREN_MAX` each. `following` is about parents and children.
+//! The leader computes who follows whom: a tree whose root it is. It passes the log on to two observers only. The other
+//! voters, and then the observers themselves, have up to `CHILDREN_MAX` each. `fan_out` is about parents and children.
 
 use std::collections::BTreeSet;
 
@@ -25,16 +25,21 @@ use crate::io::small_map::SmallMap;
 /// What the leader knows of another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct PeerProgress {
-    committed: u64,    // as it said last
-    silent_ticks: u32, // since then, or since this node leads
+    /// As it said last.
+    committed: u64,
+    /// Since then, or since this node leads.
+    silent_ticks: u32,
 }
 
 /// In which order nodes pass the log on: those of `relaying_voters`, and then those of `up`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct FanOutOrder {
-    relaying_voters: Vec<NodeId>, // other voters that are up and not slow
-    up: Vec<NodeId>,              // such observers
-    down: Vec<NodeId>,            // the other observers
+    /// Other voters that are up and not slow.
+    relaying_voters: Vec<NodeId>,
+    /// Such observers.
+    up: Vec<NodeId>,
+    /// The other observers.
+    down: Vec<NodeId>,
 }
 
 /// All other members, and from whom the observers among them get the log.
@@ -42,8 +47,10 @@ struct FanOutOrder {
 pub(super) struct Observers {
     others: SmallMap<NodeId, PeerProgress>,
     parents: SmallMap<NodeId, NodeId>,
-    order: FanOutOrder, // from which `parents` came
-    ticks: u32,         // as leader
+    /// From which `parents` came.
+    order: FanOutOrder,
+    /// As leader.
+    ticks: u32,
     are_beats_due: bool,
 }
 
@@ -130,7 +137,8 @@ impl Observers {
 }
 
 impl FanOutOrder {
-    /// From whom each observer gets the log: always from a node that comes earlier, so never in a circle. A change moves few.
+    /// From whom each observer gets the log: always from a node that comes earlier, so never in a circle. A change
+    /// moves few.
     fn parents(&self, leader: NodeId) -> SmallMap<NodeId, NodeId> {
         let feeder = |place: usize| self.relaying_voters.iter().chain(&self.up).nth(place).copied();
         let parent_of = |place: usize| match place.checked_sub(CHILDREN_OF_LEADER) {

@@ -15,7 +15,7 @@ pub enum RecoveryPlan {
     /// The node drops a last round that never finished, hence was never acknowledged, and serves.
     DropTornRound(LogFinding),
     /// The node keeps the intact entries, and recovers the lost ones from the others before it votes again. Without a
-    /// finding, the healing began at an earlier start.
+    /// finding, the repair began at an earlier start.
     RepairFromPeers(LogLoss, Option<LogFinding>),
     /// The node refuses to start, and changes nothing.
     Refuse(String),
@@ -65,7 +65,7 @@ impl fmt::Display for RecoveryPlan {
     }
 }
 
-/// The outlook for a log with that judgement, and with `loss` in the vote file.
+/// The plan for a log with that judgement, and with `loss` in the vote file.
 pub(crate) fn for_log(judgement: LogVerdict, loss: LogLoss) -> RecoveryPlan {
     match (judgement, loss) {
         (LogVerdict::Uncertain(finding) | LogVerdict::Corrupt(finding), loss) => {

@@ -14,8 +14,8 @@
 //! - the leader admits requests once it has applied the first entry of its own term: until then its state may lack
 //!   entries that an earlier leader committed.
 //!
-//! Invariant: each request given to `on_request` leaves through exactly one call of the `RequestSink`: forwarded, refused or
-//! admitted. When the role changes, the held requests move along, in their order and with their deadlines.
+//! Invariant: each request given to `on_request` leaves through exactly one call of the `RequestSink`: forwarded,
+//! refused or admitted. When the role changes, the held requests move along, in their order and with their deadlines.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,12 +31,12 @@ use crate::io::events::Now;
 use crate::io::limits::REQUEST_HOPS;
 
 /// How long a request waits for a leader before it is refused. Longer than an election usually takes, since the sender
-/// would only retry; shorter than a person's patience.
+/// would only retry; shorter than a person would wait.
 pub const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests held while no leader is known. Most take about 300 bytes; one for an image with 64 receivers takes 8 KiB.
 pub const REQUESTS_HELD_MAX: usize = 2048;
 
-/// A request on its way to the leader (`PeerMessage::RoutedRequest`).
+/// A request on its way to the leader (`PeerMessage::Request`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutedRequest {
     /// Who waits for the answer.
@@ -97,7 +97,7 @@ pub trait RoleBehavior: fmt::Debug {
 /// Requests that wait for a leader, oldest first, each with its deadline.
 #[derive(Debug, Default)]
 pub struct HeldRequests {
-    // Deadlines ascend: each is the time of arrival plus `HOLD_TIMEOUT`, and time never runs backwards.
+    /// Deadlines ascend: each is the time of arrival plus `HOLD_TIMEOUT`, and time never runs backwards.
     queue: VecDeque<(Timestamp, RoutedRequest)>,
 }
 
@@ -135,7 +135,7 @@ fn forward(leader: NodeId, mut request: RoutedRequest, sink: &mut dyn RequestSin
 #[derive(Debug, Default)]
 pub struct FollowerRole {
     leader: Option<NodeId>,
-    // Empty while a leader is known.
+    /// Empty while a leader is known.
     held: HeldRequests,
 }
 
@@ -197,7 +197,7 @@ impl RoleBehavior for CandidateRole {
 #[derive(Debug, Default)]
 pub struct LeaderRole {
     serving: bool,
-    // Empty while serving.
+    /// Empty while serving.
     held: HeldRequests,
 }
 

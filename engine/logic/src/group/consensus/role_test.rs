@@ -38,7 +38,7 @@ fn at(us: u64) -> Now {
     Now { mono: Timestamp::from_micros(us), wall: WallTime::from_millis(0) }
 }
 
-/// Plays a script against a role that begins as a follower without a leader, and checks what the desk saw.
+/// Plays a script against a role that begins as a follower without a leader, and checks what the sink saw.
 ///
 /// `q7`: request 7 with two hops, `q7/0`: with none; `l2`: leader n2 is known; `x`: the leader is lost; `F`, `C`, `L`:
 /// the role changes; `t1500`: the time is 1500 ms.

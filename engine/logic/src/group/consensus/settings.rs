@@ -1,7 +1,8 @@
 //! raft's configuration, with the reason for each value, and the settings of this node.
 //!
-//! raft never batches appends itself: with that option, raft 0.7 commits without a quorum when links reorder messages.
-//! Instead, all proposals of a turn go into one message. Only a mutant (`Mutant::BatchAppend`) sets the option.
+//! raft never batches appends itself: with that option, raft 0.7 commits without a quorum when connections reorder
+//! messages. Instead, all proposals of a turn go into one message. Only a mutant (`Mutant::BatchAppend`) sets the
+//! option.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,10 @@ use crate::group::log::layout::PAYLOAD_BYTES_MAX;
 use crate::io::mutant::Mutant;
 
 /// Bytes of entries in one append message. Large enough to feed a lagging follower with few messages, small enough not
-/// to delay a heartbeat on the link by more than a fraction of a millisecond.
+/// to delay a heartbeat on the connection by more than a fraction of a millisecond.
 pub const APPEND_BYTES_MAX: u64 = 256 << 10;
 /// Append messages with entries under way to one follower. Together with the size above, this limits the queue of the
-/// link to 32 MiB. A turn makes one message, so this is enough for 128 turns within one round trip and flush.
+/// connection to 32 MiB. A turn makes one message, so this is enough for 128 turns within one round trip and flush.
 pub const APPENDS_INFLIGHT_MAX: usize = 128;
 /// Bytes proposed and not yet committed; more is refused as busy. About 80,000 small records: far more than a healthy
 /// disk has under way, and the most that a leader without quorum may pile up until it steps down.

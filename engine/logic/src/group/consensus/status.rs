@@ -31,9 +31,9 @@ pub struct RaftStatus {
 /// Number of messages from peers that raft never received, since the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct DroppedMessages {
-    /// Came over a link that a newer one has replaced, or answer a campaign that is over.
+    /// Came over a connection that a newer one has replaced, or answer a campaign that is over.
     pub stale: u64,
-    /// Broke a rule (`Invalid`), as no correct peer does.
+    /// Broke a rule (`InvalidMessage`), as no correct peer does.
     pub invalid: u64,
     /// Arrived while too many writes waited for the disk.
     pub overloaded: u64,

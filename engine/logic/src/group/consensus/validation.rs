@@ -38,12 +38,12 @@ pub struct LocalView {
 /// Why a message was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMessage {
-    /// The message names a sender other than the node at the other end of the link.
+    /// The message names a sender other than the node at the other end of the connection.
     #[error("says it is from {claimed}, came from {actual}")]
     ForeignSender {
         /// The sender that the message names.
         claimed: NodeId,
-        /// The node at the other end of the link.
+        /// The node at the other end of the connection.
         actual: NodeId,
     },
     /// The message is for another node.
@@ -176,7 +176,7 @@ impl InvalidMessage {
     }
 }
 
-/// Checks a message that arrived over the link from `actual`.
+/// Checks a message that arrived over the connection from `actual`.
 pub fn check(message: &RaftMessage, actual: NodeId, local: &LocalView) -> Result<(), InvalidMessage> {
     let kind = convert::kind_of(message.kind).ok_or(InvalidMessage::Kind { kind: message.kind })?;
     check_parties(message, kind, actual, local)?;
@@ -236,8 +236,8 @@ fn require(holds: bool, otherwise: impl FnOnce() -> InvalidMessage) -> Result<()
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-/// Checks who may send which kind to whom. Whether the sender votes does not matter: a node that lags may not know that it does.
-/// The link has checked that it belongs to this cluster, and the group that its life is not over.
+/// Checks who may send which kind to whom. Whether the sender votes does not matter: a node that lags may not know that
+/// it does. The transport has checked that it belongs to this cluster, and the group that its incarnation is not over.
 fn check_parties(
     message: &RaftMessage,
     kind: MessageType,

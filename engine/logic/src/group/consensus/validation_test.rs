@@ -285,7 +285,8 @@ fn only_other_nodes_are_accepted_and_only_under_their_own_name() {
     assert_eq!(check(|m| m.to = NodeId(3), 2), Err(InvalidMessage::ForeignTarget { to: NodeId(3) }));
 }
 
-/// Who votes may have changed while this node was away, so every kind counts from every node. raft ignores what makes no sense.
+/// Who votes may have changed while this node was away, so every kind counts from every node. raft ignores what makes
+/// no sense.
 #[test]
 fn no_message_of_a_node_without_a_vote_makes_raft_panic() {
     for scene in [RaftSituation::Fresh, RaftSituation::Follower, RaftSituation::Candidate, RaftSituation::Leader] {

@@ -43,7 +43,8 @@ impl VoterSet {
         true
     }
 
-    /// Reads the voters from the entries that raft has not handed out yet, and tells raft. Returns whether they changed.
+    /// Reads the voters from the entries that raft has not handed out yet, and tells raft. Returns whether they
+    /// changed.
     pub fn update(&mut self, pending: &[Entry], raw: &mut RawNode<LogStore>) -> bool {
         let newest = newest_voters(pending);
         self.is_changing = newest.is_some();

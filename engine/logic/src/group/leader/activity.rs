@@ -31,10 +31,14 @@ type JobKey = (InboxId, InboxSeq);
 #[derive(Debug, Default)]
 pub(super) struct ActivityTracker {
     pools: BTreeMap<InboxId, PoolStats>,
-    named: usize,                               // workers in all pools; at most `TIMED_WORKERS_MAX`
-    jobs: BTreeMap<JobKey, TimedJob>,           // at most `TIMED_JOBS_MAX`
-    places: BTreeMap<(InboxId, u64), InboxSeq>, // the same jobs by lease
-    now: LogTime,                               // never falls
+    /// Workers in all pools; at most `TIMED_WORKERS_MAX`.
+    named: usize,
+    /// At most `TIMED_JOBS_MAX`.
+    jobs: BTreeMap<JobKey, TimedJob>,
+    /// The same jobs by lease.
+    places: BTreeMap<(InboxId, u64), InboxSeq>,
+    /// Never falls.
+    now: LogTime,
     sweep_due: LogTime,
 }
 
@@ -42,7 +46,8 @@ pub(super) struct ActivityTracker {
 struct PoolStats {
     minute: SlidingWindow,
     total: JobCounts,
-    workers: BTreeMap<Arc<str>, JobTimer>, // the empty name stands for all that have none, or find no room
+    /// The empty name stands for all that have none, or exceed the limit.
+    workers: BTreeMap<Arc<str>, JobTimer>,
 }
 
 /// An image that a worker has.
@@ -50,7 +55,8 @@ struct PoolStats {
 struct TimedJob {
     worker: Arc<str>,
     lease: u64,
-    request: u64, // the first lease of its batch
+    /// The first lease of its batch.
+    request: u64,
     is_shared: bool,
 }
 
@@ -235,7 +241,7 @@ impl ActivityTracker {
         self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now)).minute.at(now).add(sums);
     }
 
-    /// The name under which a worker is counted, and its stopwatch.
+    /// The name under which a worker is counted, and its timer.
     fn worker(&mut self, inbox: InboxId, name: &str) -> (Arc<str>, &mut JobTimer) {
         let now = self.now;
         let pool = self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now));

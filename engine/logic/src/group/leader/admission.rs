@@ -1,4 +1,5 @@
-//! The leader's desk: judges requests, turns them into records, and answers once their record is applied.
+//! Admission of requests at the leader. `Admitter` checks a request and makes its records; `Proposer` passes them to
+//! raft, and answers once they are applied.
 //!
 //! All records of a turn go to raft in one batch. Everything here is only in memory: a new leader starts empty, and
 //! whoever waits for an answer asks again.
@@ -53,10 +54,14 @@ const TEXT_OF_FOREIGN_SESSION: &str = "the image is in the session of another se
 /// Requests and records that the leader is working on.
 #[derive(Debug, Default)]
 pub(crate) struct Proposer {
-    due: Vec<(ProposalWaiter, RecordBody)>,        // for the next `turn`
-    pending: VecDeque<(LogIndex, ProposalWaiter)>, // proposed, not yet applied; ascending
-    deferred_acks: Vec<(ReplyTo, RecordBody)>,     // they wait for other records, or for the next tick
-    defer_acks_until: Timestamp,                   // until when more images are expected
+    /// For the next `turn`.
+    due: Vec<(ProposalWaiter, RecordBody)>,
+    /// Proposed, not yet applied; ascending.
+    pending: VecDeque<(LogIndex, ProposalWaiter)>,
+    /// They wait for other records, or for the next tick.
+    deferred_acks: Vec<(ReplyTo, RecordBody)>,
+    /// Until when more images are expected.
+    defer_acks_until: Timestamp,
     pub acceptances: Acceptances,
     pub copy_checks: CopyChecks,
     undecided: UndecidedImages,
@@ -67,25 +72,34 @@ pub(crate) struct Proposer {
     pub(super) expiry: ExpiryScheduler,
     pub(super) replacements: ReplacementRequests,
     pub(super) fence: CopyFence,
-    pub log_time: LogTime,                                  // log time, as of the last turn or tick
-    ring_change_blocked_until: SmallMap<NodeId, Timestamp>, // until when no further ring change is proposed for a node
-    sweep_due: Timestamp,                                   // when undecided images are looked through next
-    proposed_incarnations: SmallMap<NodeId, Incarnation>,   // incarnations that this node proposed as leader
+    /// Log time, as of the last turn or tick.
+    pub log_time: LogTime,
+    /// Until when no further ring change is proposed for a node.
+    ring_change_blocked_until: SmallMap<NodeId, Timestamp>,
+    /// When undecided images are looked through next.
+    sweep_due: Timestamp,
+    /// Incarnations that this node proposed as leader.
+    proposed_incarnations: SmallMap<NodeId, Incarnation>,
 }
 
 /// Who waits for a record, if anyone.
 #[derive(Debug, Default)]
 struct ProposalWaiter {
-    term: Term, // set when proposed
+    /// Set when proposed.
+    term: Term,
     origin: Option<ReplyTo>,
-    key: Option<Box<KeyId>>, // that the record revokes, forgets or derives
+    /// That the record revokes, forgets or derives.
+    key: Option<Box<KeyId>>,
     change: Option<ExclusiveChange>,
-    forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
+    /// The secret of the session whose progress is the answer.
+    forwards: Option<Box<u128>>,
     run_image: Option<RunImage>,
-    by: Option<Box<Author>>, // until it is proposed
+    /// Until it is proposed.
+    by: Option<Box<Author>>,
 }
 
-/// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
+/// Records that must not be under way together: a node that is being admitted has no report that could keep the gate
+/// closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ExclusiveChange {
     Incarnation,
@@ -456,7 +470,8 @@ impl Admitter<'_> {
         if let ClusterChange::Leave(node, _) = change
             && self.state.members().is_removed(node)
         {
-            return answer(self.out, asker, LeaderReply::Applied { index: self.state.applied() }); // The command is repeated.
+            // The request is a repeat.
+            return answer(self.out, asker, LeaderReply::Applied { index: self.state.applied() });
         }
         if let Some(text) = self.state.why_cannot_change_cluster(&change) {
             return refuse(self.out, asker, Refusal::BadRequest, &text);
@@ -523,8 +538,8 @@ impl Admitter<'_> {
         }
     }
 
-    /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must apply
-    /// a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
+    /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must
+    /// apply a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
     fn change_key(&mut self, asker: ReplyTo, grant: Grant, record: fn(Grant) -> RecordBody) {
         let changing = self.proposer.changing_keys();
         if !grant.is_revoked() && changing.contains(&grant.key) {
@@ -660,8 +675,8 @@ impl Proposer {
         self.pending.iter().map(|(_, waiter)| waiter).chain(self.due.iter().map(|(waiter, _)| waiter))
     }
 
-    /// The keys that are revoked, forgotten or derived by records that are not applied yet. Signing in can forget a revoked token
-    /// and derive it anew, so such a key must not be chosen to make room.
+    /// The keys that are revoked, forgotten or derived by records that are not applied yet. Signing in can forget a
+    /// revoked token and derive it anew, so such a key must not be evicted.
     fn changing_keys(&self) -> BTreeSet<KeyId> {
         self.waiters().filter_map(|waiter| waiter.key.as_deref().copied()).collect()
     }
@@ -708,7 +723,7 @@ impl Proposer {
     }
 
     /// Passes the batch of this turn to `propose`, which returns its position in the log. Refuses records for which the
-    /// log has no `space`. They get the times `log_time` and `wall_ms`.
+    /// log has no `space`. They get the times `self.log_time` and `wall_ms`.
     pub fn turn(
         &mut self,
         out: &mut Vec<Effect>,
@@ -863,12 +878,12 @@ impl Proposer {
         }
     }
 
-    /// Another cluster has no room for more images for these.
+    /// Another cluster has no space for more images for these.
     pub fn on_remote_full(&mut self, receivers: Vec<String>, now: Now) {
         self.remote_full.on_reported(receivers, now.mono);
     }
 
-    /// A node has all bytes of an image. Returns false if there is no room to note that.
+    /// A node has all bytes of an image. Returns false if there is no space to note that.
     pub fn on_stored(
         &mut self,
         state: &State,
@@ -942,7 +957,7 @@ impl Proposer {
         ShardUsage { proposals: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
     }
 
-    /// A new life of that node was proposed. Holders of an older one no longer count.
+    /// A new incarnation of that node was proposed. Holders of an older one no longer count.
     pub fn note_incarnation(&mut self, node: NodeId, incarnation: Incarnation) {
         self.proposed_incarnations.insert(node, incarnation);
     }

@@ -56,7 +56,8 @@ fn intent(key: u128) -> Intent {
     }
 }
 
-/// Found by the simulator, seed 5001512: a leader that was deposed while it was paused does not know what came after that.
+/// Found by the simulator, seed 5001512: a leader that was deposed while it was paused does not know what came after
+/// that.
 #[test]
 fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
     let intent = Intent { image: ImageId { session: SessionId(4), sequence: Sequence(1) }, ..intent(1) };
@@ -154,7 +155,8 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
     }
 }
 
-/// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.
+/// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never
+/// use.
 #[test]
 fn node_whose_log_lacks_entries_does_not_count_as_up() {
     let back = |is_catching_up: bool| LeaderRequest::MarkUp {

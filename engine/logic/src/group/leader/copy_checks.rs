@@ -1,4 +1,4 @@
-//! Whose copies the leader may rely on, before it lets those of another node go.
+//! Checks that other nodes can read their copies, before the leader lets one node's copies go.
 //!
 //! The log says who should have an image; only that node can say whether it reads it. So the leader asks each node that
 //! a decision depends on, for as long as it does.
@@ -21,7 +21,8 @@ use crate::io::small_map::SmallMap;
 /// Nodes that a refusal names.
 const NODES_SHOWN: usize = 5;
 
-/// Asks nodes whether they can read their copies, before the leader frees any others. It has at most one entry for each member.
+/// Asks nodes whether they can read their copies, before the leader frees any others. It has at most one entry for each
+/// member.
 #[derive(Debug, Default)]
 pub(crate) struct CopyChecks {
     checks: SmallMap<NodeId, NodeCheck>,
@@ -29,9 +30,12 @@ pub(crate) struct CopyChecks {
 
 #[derive(Debug, Default)]
 struct NodeCheck {
-    needed_at: Timestamp,     // when a decision last depended on it
-    next_query: Timestamp,    // when it is asked again
-    replies_since: Timestamp, // answers to earlier queries do not count
+    /// When a decision last depended on it.
+    needed_at: Timestamp,
+    /// When it is asked again.
+    next_query: Timestamp,
+    /// Answers to earlier queries do not count.
+    replies_since: Timestamp,
     reply: Option<CopiesReply>,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps an outdated report of a new copy from counting.
+//! Fencing for reports of new copies: rejects one that is older than the last order to free that copy.
 //!
 //! A core can be told to make a copy, to free it, and to make it again. Its report of the first copy must not count for
 //! the second, or another holder would free the only bytes. So a report says how much of the log its core had heard of.
@@ -11,8 +11,10 @@ use crate::io::small_map::SmallMap;
 /// Rejects a core's report of a copy if it predates the last order to free that copy.
 #[derive(Debug, Default)]
 pub(super) struct CopyFence {
-    since: Option<LogIndex>,                // earlier records may have freed any copy
-    freed: SmallMap<CoreAddress, LogIndex>, // the last record that took a copy from a core, while its image stayed
+    /// Earlier records may have freed any copy.
+    since: Option<LogIndex>,
+    /// The last record that took a copy from a core, while its image stayed.
+    freed: SmallMap<CoreAddress, LogIndex>,
 }
 
 impl CopyFence {

@@ -1,4 +1,5 @@
-//! When the leader proposes to end leases and to delete images. The record judges again, by the log time that it carries.
+//! Schedules the records that end expired leases, and delete images that are too old or over a limit. Each record
+//! checks again, by the log time that it carries.
 //!
 //! An ordered inbox that drops loses the very image that is being delivered. So that a slow receiver gets any, the next
 //! one is spared until it is acknowledged, or for `EVICTION_GRACE`.
@@ -19,12 +20,17 @@ use crate::io::limits::{
 /// Schedules the records that expire leases and delete images.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryScheduler {
-    receiving: BTreeMap<InboxId, Timestamp>, // ordered inboxes with a connected receiver, and until when that is believed
-    proposed: BTreeMap<InboxId, Timestamp>,  // records under way, and when they count as lost
-    spared: BTreeMap<InboxId, (InboxSeq, Timestamp)>, // of `receiving`: the last place that was dropped, and until when
-    leading_since: Option<Timestamp>,        // the first tick as leader
+    /// Ordered inboxes with a connected receiver, and until when that is believed.
+    receiving: BTreeMap<InboxId, Timestamp>,
+    /// Records under way, and when they count as lost.
+    proposed: BTreeMap<InboxId, Timestamp>,
+    /// Of `receiving`: the last place that was dropped, and until when.
+    spared: BTreeMap<InboxId, (InboxSeq, Timestamp)>,
+    /// The first tick as leader.
+    leading_since: Option<Timestamp>,
     cursor: InboxId,
-    stepped_at: LogTime, // log time of the last record that only let the time pass
+    /// Log time of the last record that only let the time pass.
+    stepped_at: LogTime,
 }
 
 impl ExpiryScheduler {
@@ -34,7 +40,7 @@ impl ExpiryScheduler {
         self.receiving.extend(known.map(|&inbox| (inbox, now + RECEIVER_PRESENCE_TTL)));
     }
 
-    /// A record has tidied this inbox.
+    /// A record has enforced the limits of this inbox.
     pub fn on_expired(&mut self, state: &State, inbox: InboxId, now: Timestamp) {
         self.proposed.remove(&inbox);
         let is_done = self.receiving.contains_key(&inbox) && !state.overflows(inbox);

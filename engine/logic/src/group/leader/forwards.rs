@@ -1,4 +1,5 @@
-//! The part of the leader's desk for forwards. The state judges each record again; the leader finds out why a session has stopped.
+//! Admits requests to forward images. The state checks each record again; the leader finds out why a session has
+//! stopped.
 
 use proto::history::{ForwardRecord, ForwardRequest, Forwarded};
 use proto::ids::InboxSeq;
@@ -11,7 +12,8 @@ use super::answers::{ReplyTo, answer};
 use crate::io::mutant::Mutant;
 
 impl Admitter<'_> {
-    /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have come.
+    /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have
+    /// come.
     pub(super) fn forward_images(
         &mut self,
         asker: ReplyTo,

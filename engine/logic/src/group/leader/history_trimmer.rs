@@ -1,4 +1,5 @@
-//! When the leader trims history: as soon as it is over a limit, and when an image or a repair needs its room.
+//! Schedules the records that trim history: as soon as it is over a limit, and when an image or a repair needs its
+//! space.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use proto::time::{LogTime, Timestamp};
 use crate::group::state::State;
 use crate::io::limits::{REQUEST_RETRY, UNDECIDED_MAX};
 
-/// For so long an image waits for room that history gives up.
+/// For so long an image waits for space that history gives up.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// By then the holders have freed what a record has trimmed.
 const FREEING_TIME: Duration = Duration::from_secs(2);
@@ -22,13 +23,16 @@ const STEP_BYTES: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct HistoryTrimmer {
     wanted_bytes: u64,
-    retry_due: Timestamp,                  // when the record that is under way counts as lost
-    freeing_until: Timestamp,              // until when room may still come
-    waiting: BTreeMap<ImageId, Timestamp>, // images without room, and since when
+    /// When the record that is under way counts as lost.
+    retry_due: Timestamp,
+    /// Until when space may still come.
+    freeing_until: Timestamp,
+    /// Images without space, and since when.
+    waiting: BTreeMap<ImageId, Timestamp>,
 }
 
 impl HistoryTrimmer {
-    /// No node has room for an image. Returns whether its sender should wait, since history gives way.
+    /// No node has space for an image. Returns whether its sender should wait, since history gives way.
     pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now: Timestamp) -> bool {
         let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
         if !can_fit || !state.history().has_default() && now >= self.freeing_until {
@@ -42,7 +46,7 @@ impl HistoryTrimmer {
         self.waiting.get(&image).is_none_or(|since| now < *since + SPACE_TIMEOUT)
     }
 
-    /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
+    /// A holder has no space to repair an image. While other nodes have some, it leaves the image to them.
     pub fn on_repair(&mut self, state: &State, length: u64) {
         if state.cluster().is_short_of_space() {
             self.wanted_bytes = self.wanted_bytes.saturating_add(length);

@@ -1,7 +1,8 @@
-//! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an image is
-//! available, so idle workers cost none.
+//! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an
+//! image is available, so idle workers cost none.
 //!
-//! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks again.
+//! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks
+//! again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,12 +23,17 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Queues of idle workers that wait for an image.
 #[derive(Debug, Default)]
 pub(super) struct IdleWorkers {
-    idle: BTreeMap<(InboxId, u64), IdleWorker>, // by their number of arrival
-    arrivals: BTreeMap<(InboxId, u64), u64>,    // the same numbers by lease
+    /// By their number of arrival.
+    idle: BTreeMap<(InboxId, u64), IdleWorker>,
+    /// The same numbers by lease.
+    arrivals: BTreeMap<(InboxId, u64), u64>,
     arrived: u64,
-    promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
-    proposed: BTreeMap<(InboxId, u64), LogTime>, // the same by lease, with the log's time of each
-    called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
+    /// Leases in records that are not applied yet.
+    promised: BTreeMap<InboxId, usize>,
+    /// The same by lease, with the log's time of each.
+    proposed: BTreeMap<(InboxId, u64), LogTime>,
+    /// Workers that should ask again in a moment.
+    called: BTreeMap<InboxId, usize>,
     pub roster: WorkerRoster,
 }
 
@@ -38,7 +44,8 @@ pub(super) struct IdleWorker {
     pub change: InboxChange,
     pub worker: Option<Box<WorkerInfo>>,
     pub lease: u64,
-    pub deadline: Timestamp, // it is answered then
+    /// It is answered then.
+    pub deadline: Timestamp,
     pub heard_at: Timestamp,
 }
 
@@ -144,7 +151,8 @@ impl IdleWorkers {
         }
     }
 
-    /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record that leases nothing.
+    /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record
+    /// that leases nothing.
     pub fn forget_promises(&mut self, log_time: LogTime) {
         self.proposed.retain(|_, proposed_at| log_time < *proposed_at + PROPOSAL_TIMEOUT);
         self.promised.clear();

@@ -1,4 +1,4 @@
-//! The part of the leader's desk for pools and for the rules of inboxes.
+//! Admits requests about pools, leases and the rules of inboxes, and serves the workers that wait.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -137,8 +137,8 @@ impl Admitter<'_> {
         }
     }
 
-    /// A repeat never begins a lease. The worker may have heard "no image" from this leader or a former one. Then nobody
-    /// would hear of the lease, and its image would lose an attempt.
+    /// A repeat never begins a lease. The worker may have heard "no image" from this leader or a former one. Then
+    /// nobody would hear of the lease, and its image would lose an attempt.
     pub(super) fn repeat_inbox_change(&mut self, asker: ReplyTo, change: InboxChange, worker: Option<Box<WorkerInfo>>) {
         let InboxAction::Lease { lease, .. } = change.body else { return self.change_inbox(asker, change, worker) };
         let inbox = change.inbox;

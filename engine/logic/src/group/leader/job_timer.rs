@@ -38,10 +38,13 @@ struct LeaseRequest {
 /// Estimates the duration of one worker's jobs from its leases. Time must not run backwards.
 #[derive(Debug)]
 pub(super) struct JobTimer {
-    requests: BTreeMap<u64, LeaseRequest>, // by their first lease
-    slots: VecDeque<LogTime>,              // since when each runs its job; ascending
+    /// By their first lease.
+    requests: BTreeMap<u64, LeaseRequest>,
+    /// Since when each runs its job; ascending.
+    slots: VecDeque<LogTime>,
     minute: SlidingWindow,
-    last_job_time: Duration, // the mean when the last job ended, for jobs that take longer than a minute
+    /// The mean when the last job ended, for jobs that take longer than a minute.
+    last_job_time: Duration,
     failures: u64,
     pub heard_at: LogTime,
     pub rests_until: LogTime,

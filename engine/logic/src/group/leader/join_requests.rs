@@ -26,7 +26,7 @@ pub(crate) struct JoinContext<'a> {
     pub last_heard: &'a LastHeard,
 }
 
-/// Answers a `Bootstrap::Rejoin`. This node must serve.
+/// Answers a `BootstrapMessage::Rejoin`. This node must serve.
 pub(super) fn answer_join_request(
     cx: &mut Context<'_>,
     context: &JoinContext<'_>,
@@ -70,7 +70,7 @@ pub(super) fn answer_join_request(
         return cx.send(group_address(node), deferred(String::new()));
     }
     if versions.min_version < enabled && !Mutant::AdmitOlder.is_planted() {
-        // A node that is new enough raises its floor, and asks again.
+        // A node that is new enough raises its minimum version, and asks again.
         let text = if versions.running < enabled { text_of_outdated(versions.running, enabled) } else { String::new() };
         return cx.send(from, deferred(text));
     }

@@ -1,19 +1,19 @@
-//! The leader's duties: it turns requests into records, marks nodes as down or slow, admits and removes members, chooses the
-//! voters, orders copies, ends idle sessions, and enables versions.
+//! The leader's duties: it turns requests into records, marks nodes as down or slow, admits and removes members,
+//! chooses the voters, orders copies, ends idle sessions, and enables versions.
 //!
 //! Everything here is only in memory. A new leader finds its work in the replicated state.
 //!
 //! | file | decides |
 //! |---|---|
 //! | `rules` | what every request must pass |
-//! | `proposer`, `undecided` | turns requests into records; images that wait for their bytes or their turn |
+//! | `admission`, `undecided` | turns requests into records; images that wait for their bytes or their turn |
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
 //! | `inboxes`, `expiry` | judges changes of inboxes; when leases end and limits delete images |
 //! | `idle_workers`, `roster` | workers that wait for an image; how well each does |
 //! | `activity`, `job_timer`, `sliding_window` | how fast pools are; the job time of one worker; sums over a minute |
 //! | `forwards`, `history_trimmer` | judges forwards; when history is trimmed, and gives way to new images |
 //! | `remote_full` | clients of other clusters for whom no new images are accepted |
-//! | `rereplicator`, `replacements` | which nodes are gone, and who gets new copies; holders that want to be replaced |
+//! | `rereplication`, `replacements` | which nodes are gone, and who gets new copies; holders to be replaced |
 //! | `copy_fence` | which reports of new copies are outdated |
 //! | `join_requests`, `copy_checks` | admits new and rejoining nodes; whose copies can be relied on |
 //! | `slow_nodes` | which nodes are slow, and when they have recovered |
@@ -76,23 +76,29 @@ use crate::io::start::ShardConfig;
 #[derive(Default)]
 pub(super) struct LeaderDuties {
     pub proposer: Proposer,
-    leadership: Option<Leadership>,      // as of the last turn
-    departing: Vec<(NodeId, Timestamp)>, // nodes that were removed, and until when they still get the log
-    next_introduction: Timestamp,        // no node that asks to be admitted is named to the leader before then
+    /// As of the last turn.
+    leadership: Option<Leadership>,
+    /// Nodes that were removed, and until when they still get the log.
+    departing: Vec<(NodeId, Timestamp)>,
+    /// No node that asks to be admitted is named to the leader before then.
+    next_introduction: Timestamp,
 }
 
 /// What a node keeps while it leads and serves.
 #[derive(Default)]
 struct Leadership {
     since: Timestamp,
-    log_time_then: LogTime, // the same moment in log time
-    is_founded: bool,       // a genesis was proposed
+    /// The same moment in log time.
+    log_time_then: LogTime,
+    /// A genesis was proposed.
+    is_founded: bool,
     // Where the search for superfluous holders continues, and whether it has found any since it began at record 0.
     release_cursor: Option<LogIndex>,
     has_found_superfluous: bool,
     rereplicator: Rereplicator,
     slow_nodes: SlowNodeDetector,
-    members_check_due: Timestamp, // when to look again at who votes and who leaves
+    /// When to look again at who votes and who leaves.
+    members_check_due: Timestamp,
 }
 
 impl LeaderDuties {
@@ -255,7 +261,7 @@ impl LeaderDuties {
         is_due
     }
 
-    /// A node asks to be admitted (`peer::Bootstrap::Rejoin`).
+    /// A node asks to be admitted (`BootstrapMessage::Rejoin`).
     pub fn on_rejoin(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,7 +1,7 @@
-//! Clients of other clusters for whom too much waits there, as those clusters say. New images for them are refused.
+//! Backpressure across links: refuses new images for remote receivers whose cluster has reported a full inbox.
 //!
-//! Now and then one image is let through. If nobody complains about it, there is room again. All of this is memory: a new
-//! leader hears of it with the next image.
+//! Now and then one image is let through. If nobody complains about it, there is space again. All of this is memory: a
+//! new leader hears of it with the next image.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,12 @@ pub(super) struct RemoteFullInboxes {
 #[derive(Debug)]
 struct FullReport {
     until: Timestamp,
-    is_tried: bool, // an image was let through
+    /// An image was let through.
+    is_tried: bool,
 }
 
 impl RemoteFullInboxes {
-    /// Another cluster has no room for more images for these.
+    /// Another cluster has no space for more images for these.
     pub fn on_reported(&mut self, receivers: Vec<String>, now: Timestamp) {
         for name in receivers {
             if self.clients.len() >= REMOTE_FULL_MAX {

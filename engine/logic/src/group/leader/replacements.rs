@@ -1,7 +1,7 @@
-//! The holders that want to be replaced, because they have no room for a repair.
+//! Holders that have asked to be replaced, because they have no space for a repair.
 //!
-//! Only the leader's memory has them, and they ask again until they are replaced. If one is forgotten, its successor's copy is
-//! superfluous and freed, so nothing is lost but the work.
+//! Only the leader's memory has them, and they ask again until they are replaced. If one is forgotten, its successor's
+//! copy is superfluous and freed, so nothing is lost but the work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +15,15 @@ use crate::io::small_map::SmallMap;
 /// Holders that lack the space for a repair, and have asked to be replaced.
 #[derive(Debug, Default)]
 pub(super) struct ReplacementRequests {
-    by_record: BTreeMap<LogIndex, Holder>, // at most `REPAIR_QUEUE_MAX`
-    asked: BTreeSet<LogIndex>,             // of these: since the last look
+    /// At most `REPAIR_QUEUE_MAX`.
+    by_record: BTreeMap<LogIndex, Holder>,
+    /// Of these: since the last look.
+    asked: BTreeSet<LogIndex>,
 }
 
 impl ReplacementRequests {
-    /// A holder yields these copies. The oldest records make room: most likely their images were received meanwhile.
+    /// A holder asks to be replaced for these copies. The oldest records are evicted first: most likely their images
+    /// were received meanwhile.
     pub fn note(&mut self, copies: &HolderCopies) {
         for &index in &copies.records {
             self.by_record.insert(index, copies.holder);

@@ -1,12 +1,12 @@
-//! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders.
-//! It does the same for images whose copies are all in one zone, for those on a full node while another one has room, and for those
-//! whose holder yields.
+//! Re-replication: the leader notices which nodes are gone, and gives under-replicated images new holders. It does the
+//! same for images whose copies are all in one zone, for those on a full node while another one has space, and for
+//! those whose holder asks to be replaced.
 //!
 //! Everything that matters is in the records. Each urgency has a search of its own, and the most urgent one
 //! gives its orders first. A new leader begins them anew.
 //!
-//! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
-//! that it has may wait for a node that never returns.
+//! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed
+//! rate, because those that it has may wait for a node that never returns.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,12 +39,18 @@ const LOADING_GRACE: Duration = Duration::from_secs(3600);
 /// Re-replicates images that lack a copy, or whose copies are badly placed.
 #[derive(Debug, Default)]
 pub(super) struct Rereplicator {
-    searches: SmallMap<RepairPriority, [u64; 2]>, // where each continues
-    loading: SmallMap<NodeId, Timestamp>,         // when nodes last said that they are loading
-    scan_due: Timestamp,                          // when to look again whether any does
-    throttled_until: Timestamp,                   // the copies ordered so far may take until then
-    avoided: SmallMap<NodeId, Timestamp>,         // nodes that get only the copies that no other takes, and since when
-    failures: SmallMap<NodeId, u16>,              // how often each was avoided since no image lacked a copy
+    /// Where each continues.
+    searches: SmallMap<RepairPriority, [u64; 2]>,
+    /// When nodes last said that they are loading.
+    loading: SmallMap<NodeId, Timestamp>,
+    /// When to look again whether any does.
+    scan_due: Timestamp,
+    /// The copies ordered so far may take until then.
+    throttled_until: Timestamp,
+    /// Nodes that get only the copies that no other takes, and since when.
+    avoided: SmallMap<NodeId, Timestamp>,
+    /// How often each was avoided since no image lacked a copy.
+    failures: SmallMap<NodeId, u16>,
 }
 
 impl Rereplicator {
@@ -92,7 +98,8 @@ impl Rereplicator {
         }
     }
 
-    /// Gives images new holders: the first node on the ring that has no copy. Returns the first one for which there was no time.
+    /// Gives images new holders: the first node on the ring that has no copy. Returns the first one for which there was
+    /// no time.
     fn order_copies(
         &mut self,
         state: &State,
@@ -131,7 +138,7 @@ impl Rereplicator {
                     ring.next_holder(receiver, served, |member| member.up && self.may_try_again(state, member, now));
             }
             let Some(member) = member else { continue };
-            // Not far ahead, since the full node may soon have enough room.
+            // Not far ahead, since the full node may soon have enough space.
             if *is_rebalancing && coming.get(&member.node).is_some_and(|coming| *coming >= RELIEVING_MAX) {
                 if is_urgent {
                     continue;
@@ -139,7 +146,7 @@ impl Rereplicator {
                 late = Some(*at);
                 break;
             }
-            // One core may be full while another has room. So each failure leads to the next one.
+            // One core may be full while another has space. So each failure leads to the next one.
             let mut address = counterpart(member, *core);
             let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);
             address.core.0 = (address.core.0 + failures) % member.cores;
@@ -176,7 +183,7 @@ impl Rereplicator {
         }
     }
 
-    /// A node has lost bytes, or has no room for them: others get the copies for a while.
+    /// A node has lost bytes, or has no space for them: others get the copies for a while.
     pub fn avoid(&mut self, node: NodeId, now: Now) {
         if self.avoided.insert(node, now.mono).is_none_or(|since| now.mono >= since + AVOIDED_RETRY) {
             let failures = self.failures.entry(node).or_default();
@@ -185,7 +192,8 @@ impl Rereplicator {
     }
 }
 
-/// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
+/// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this
+/// node.
 fn find_gone_node(state: &State, log_time: LogTime, loading: &SmallMap<NodeId, Timestamp>) -> Option<NodeId> {
     let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();

@@ -11,14 +11,17 @@ use proto::workers::{RetryPolicy, WorkerInfo};
 
 use crate::io::limits::IDLE_WORKERS_MAX;
 
-/// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken one.
+/// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken
+/// one.
 const RANK_MAX: u32 = 3;
 
 /// The recently active workers, with their nodes and their success.
 #[derive(Debug, Default)]
 pub(super) struct WorkerRoster {
-    present: BTreeMap<(InboxId, u32, u64), Timestamp>, // by pool, rank and hash of the name: until when
-    nodes: BTreeMap<(InboxId, NodeId), (u64, Timestamp)>, // the hash of the name that last asked there, and until when
+    /// By pool, rank and hash of the name: until when.
+    present: BTreeMap<(InboxId, u32, u64), Timestamp>,
+    /// The hash of the name that last asked there, and until when.
+    nodes: BTreeMap<(InboxId, NodeId), (u64, Timestamp)>,
 }
 
 impl WorkerRoster {

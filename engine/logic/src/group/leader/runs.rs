@@ -1,4 +1,5 @@
-//! A run whose turn it is becomes records at once, and never waits among the undecided images.
+//! The fast path for a *run*, which is consecutive images of one session in a batch. If it is their turn and they have
+//! their copies, they become records at once, and never wait among the undecided images.
 //!
 //! That only saves work: whatever is in doubt is taken apart, and so is an image whose record did not count. The state
 //! judges each record again.

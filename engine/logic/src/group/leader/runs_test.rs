@@ -30,7 +30,8 @@ struct TestLeader {
     state: State,
     session: SessionId,
     admission: Proposer,
-    log: Vec<RecordBody>, // proposed, and not applied yet
+    /// Proposed, and not applied yet.
+    log: Vec<RecordBody>,
     out: Vec<Effect>,
 }
 

@@ -1,4 +1,4 @@
-//! Sums over about the last minute, in constant memory.
+//! A sliding window of about a minute over the counts of jobs, in constant memory.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ pub(super) struct JobCounts {
     pub arrived: u64,
     pub finished: u64,
     pub failures: u64,
-    pub jobs: u64, // that were timed
+    /// That were timed.
+    pub jobs: u64,
     pub job_time: Duration,
 }
 
@@ -35,7 +36,8 @@ impl JobCounts {
 #[derive(Debug)]
 pub(super) struct SlidingWindow {
     since: LogTime,
-    steps: [(u64, JobCounts); STEPS], // each with its number, at that number modulo `STEPS`
+    /// Each with its number, at that number modulo `STEPS`.
+    steps: [(u64, JobCounts); STEPS],
 }
 
 impl SlidingWindow {

@@ -1,10 +1,10 @@
-//! Which nodes are slow. Each node reports its own lag (`io::lag`), and the leader compares them.
+//! Detects slow nodes. Each node reports its own lag (`io::lag`), and the leader compares them, with hysteresis.
 //!
 //! ```text
 //! fast --much slower than most nodes, for SLOW_AFTER--> slow --not half as slow, for its probation--> fast
 //! ```
-//! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once they
-//! get none. So each relapse doubles the probation. Only a minority is ever marked.
+//! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once
+//! they get none. So each relapse doubles the probation. Only a minority is ever marked.
 //!
 //! Only the verdicts are records. A new leader begins every probation anew.
 
@@ -26,11 +26,15 @@ use crate::io::small_map::SmallMap;
 /// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
 #[derive(Debug, Default)]
 pub(super) struct SlowNodeDetector {
-    lags: SmallMap<NodeId, (Duration, Timestamp)>, // the last report, and when it came; nodes without one have no lag
-    pending_verdicts: SmallMap<NodeId, (bool, Timestamp)>, // the verdict that is due instead of the ring's, and since when
-    recovered: SmallMap<NodeId, (Duration, Timestamp)>,    // its last probation, and when that ended
+    /// The last report, and when it came; nodes without one have no lag.
+    lags: SmallMap<NodeId, (Duration, Timestamp)>,
+    /// The verdict that is due instead of the ring's, and since when.
+    pending_verdicts: SmallMap<NodeId, (bool, Timestamp)>,
+    /// Its last probation, and when that ended.
+    recovered: SmallMap<NodeId, (Duration, Timestamp)>,
     check_due: Timestamp,
-    probe_due: Timestamp, // when the next probe is due
+    /// When the next probe is due.
+    probe_due: Timestamp,
 }
 
 impl SlowNodeDetector {
@@ -113,7 +117,8 @@ mod tests {
     use super::*;
     use crate::io::limits::TICK;
 
-    /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
+    /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their
+    /// seconds.
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
         let mut ring = Ring::new(RingEpoch(1), members);

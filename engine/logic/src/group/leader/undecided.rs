@@ -4,9 +4,10 @@
 //! Intent (ingest) --+
 //! Stored (holders) -+--> enough copies, and it is the image's turn in its session --> Ready record
 //! ```
-//! Either may come first. Records of one session are proposed in order, without waiting for each other's commit: only the next
-//! image of a session counts when it is applied. The same holds for an image that follows one of another session (`Intent::after`). All of this is memory. A new leader starts empty; ingests repeat their intents,
-//! and holders report again.
+//! Either may come first. Records of one session are proposed in order, without waiting for each other's commit: only
+//! the next image of a session counts when it is applied. The same holds for an image that follows one of another
+//! session (`Intent::after`). All of this is memory. A new leader starts empty; ingests repeat their intents, and
+//! holders report again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,14 +30,18 @@ use crate::io::mutant::Mutant;
 #[derive(Debug, Default)]
 pub(super) struct UndecidedImages {
     images: BTreeMap<ImageId, OpenImage>,
-    queues: BTreeMap<SessionId, SessionQueue>, // of the sessions in `images`
-    followers: BTreeSet<(ImageId, SessionId)>, // an image, and a session in which one is to come after it
+    /// Of the sessions in `images`.
+    queues: BTreeMap<SessionId, SessionQueue>,
+    /// An image, and a session in which one is to come after it.
+    followers: BTreeSet<(ImageId, SessionId)>,
 }
 
 #[derive(Debug, Default)]
 struct SessionQueue {
-    low_water: Sequence, // the highest that an intent had
-    next: Sequence,      // everything below is decided or proposed
+    /// The highest that an intent had.
+    low_water: Sequence,
+    /// Everything below is decided or proposed.
+    next: Sequence,
     /// Since when nobody asks for `next`, though later images wait; zero if that is not so.
     stuck_since: Timestamp,
 }
@@ -46,8 +51,10 @@ struct SessionQueue {
 struct OpenImage {
     intents: Vec<PendingIntent>,
     holders: Vec<(Fingerprint, Holder)>,
-    heard_at: Timestamp, // when something was last heard of it
-    is_proposed: bool,   // a record that decides it is in the log
+    /// When something was last heard of it.
+    heard_at: Timestamp,
+    /// A record that decides it is in the log.
+    is_proposed: bool,
 }
 
 /// What ingests ask for. Others may ask for something else under the same id; the first that is whole wins.
@@ -65,7 +72,7 @@ impl UndecidedImages {
         self.images.len()
     }
 
-    /// An ingest asks for an image that is open. Returns false if there is no room for it.
+    /// An ingest asks for an image that is open. Returns false if there is no space for it.
     pub fn add_intent(
         &mut self,
         state: &State,
@@ -110,7 +117,7 @@ impl UndecidedImages {
         true
     }
 
-    /// A node has all bytes of an image. Returns false if there is no room to note that.
+    /// A node has all bytes of an image. Returns false if there is no space to note that.
     pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now: Timestamp) -> bool {
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
             return false;
@@ -143,8 +150,8 @@ impl UndecidedImages {
         self.images.get(&image).is_some_and(|open| !open.intents.is_empty())
     }
 
-    /// A record that refuses the image is about to be proposed. Whoever asks is answered when it is applied. Returns false if
-    /// there is such a record already.
+    /// A record that refuses the image is about to be proposed. Whoever asks is answered when it is applied. Returns
+    /// false if there is such a record already.
     pub fn begin_refusal(&mut self, image: ImageId, asker: Option<(ReplyTo, Intent)>, now: Timestamp) -> bool {
         let open = self.images.entry(image).or_default();
         open.heard_at = now;
@@ -230,8 +237,8 @@ impl UndecidedImages {
         }
     }
 
-    /// Forgets what nobody repeats. Returns images that nobody asks for any more and that later ones wait for, with the low-water
-    /// marks of their sessions: they are to be refused.
+    /// Forgets what nobody repeats. Returns images that nobody asks for any more and that later ones wait for, with the
+    /// low-water marks of their sessions: they are to be refused.
     pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
             open.intents.retain(|pending| now < pending.heard_at + INTENT_TTL);
@@ -299,7 +306,8 @@ impl OpenImage {
                     };
                     Some(RecordBody::Ready(ready))
                 }
-                Err(_) if state.sessions().is_link_session(image.session) => None, // Its ingest is told when it asks again.
+                // Its ingest is told when it asks again.
+                Err(_) if state.sessions().is_link_session(image.session) => None,
                 Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
             }
         })

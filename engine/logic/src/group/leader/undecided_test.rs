@@ -74,7 +74,7 @@ fn stored_everywhere(undecided: &mut UndecidedImages, image: ImageId) {
     }
 }
 
-/// A record has room for `HOLDERS_MAX`. Several ingests may have fed more nodes while the image waited for its turn.
+/// A record has space for `HOLDERS_MAX`. Several ingests may have fed more nodes while the image waited for its turn.
 #[test]
 fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
     let (state, session) = cluster();
@@ -102,8 +102,8 @@ fn image_that_was_only_to_be_refused_is_never_accepted() {
     assert!(records.is_empty(), "{records:?}");
 }
 
-/// Its sender had declared everything before it finished. The record that refused it did not say so, and the state could not be read
-/// from a snapshot any more.
+/// Its sender had declared everything before it finished. The record that refused it did not say so, and the state
+/// could not be read from a snapshot any more.
 #[test]
 fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_session() {
     let (mut state, session) = cluster();

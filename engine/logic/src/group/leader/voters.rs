@@ -1,7 +1,7 @@
-//! The leader's care for the voters: as many as wanted, up, and in different zones.
+//! Chooses the voters: as many as configured, up, and in different zones.
 //!
-//! One voter changes at a time. A dead one goes first, and another node gets its vote then; one that lives stays until then. So a
-//! majority of those that vote is up at any moment, as long as it was before.
+//! One voter changes at a time. A dead one goes first, and another node gets its vote then; one that lives stays until
+//! then. So a majority of those that vote is up at any moment, as long as it was before.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -4,8 +4,9 @@ use proto::record::{Record, RecordBody};
 
 use super::*;
 
-/// A cluster of nodes 1, 2, ... Each is described by letters: `v` votes, `d` is down for long, `m` for a moment, `g` is gone, `0` has
-/// no weight, `l` leaves, `s` is not in step, and `A` to `C` are zones. Returns who votes next, or what else happens.
+/// A cluster of nodes 1, 2, ... Each is described by letters: `v` votes, `d` is down for long, `m` for a moment, `g` is
+/// gone, `0` has no weight, `l` leaves, `s` is not in step, and `A` to `C` are zones. Returns who votes next, or what
+/// else happens.
 fn check(leader: u64, nodes: &str, expected: &str) {
     let mut state = State::default();
     let apply_at = |state: &mut State, time_ms, body| {
@@ -84,8 +85,8 @@ fn dead_voter_goes_before_another_node_gets_its_vote() {
     check(1, "v v vd d", "nothing");
 }
 
-/// Found by the simulator. Seed 991402: the newcomer's disk hung, then the others restarted. Seed 53001195: a better zone was found
-/// for the vote of a node that restarted, and then another one lost its data.
+/// Found by the simulator. Seed 991402: the newcomer's disk hung, then the others restarted. Seed 53001195: a better
+/// zone was found for the vote of a node that restarted, and then another one lost its data.
 #[test]
 fn no_vote_moves_while_a_voter_is_away_for_a_moment() {
     check(1, "vA vA vA -B", "1 2 3 4");

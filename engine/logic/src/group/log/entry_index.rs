@@ -25,10 +25,10 @@ struct Anchor {
 #[derive(Clone, Debug)]
 struct EntryRun {
     segment: SegmentId,
-    // first <= last; the first anchor may belong to an earlier entry that is no longer in the log
+    /// first <= last; the first anchor may belong to an earlier entry that is no longer in the log
     first: u64,
     last: u64,
-    // Where the last entry written in this run ends. Entries above `last` were cut off.
+    /// Where the last entry written in this run ends. Entries above `last` were cut off.
     end: u32,
     cut: bool,
     anchors: Vec<Anchor>,
@@ -50,7 +50,8 @@ pub(super) struct EntrySpan {
 #[derive(Clone, Debug, Default)]
 pub(super) struct EntryIndex {
     runs: Vec<EntryRun>,
-    first_entries: Vec<(SegmentId, u64)>, // the first entry that was written to each segment, even if it was replaced
+    /// The first entry that was written to each segment, even if it was replaced.
+    first_entries: Vec<(SegmentId, u64)>,
 }
 
 impl EntryIndex {
@@ -157,7 +158,7 @@ impl EntryIndex {
 /// The terms of all entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TermIndex {
-    // (first index, term)
+    /// (first index, term)
     ranges: Vec<(u64, u64)>,
 }
 

@@ -216,7 +216,8 @@ fn decode(span: EntrySpan, bytes: &[u8], codec: EntryCodec, low: u64) -> Result<
         expected += 1;
         offset = found.next;
     }
-    // The stretch extends past `low` (`EntryIndex::span`), so fewer entries mean that the device returned too few bytes.
+    // The stretch extends past `low` (`EntryIndex::span`), so fewer entries mean that the device returned too few
+    // bytes.
     if expected <= low {
         let at = LogPosition { segment: span.segment, offset: span.offset + offset };
         return Err(FetchError::Entry { at, reason: EntryError::DoesNotFit { bytes: u64::from(span.length) } });

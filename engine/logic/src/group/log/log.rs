@@ -71,14 +71,14 @@ pub struct LogStore {
     applied: u64,
     durable: u64,
     append_seq: AppendSeq,
-    // Appends with entries that no flush has taken yet, each with its last index.
+    /// Appends with entries that no flush has taken yet, each with its last index.
     unflushed_appends: VecDeque<(AppendSeq, u64)>,
-    // Everything appended up to this is durable. settled <= mark
+    /// Everything appended up to this is durable. durable_seq <= append_seq
     durable_seq: AppendSeq,
-    // To be flushed before anything else.
+    /// To be flushed before anything else.
     fixup: Option<LogFlush>,
     pending_flush: Option<PendingFlush>,
-    // Nodes that lack entries which were deleted here. raft only has a shared reference to the log while it asks.
+    /// Nodes that lack entries which were deleted here. raft only has a shared reference to the log while it asks.
     snapshot_wanted_by: RefCell<BTreeSet<u64>>,
 }
 
@@ -271,7 +271,7 @@ impl LogStore {
     }
 
     /// Takes all waiting entries as one flush. `None` while a flush is under way, if nothing waits, or if there is no
-    /// room until the next segment is prepared.
+    /// space until the next segment is prepared.
     pub fn take_flush(&mut self) -> Option<LogFlush> {
         if self.pending_flush.is_some() {
             return None;
@@ -335,7 +335,7 @@ impl LogStore {
         self.segments.is_full()
     }
 
-    /// There may be room again: `take_prepare` retries after a refusal.
+    /// There may be space again: `take_prepare` retries after a refusal.
     pub fn retry_prepare(&mut self) {
         self.segments.retry_prepare();
     }

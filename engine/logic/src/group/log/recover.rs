@@ -1,11 +1,11 @@
-//! Judges the log that is found on disk at start. `judge` has the decision table.
+//! Crash recovery of the log: tells a torn write from corruption. `judge` has the decision table.
 //!
 //! The log is read from its beginning up to the first position without a valid entry (the *end*). The question is
 //! whether acknowledged entries are missing there. Three facts decide:
 //!
 //! - **Proof.** Rounds are flushed one after the other. So anything that a round wrote proves that everything up to the
 //!   begin of that round was durable: a later entry, a round's identifier, the header of a later segment. If the end is
-//!   before such a position, the disk is corrupt (*rot*). Truncation never removes what a proof covers, so a proof
+//!   before such a position, the disk is corrupt. Truncation never removes what a proof covers, so a proof
 //!   stays valid.
 //! - **Identifier.** Without a proof, the missing entries belong to the last round that was written, finished or not.
 //!   Its identifier is in another file. If it is absent, the flush never finished, since a finished flush has all its
@@ -19,9 +19,9 @@
 //! names a missing segment proves a loss, and segments beside a wholly void ring are left over (`is_replaced`).
 //!
 //! A power cut leaves any subset of the sectors of the current round, and everything of earlier rounds. A sector of
-//! 4096 bytes is eight of 512 that share their fate, so the same rules hold for it (`sector_test`). After a torn
-//! end, `mend` must be durable before anything else is written. It zeroes the remains, and writes an identifier for the
-//! entries of the torn round that were kept. Otherwise later rot in those entries would look like a torn round.
+//! 4096 bytes is eight of 512 that share their fate, so the same rules hold for it (`sector_test`). After a torn end,
+//! the fixup must be durable before anything else is written. It zeroes the remains, and writes an identifier for the
+//! entries of the torn round that were kept. Otherwise later corruption in those entries would look like a torn round.
 
 use std::collections::BTreeSet;
 
@@ -61,14 +61,14 @@ pub struct RecoverInput<'a> {
     pub snapshots: &'a [SnapshotId],
     /// The newest snapshot file covers the entries up to here, even if it cannot be read.
     pub covered: LogIndex,
-    /// The loss at the end of the log that is accepted. The intact part is then used, and the node must heal before it
-    /// takes part.
+    /// The loss at the end of the log that is accepted. The intact part is then used, and the log must be repaired from
+    /// peers before the node votes.
     pub accepted_loss: LogLoss,
 }
 
 /// A log that was read and judged.
 pub struct ExaminedLog<'a> {
-    /// State of the end of the log. `Rot` and `Uncertain` only if the node is to heal.
+    /// State of the end of the log. `Corrupt` and `Uncertain` only if that loss is accepted.
     pub judgement: LogVerdict,
     /// The last entry.
     pub last: (LogIndex, Term),
@@ -78,11 +78,11 @@ pub struct ExaminedLog<'a> {
     pub round: u64,
     /// Where the next entry goes.
     pub end: LogPosition,
-    // The position just before the first entry that is present.
+    /// The position just before the first entry that is present.
     pub(super) truncated: SnapshotId,
-    // The state comes from a snapshot up to here.
+    /// The state comes from a snapshot up to here.
     pub(super) snapshot: LogIndex,
-    // Segments from here on are unusable. They are removed when the log is mended.
+    /// Segments from here on are unusable. They are removed by the fixup.
     pub(super) drop_from: Option<SegmentId>,
     pub(super) readers: Vec<SegmentReader<'a>>,
     // Greater than every round and every signature found.
@@ -95,7 +95,7 @@ pub struct ExaminedLog<'a> {
     pub(super) replaced_upto: u64,
 }
 
-/// Reads and judges a log. Returns an error if the log needs healing that `input` does not allow.
+/// Reads and judges a log. Returns an error if the log has a loss that `input` does not accept.
 pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<ExaminedLog<'a>, RecoverError> {
     let rounds = Rounds::new(input.rounds, input.config.store);
     let slots = open_segments(input)?;
@@ -181,9 +181,9 @@ fn is_replaced(scan: &LogScan, slots: &[SegmentSlot<'_>], rounds: &Rounds<'_>) -
 /// The decision table. `cut`: the last round that has entries is incomplete.
 fn judge(finding: LogFinding, cut: bool) -> LogVerdict {
     match (finding.proof, finding.identifier, finding.remains > 0 || cut) {
-        // Durable entries are missing: change nothing, heal.
+        // Durable entries are missing: change nothing, repair from peers.
         (Some(_), _, _) => LogVerdict::Corrupt(finding),
-        // The round may have been finished and acknowledged: treat it like rot.
+        // The round may have been finished and acknowledged: treat it like corruption.
         (None, IdentifierStatus::Present { .. } | IdentifierStatus::Unreadable { .. }, _) => {
             LogVerdict::Uncertain(finding)
         }
@@ -252,7 +252,7 @@ fn truncation_point(scan: &mut LogScan, snapshots: &[SnapshotId]) -> SnapshotId 
 struct BrokenSegment {
     segment: SegmentId,
     fault: LogFault,
-    // Whether other segments follow it.
+    /// Whether other segments follow it.
     followed: bool,
 }
 

@@ -16,7 +16,8 @@ fn mark(index: u64, term: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(term) }
 }
 
-/// Appends entries of term 1, each as a round of its own, until there are that many segments. None is known to be committed.
+/// Appends entries of term 1, each as a round of its own, until there are that many segments. None is known to be
+/// committed.
 fn fill(disk: &mut DiskModel, log: &mut LogStore, segments: usize, bytes: usize) {
     while disk.segments.len() < segments {
         log.append(&[entry(log.last_index().unwrap() + 1, 1, vec![7; bytes])], 0);
@@ -36,7 +37,8 @@ fn old_log() -> (DiskModel, LogStore) {
     (disk, log)
 }
 
-/// What a crash can leave of a flush: some sectors of its writes, or all of them and any of the segments that it removes.
+/// What a crash can leave of a flush: some sectors of its writes, or all of them and any of the segments that it
+/// removes.
 fn cuts(disk: &DiskModel, flush: &LogFlush) -> Vec<DiskModel> {
     let mut random = ModelRandom::new(1);
     let mut cuts = vec![disk.clone()];

@@ -2,7 +2,7 @@
 //!
 //! Entries that a snapshot covers are not needed. If one of them is damaged, the scan continues at the next intact
 //! entry, provided that the snapshot covers everything up to that entry. If a log has nothing after the snapshot, or
-//! has another history, it is useless: the log begins anew, in a segment after all existing ones.
+//! diverges from it, it is useless: the log begins anew, in a segment after all existing ones.
 
 use proto::ids::{LogIndex, Term};
 
@@ -38,23 +38,23 @@ pub(super) struct SegmentSlot<'a> {
 struct ScanCursor {
     slot: usize,
     offset: u32,
-    // The next entry is accepted without regard to those before it.
+    /// The next entry is accepted without regard to those before it.
     skips_damage: bool,
 }
 
 /// The result of reading a log from its beginning.
 pub(super) struct LogScan {
-    // Entries up to this one are not needed; index 0 without a snapshot.
+    /// Entries up to this one are not needed; index 0 without a snapshot.
     pub snapshot: SnapshotId,
-    // No entry is missing from this one on.
+    /// No entry is missing from this one on.
     pub first: u64,
-    // No entry in the segments counts.
+    /// No entry in the segments counts.
     pub starts_over: bool,
-    // Where the next entry is expected.
+    /// Where the next entry is expected.
     pub end: LogPosition,
     pub sealed: bool,
     pub last: u64,
-    // The highest index of a replaced entry.
+    /// The highest index of a replaced entry.
     pub replaced_upto: u64,
     pub last_term: u64,
     pub commit: u64,
@@ -93,7 +93,7 @@ impl Default for LogScan {
     }
 }
 
-/// Whether there is still room for the seal after an entry, as there is after every entry that was written.
+/// Whether there is still space for the seal after an entry, as there is after every entry that was written.
 fn leaves_space_for_seal(reader: &SegmentReader<'_>, found: &DecodedEntry<'_>) -> bool {
     found.header.kind == EntryKind::Seal || found.next + SEAL_BYTES <= reader.header().segment_bytes
 }
@@ -275,17 +275,17 @@ fn max_by_term(known: (LogIndex, Term), header: &EntryHeader) -> (LogIndex, Term
 
 /// The evidence about what was after the end of the log.
 pub(super) struct TailEvidence {
-    // The furthest position that is proven: everything up to there was durable.
+    /// The furthest position that is proven: everything up to there was durable.
     pub proven: (LogPosition, Option<DurabilityProof>),
-    // Rounds of intact entries after the end. Without a proof there is at most one after the last round.
+    /// Rounds of intact entries after the end. Without a proof there is at most one after the last round.
     pub rounds: Vec<u64>,
     pub round_max: u64,
     pub signature_max: u64,
     pub term_max: (LogIndex, Term),
     pub remains: u64,
-    // Number of segments after the one in which the log ends.
+    /// Number of segments after the one in which the log ends.
     pub segments: usize,
-    // The last round with entries is incomplete.
+    /// The last round with entries is incomplete.
     pub cut: bool,
 }
 
@@ -317,7 +317,7 @@ impl TailEvidence {
             if !record.is_void() || record.durable > 0 {
                 evidence.prove(record.start, DurabilityProof::Identifier { round: record.round });
             }
-            // A torn round. Its remaining entries got an identifier when the log was mended.
+            // A torn round. Its remaining entries got an identifier when the log was fixed up.
             if record.round == scan.round && record.end == scan.end {
                 evidence.cut = false;
             }

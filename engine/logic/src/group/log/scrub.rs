@@ -1,14 +1,14 @@
-//! Reads the log again while it is in use, and remembers where it is corrupt.
+//! Scrubs the log: reads it again while it is in use, and remembers where it is corrupt.
 //!
 //! A pass reads from the first entry still in the log to the last durable one, in the order in which they were written,
 //! as the next start would: segment headers, entries, replaced entries, seals. None of them changes while its segment
-//! exists. So wrong bytes are corruption (*rot*), unless the part was deleted while it was read. A part that the device fails to
-//! read is tried again, and treated like rot only if the error lasts.
+//! exists. So wrong bytes are corruption, unless the part was deleted while it was read. A part that the device fails
+//! to read is tried again, and treated like corruption only if the error lasts.
 //!
-//! Rot does not harm the running process: entries that are not applied are in memory, and the state has all others. It
-//! endangers the next start, which can skip a damaged position only if a snapshot covers it *and* the first intact
-//! entry after it. So the index of an entry after the position is remembered (`Corruption::upto`) until the log is deleted up
-//! to there.
+//! Corruption does not harm the running process: entries that are not applied are in memory, and the state has all
+//! others. It endangers the next start, which can skip a damaged position only if a snapshot covers it *and* the first
+//! intact entry after it. So the index of an entry after the position is remembered (`Corruption::upto`) until the log
+//! is deleted up to there.
 
 use proto::ids::LogIndex;
 
@@ -75,23 +75,23 @@ pub enum ScrubError {
 /// Progress of a pass, and the corruption found.
 #[derive(Debug, Default)]
 pub(super) struct LogScrub {
-    // Where to read next; `None` between passes. Offset 0 is the header.
+    /// Where to read next; `None` between passes. Offset 0 is the header.
     at: Option<LogPosition>,
-    // Later entries belong to the next pass; otherwise the pass over a busy log would never end.
+    /// Later entries belong to the next pass; otherwise the pass over a busy log would never end.
     end: LogPosition,
-    // Round of the last entry that was read.
+    /// Round of the last entry that was read.
     round: u64,
-    // Size of the entry at `at`, if it is known.
+    /// Size of the entry at `at`, if it is known.
     entry_bytes: u32,
     in_flight: Option<LogRead>,
-    // Of the part at `at`.
+    /// Of the part at `at`.
     refusals: u32,
-    // Bytes that may still be read; the last read may exceed them.
+    /// Bytes that may still be read; the last read may exceed them.
     pub budget: u32,
     corruption: Option<Corruption>,
-    // The part that the device failed to read. The pass waits for it.
+    /// The part that the device failed to read. The pass waits for it.
     failed: Option<(LogRead, ReadRetry)>,
-    // Replaced entries up to this index are still in the segments.
+    /// Replaced entries up to this index are still in the segments.
     replaced_upto: u64,
 }
 

@@ -81,7 +81,7 @@ fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
     }
 }
 
-/// The promise of `Rot::upto`, wherever a bit flips: after a snapshot up to there, the next start misses nothing.
+/// The promise of `Corruption::upto`, wherever a bit flips: after a snapshot up to there, the next start misses nothing.
 #[test]
 fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
     let mut random = ModelRandom::new(12);

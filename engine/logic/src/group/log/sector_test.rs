@@ -1,5 +1,6 @@
-//! Disks with sectors of 4096 bytes. There a segment's header shares a sector with the first entries, the last entries share one
-//! with the next round, and eight identifiers share one. Whatever is lost together, no entry may go missing unnoticed.
+//! Disks with sectors of 4096 bytes. There a segment's header shares a sector with the first entries, the last entries
+//! share one with the next round, and eight identifiers share one. Whatever is lost together, no entry may go missing
+//! unnoticed.
 
 use proto::limits::BLOCK_BYTES;
 

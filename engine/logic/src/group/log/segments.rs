@@ -66,30 +66,30 @@ enum NextSegment {
 /// The entries of the next round.
 struct RoundPlan<'a> {
     entries: Vec<&'a Entry>,
-    // The segment is sealed before this entry, which goes into the next segment.
+    /// The segment is sealed before this entry, which goes into the next segment.
     roll: Option<usize>,
 }
 
 /// The positions of the log's entries in its segment files.
 pub(super) struct Segments {
     config: LogConfig,
-    // All segments up to the active one. The active one is missing while it must be created.
+    /// All segments up to the active one. The active one is missing while it must be created.
     headers: Vec<SegmentHeader>,
     next: NextSegment,
-    // The position just before the first entry that is present; index 0 while no entry was deleted.
+    /// The position just before the first entry that is present; index 0 while no entry was deleted.
     truncated: SnapshotId,
-    // Every entry after `truncated` that was written and not replaced.
+    /// Every entry after `truncated` that was written and not replaced.
     runs: EntryIndex,
     // Where the next entry goes, and the end of what is durable. They differ only while a round is being flushed.
     end: LogPosition,
     durable_end: LogPosition,
-    // The entry that was written last, even if it was replaced.
+    /// The entry that was written last, even if it was replaced.
     written: (LogIndex, Term),
     // The last durable round, and the number of the next one.
     durable_round: u64,
     round_next: u64,
     signature_next: u64,
-    // Bytes of all entries in the segments.
+    /// Bytes of all entries in the segments.
     entry_bytes: u64,
 }
 
@@ -183,7 +183,7 @@ impl Segments {
         free_bytes.min(PAYLOAD_BYTES_MAX)
     }
 
-    /// Writes waiting entries as a new round, as many as fit. `None` if none waits, or if there is no room until the
+    /// Writes waiting entries as a new round, as many as fit. `None` if none waits, or if there is no space until the
     /// next segment is prepared. `commit`: the last entry known to be committed.
     pub fn write<'a>(&mut self, waiting: impl Iterator<Item = &'a Entry>, commit: u64) -> Option<LogFlush> {
         let RoundPlan { entries, roll } = self.plan(waiting)?;
@@ -370,7 +370,7 @@ impl Segments {
         matches!(self.next, NextSegment::Refused)
     }
 
-    /// There may be room again: `take_prepare` retries after a refusal.
+    /// There may be space again: `take_prepare` retries after a refusal.
     pub fn retry_prepare(&mut self) {
         if self.is_full() {
             self.next = NextSegment::Wanted;

@@ -9,7 +9,7 @@
 //! 32   8   node voted for in that term; 0 if none
 //! 40   8   node whose vote it is
 //! 48   16  cluster
-//! 64   1   what the log lost, while it is being healed (`LogLoss`)
+//! 64   1   what the log lost, while it is being repaired (`LogLoss`)
 //! 65   1   1 if other nodes vote, too
 //! 66   442 zero
 //! 508  4   CRC-32 of bytes 0..508

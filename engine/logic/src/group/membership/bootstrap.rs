@@ -57,7 +57,7 @@ impl Bootstrapper {
         }
     }
 
-    /// The greeting, and the initial members to send it to.
+    /// The handshake, and the initial members to send it to.
     pub fn handshake(&self) -> (peer::BootstrapMessage, Vec<NodeId>) {
         let MemberIdentity { node, nonce, cores } = self.me;
         let others = self.members.iter().copied().filter(|&other| other != node).collect();

@@ -11,7 +11,7 @@ use crate::io::context::Context;
 use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::sized;
 
-/// Percent of its room from which a node is filling, and from which it is full.
+/// Percent of its space from which a node is filling, and from which it is full.
 const FILLING_PERCENT: u64 = 70;
 const FULL_PERCENT: u64 = 90;
 /// It stays so until it is this much below.
@@ -24,7 +24,7 @@ pub(crate) struct CapacityReporter {
 }
 
 impl CapacityReporter {
-    /// Time passes. `drives`: the bytes that images take, and the room for more, once they are known.
+    /// Time passes. `drives`: the bytes that images take, and the space for more, once they are known.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
         if cx.now.mono < self.due || !cx.view.has_leader || state.enabled() < Version::BASE {
             return;

@@ -1,7 +1,7 @@
-//! Answers a leader that wants to rely on this node's copies.
+//! Answers a leader that wants to rely on this node's copies, after each core has read a sample of them.
 //!
 //! ```text
-//! CopiesAsk -> its records are applied, and the cores know their claims -> each core reads a sample -> CopiesTold
+//! CopiesQuery -> its records are applied, and the cores know their claims -> each core reads a sample -> CopiesReply
 //! ```
 
 use proto::ids::{CoreAddress, CoreId, LogIndex};
@@ -10,7 +10,7 @@ use proto::peer::PeerMessage;
 use crate::io::context::Context;
 use crate::io::events::CoreNote;
 
-/// See `PeerMessage::CopiesAsk`.
+/// See `PeerMessage::CopiesQuery`.
 #[derive(Debug)]
 pub(crate) struct CopiesQuery {
     pub from: CoreAddress,
@@ -23,7 +23,8 @@ pub(crate) struct CopiesQuery {
 #[derive(Debug, Default)]
 pub(crate) struct CopySampler {
     query: Option<CopiesQuery>,
-    reading: u16, // cores
+    /// Cores.
+    reading: u16,
     have_all_read: bool,
 }
 

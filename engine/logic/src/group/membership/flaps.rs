@@ -1,4 +1,5 @@
-//! Whether this node keeps losing its link. Each return gives it inboxes and images, and each loss then holds them up.
+//! Flap detection: whether this node keeps losing its network. Each return gives it inboxes and images, and each loss
+//! then holds them up.
 //!
 //! The node counts that itself. So restarts are exempt, and a new leader hears of it like the last one.
 
@@ -13,7 +14,7 @@ use crate::io::mutant::Mutant;
 const FLAPS_APART_MAX: Duration = Duration::from_secs(60);
 /// It then flaps for twice the time between the two, but at least for this long.
 const FLAPPING_MIN: Duration = Duration::from_secs(5);
-/// A node that is down within this time after a pause of its process does not blame its link.
+/// A node that is down within this time after a pause of its process does not blame its network.
 const AFTER_PAUSE: Duration = Duration::from_secs(2);
 /// It does only within this time after hearing no node at all. On a full network, some bytes always arrive.
 const AFTER_SILENCE: Duration = Duration::from_secs(5);
@@ -21,7 +22,8 @@ const AFTER_SILENCE: Duration = Duration::from_secs(5);
 /// Counts how often this node has lost its connection to the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct FlapDetector {
-    was_serving: bool, // up and caught up, since it was last down
+    /// Up and caught up, since it was last down.
+    was_serving: bool,
     down_at: Option<Timestamp>,
     flapping_until: Timestamp,
 }

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! 0    8   magic "HELIOIDY"
-//! 8    2   format version: 2, or 3 if there is a floor
+//! 8    2   format version: 2, or 3 if there is a minimum version
 //! 10   2   cores
 //! 12   4   length of the whole file
 //! 16   8   node
 //! 24   16  nonce of the data directory, drawn once
 //! 40   1   state: 0 empty, 1 member
-//! 41   1   1 if a majority has contradicted the history of this member, else zero
-//! 42   2   floor: the oldest version of the program that may use the directory; zero for the first release
+//! 41   1   1 if this member's log has diverged from the majority's, else zero
+//! 42   2   the oldest version of the program that may use the directory; zero for the first release
 //! state member:
 //! 44   4   incarnation
 //! 48   16  cluster
@@ -27,7 +27,7 @@ use proto::versions::Version;
 
 const MAGIC: &[u8; 8] = b"HELIOIDY";
 const VERSION: u16 = 2;
-/// The first release knows no floor, but it refuses this format.
+/// The first release knows no minimum version, but it refuses this format.
 const VERSION_WITH_MINIMUM: u16 = 3;
 const STATE_EMPTY: u8 = 0;
 const STATE_MEMBER: u8 = 1;

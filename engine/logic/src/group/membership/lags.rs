@@ -1,5 +1,5 @@
-//! Tells the leader the lag of this node: that of its slowest core, or a large one if its network is at fault. A node
-//! without any says nothing.
+//! Reports this node's lag to the leader: that of its slowest core, or a large one if its network is at fault. A node
+//! without lag sends nothing.
 
 use std::time::Duration;
 
@@ -22,15 +22,16 @@ use crate::io::small_map::SmallMap;
 pub(crate) struct LagReporter {
     pub port: PortMonitor,
     pub flaps: FlapDetector,
-    of_cores: SmallMap<CoreId, CoreLag>, // their last reports
+    /// Their last reports.
+    of_cores: SmallMap<CoreId, CoreLag>,
     reported_lag: Duration,
-    // These two last as long as the mark.
+    // These two last as long as the node is marked as slow.
     had_slow_port: bool,
     has_flapped: bool,
 }
 
 impl LagReporter {
-    /// A core reports. The leader hears of all cores when core 0 does. See `Port::sample` for `is_near`.
+    /// A core reports. The leader hears of all cores when core 0 does. See `PortMonitor::sample` for `is_near`.
     pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, is_near: Option<bool>) {
         self.of_cores.insert(core, lag);
         if core != CoreId(0) {

@@ -1,4 +1,4 @@
-//! When this node last heard from the others.
+//! When this node last heard from each peer: the input of the failure detector.
 
 use proto::ids::NodeId;
 use proto::time::Timestamp;
@@ -10,9 +10,12 @@ use crate::io::small_map::SmallMap;
 /// All times are on this process's clock.
 #[derive(Debug)]
 pub(crate) struct LastHeard {
-    last_message_at: SmallMap<NodeId, Timestamp>, // greetings do not count
-    awake_since: Timestamp,                       // since when this core has been running without a pause
-    last_tick: Timestamp,                         // the last tick
+    /// Bootstrap messages do not count.
+    last_message_at: SmallMap<NodeId, Timestamp>,
+    /// Since when this core has been running without a pause.
+    awake_since: Timestamp,
+    /// The last tick.
+    last_tick: Timestamp,
 }
 
 impl LastHeard {

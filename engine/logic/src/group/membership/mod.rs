@@ -7,7 +7,7 @@
 //! | `restore_detector` | whether a start in a copy of the directory is a move or a restore |
 //! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead across a cut |
 //! | `paths` | when connections are renewed, and who gets small packets |
-//! | `port`, `flaps` | whether this node's network port is slow; whether its link keeps failing |
+//! | `port`, `flaps` | whether this node's network port is slow; whether its network keeps failing |
 //! | `catch_up` | whether this node's state is current |
 //! | `lags`, `capacity` | reports this node's lag, its memory, and how full it is |
 //! | `copy_sampler` | tells the leader whether this node's copies can be read |

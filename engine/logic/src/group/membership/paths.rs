@@ -1,5 +1,4 @@
-//! What this node does about connections that stall: a firewall may have forgotten them, or a switch may drop large
-//! packets.
+//! Reacts to stalled connections: a firewall may have forgotten them, or the path may be an MTU black hole.
 //!
 //! One stall renews the idle connections of all cores to that node, since they would each take seconds to find out. It
 //! also starts a test on connections of its own. Packets get small only if that test shows a need, and large again when
@@ -21,8 +20,8 @@ const STALLS_APART: Duration = Duration::from_secs(1);
 const RETEST_MIN: Duration = Duration::from_secs(10);
 const RETEST_MAX: Duration = Duration::from_secs(80);
 
-/// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node that has stalled
-/// lately, or gets small packets.
+/// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node
+/// that has stalled lately, or gets small packets.
 #[derive(Debug)]
 pub(crate) struct PathMonitor {
     cores: u16,
@@ -31,7 +30,8 @@ pub(crate) struct PathMonitor {
 
 #[derive(Debug, Default)]
 struct PathState {
-    ignore_stalls_until: Timestamp, // until then, further stalls are ignored
+    /// Until then, further stalls are ignored.
+    ignore_stalls_until: Timestamp,
     is_testing: bool,
     small: Option<Retest>,
 }

@@ -2,7 +2,7 @@
 //! has shown that it can, or than they have.
 //!
 //! Queues alone prove nothing, since all paths of a busy home share its port. Neither does a peak from clients alone:
-//! the lines between all nodes may be thin. And far from other nodes, the rate of TCP says little about the port.
+//! the network between all nodes may be slow. And far from other nodes, the rate of TCP says little about the port.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -39,11 +39,15 @@ pub(crate) struct PeakRates {
 /// Detects that this node's own network port has become slow.
 #[derive(Debug, Default)]
 pub(crate) struct PortMonitor {
-    gathered: CoreTraffic, // of all cores, for the next sample
+    /// Of all cores, for the next sample.
+    gathered: CoreTraffic,
     sampled_at: Option<Timestamp>,
-    samples: VecDeque<PortSample>,          // the newest first
-    active_at: SmallMap<NodeId, Timestamp>, // within `LANE_MOVING_WINDOW`
-    queued_at: SmallMap<NodeId, Timestamp>, // likewise
+    /// The newest first.
+    samples: VecDeque<PortSample>,
+    /// Within `LANE_MOVING_WINDOW`.
+    active_at: SmallMap<NodeId, Timestamp>,
+    /// Likewise.
+    queued_at: SmallMap<NodeId, Timestamp>,
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
     /// From the other nodes, when nothing queued last; a queue looks like distance. A port that is slow from the start

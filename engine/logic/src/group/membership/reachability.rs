@@ -1,5 +1,5 @@
-//! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the cluster is idle,
-//! so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
+//! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the
+//! cluster is idle, so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
 //!
 //! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
 
@@ -23,7 +23,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const MISSED_MIN: u8 = 3;
 /// Rounds for which a doubt lasts.
 const SUSPECT_ROUNDS: u8 = 2 * MISSED_MIN;
-/// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody first.
+/// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody
+/// first.
 const BETTER_MIN: u8 = 2;
 /// Up to this many members, all are pinged.
 const ALL_PAIRS_MAX: usize = 16;
@@ -40,7 +41,8 @@ pub(crate) struct Reachability {
 
 #[derive(Debug, Default)]
 struct PingState {
-    missed: u8, // pings since its last answer
+    /// Pings since its last answer.
+    missed: u8,
     has_answered: bool,
     suspect_rounds: u8,
     better: u8,

@@ -1,15 +1,15 @@
 //! Rejoining: a member whose data directory is lost for good asks to be admitted again, and the leader commits that a
-//! new life of the node begins. `docs/design/membership.md#rejoining` explains why that is safe. A new node joins in the same way: its first
-//! life begins.
+//! new incarnation of the node begins. `docs/design/membership.md#rejoining` explains why that is safe. A new node
+//! joins in the same way: its first incarnation begins.
 //!
 //! ```text
 //! rejoining node -> every member: Rejoin, again and again       only a leader that serves answers; the others tell it
-//! leader -> rejoining node: Deferred                            the life it knows, and why not yet; it may refuse
+//! leader -> rejoining node: Deferred                            its incarnation, and why not yet; it may refuse
 //! leader: RingChange with the nonce, committed and applied      by others: the asking node acknowledges nothing
-//! leader -> rejoining node: Admitted                            vote durable, then identity durable; then it heals
+//! leader -> rejoining node: Admitted                            vote durable, then identity durable; then log repair
 //! ```
-//! A request names the life that it replaces, so a late request cannot replace a later life. The state remembers the
-//! nonce, so a repeated request is answered again and changes nothing.
+//! A request names the incarnation that it replaces, so a late request cannot replace a later incarnation. The state
+//! remembers the nonce, so a repeated request is answered again and changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,11 +34,16 @@ use crate::io::start::{ShardConfig, StartMode};
 #[derive(Debug)]
 pub(crate) struct JoinRequester {
     nonce: u128,
-    replaces: Incarnation,            // 0 until a leader has told it
-    counter: u64,                     // of the vote file, if it was written before
-    last_reason: String,              // by the leader, for the operator
-    leader: Option<NodeId>,           // that answered last; the configuration may lack it
-    refused_since: Option<Timestamp>, // when it was first refused
+    /// 0 until a leader has told it.
+    replaces: Incarnation,
+    /// Of the vote file, if it was written before.
+    counter: u64,
+    /// By the leader, for the operator.
+    last_reason: String,
+    /// That answered last; the configuration may lack it.
+    leader: Option<NodeId>,
+    /// When it was first refused.
+    refused_since: Option<Timestamp>,
 }
 
 impl JoinRequester {
@@ -102,8 +107,8 @@ impl JoinRequester {
                     return None;
                 }
                 let formed = FormedCluster::from_message(cluster, &members)?;
-                // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot vote
-                // again until it has everything that this leader had.
+                // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot
+                // vote again until it has everything that this leader had.
                 let log_loss = if Mutant::RejoinVotes.is_planted() { LogLoss::Nothing } else { LogLoss::Corruption };
                 let counter = self.counter + 1;
                 let node = cx.me.node;
@@ -118,7 +123,7 @@ impl JoinRequester {
     }
 }
 
-/// The lives that begin with these records.
+/// The incarnations that begin with these records.
 pub(crate) fn incarnations_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Incarnation> {
     let mut incarnations = BTreeMap::new();
     for (_, data) in records.iter().filter(|(_, data)| !data.is_empty()) {

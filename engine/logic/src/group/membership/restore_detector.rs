@@ -1,5 +1,6 @@
-//! A node that starts in a copy of its directory. If it follows a leader, the copy was a move. If it leads first, the
-//! cluster may have gone back, and its timeline says so. See `docs/design/restores.md#clients-without-proof`.
+//! Tells a moved data directory from a restored one, when a node starts in a copy. If it first follows a leader, the
+//! copy was a move. If it leads first, the cluster may have gone back, and its timeline says so. See
+//! `docs/design/restores.md#clients-without-proof`.
 
 use std::time::Duration;
 
@@ -17,9 +18,11 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreDetector {
-    directory: u64, // `ShardConfig::directory`; 0 once the log has told
+    /// `ShardConfig::directory`; 0 once the log has told.
+    directory: u64,
     started_at: Option<Timestamp>,
-    led_since: Option<Timestamp>, // since when an entry of the present leader is applied
+    /// Since when an entry of the present leader is applied.
+    led_since: Option<Timestamp>,
     takes_clients: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Revocations that a node must not forget by starting again.
 //!
-//! The log on disk does not tell how many of its last entries were committed. A node applies those only once it has a leader.
-//! Until then, it admits none of the keys that they revoke.
+//! The log on disk does not tell how many of its last entries were committed. A node applies those only once it has a
+//! leader. Until then, it admits none of the keys that they revoke.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use proto::record::RecordBody;
 #[derive(Debug, Default)]
 pub(crate) struct PendingRevocations {
     keys: Arc<BTreeSet<KeyId>>,
-    upto: LogIndex, // the last entry that revokes one
+    /// The last entry that revokes one.
+    upto: LogIndex,
 }
 
 impl PendingRevocations {

@@ -2,10 +2,10 @@
 //! `docs/design/membership.md#the-version-gate` explains why that is safe.
 //!
 //! ```text
-//! each member:  reports the version that it runs          a probe, which every version commits
-//! each member:  all are up and run it: raises its floor   identity file durable; older programs refuse the directory
-//! each member:  reports its floor
-//! leader:       every member has that floor: Enable       from here on, requests that need the version are admitted
+//! each member:  reports the version that it runs            a probe, which every version commits
+//! each member:  all are up and run it: raises its minimum   identity file durable; older programs refuse the directory
+//! each member:  reports its minimum version
+//! leader:       every member has that minimum: Enable       from here on, requests that need the version are admitted
 //! ```
 
 use std::time::Duration;
@@ -31,9 +31,12 @@ const NODES_SHOWN: usize = 20;
 /// A member's part in the gate.
 #[derive(Debug)]
 pub(crate) struct VersionGate {
-    own: VersionRange,              // its floor is durable
-    reported_at: Option<Timestamp>, // when `own` was reported last
-    led_since: Option<Timestamp>,   // since when this node has had a leader without a break
+    /// Its minimum version is durable.
+    own: VersionRange,
+    /// When `own` was reported last.
+    reported_at: Option<Timestamp>,
+    /// Since when this node has had a leader without a break.
+    led_since: Option<Timestamp>,
 }
 
 impl VersionGate {
@@ -46,7 +49,7 @@ impl VersionGate {
         self.own.running
     }
 
-    /// A higher floor is durable.
+    /// A higher minimum version is durable.
     pub fn on_min_version_durable(&mut self, min_version: Version) {
         self.own.min_version = min_version;
         self.reported_at = None;
@@ -86,8 +89,8 @@ impl VersionGate {
         );
     }
 
-    /// The floor that this node should have. A member that is down may come back with an older program, so until it is up, the
-    /// others keep that choice, too.
+    /// The minimum version that this node should have. A member that is down may come back with an older program, so
+    /// until it is up, the others keep that choice, too.
     pub fn due_min_version(&self, state: &State) -> Version {
         if self.own.min_version == self.own.running {
             return self.own.min_version;

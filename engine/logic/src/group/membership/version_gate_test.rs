@@ -25,7 +25,7 @@ fn ring(node: u64, life: u32, up: bool) -> RecordBody {
     RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin }
 }
 
-/// Three members, of which the first two have the floor 8, and then these records, one each second.
+/// Three members, of which the first two have the minimum version 8, and then these records, one each second.
 fn state_after(records: &[RecordBody]) -> State {
     let members = (1..=3).map(NodeId).map(Member::new).collect();
     let genesis =
@@ -37,7 +37,8 @@ fn state_after(records: &[RecordBody]) -> State {
     state
 }
 
-/// What a node of version 8 makes of the records: its floor, whether it would enable 8, and its answer to a request that needs 8.
+/// What a node of version 8 makes of the records: its minimum version, whether it would enable 8, and its answer to a
+/// request that needs 8.
 fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
     let state = state_after(records);
     let gate = VersionGate {

@@ -1,4 +1,4 @@
-//! What a root uses of the page files. The next snapshot writes only the pages that it does not find here.
+//! The index of the pages that a snapshot has on disk. The next snapshot writes only those that it does not find here.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,13 @@ use super::layout::piece_bytes;
 use crate::group::state::PageId;
 use crate::io::events::PageFile;
 
-/// The index of the pages that a snapshot has on disk. It belongs to the state that was written or loaded, and to no other.
+/// The index of the pages that a snapshot has on disk. It belongs to the state that was written or loaded, and to no
+/// other.
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) rows: BTreeMap<PageId, PageRef>,
-    pub(super) used_bytes: BTreeMap<PageFile, u64>, // what its pages would take if they were written again
+    /// What its pages would take if they were written again.
+    pub(super) used_bytes: BTreeMap<PageFile, u64>,
 }
 
 impl Catalog {

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! offer -> the root, part by part -> its pages of rows -> a state
-//!       -> a snapshot of that state, for which the descriptions come that this node lacks -> raft begins anew (`Running`)
+//!       -> a snapshot of that state, for which the descriptions come that this node lacks -> raft begins anew
 //! ```
-//! Only a few parts are requested ahead, so nothing piles up. After a broken connection they are requested again. The source stays the
-//! same even if the leader changes. The bytes are checked as they arrive.
+//! Only a few parts are requested ahead, so nothing piles up. After a broken connection they are requested again. The
+//! source stays the same even if the leader changes. The bytes are checked as they arrive.
 //!
-//! On a thin line, each part takes seconds, and a repeated request would queue it once more. So a part is late only
+//! On a slow network, each part takes seconds, and a repeated request would queue it once more. So a part is late only
 //! after twice the time that the last ones took.
 
 use std::collections::VecDeque;
@@ -36,18 +36,24 @@ use crate::io::mutant::Mutant;
 pub(super) struct SnapshotDownload {
     pub from: CoreAddress,
     pub id: SnapshotId,
-    own_upto: LogIndex, // this node has the descriptions up to here
+    /// This node has the descriptions up to here.
+    own_upto: LogIndex,
     first_part: u32,
-    offset: u64, // of the root's next part
+    /// Of the root's next part.
+    offset: u64,
     loader: Option<SnapshotLoader>,
-    job: Option<(State, SnapshotJob)>, // once the rows have arrived
+    /// Once the rows have arrived.
+    job: Option<(State, SnapshotJob)>,
     is_durable: bool,
     wanted: VecDeque<PageRef>,
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_at: Timestamp,
-    asks: u32,               // while an answer was late
-    last_data_at: Timestamp, // when the last part or page came, even a duplicate
-    gap: Duration,           // the time between two of them; a peak that fades
+    /// While an answer was late.
+    asks: u32,
+    /// When the last part or page came, even a duplicate.
+    last_data_at: Timestamp,
+    /// The time between two of them; a peak that fades.
+    gap: Duration,
 }
 
 /// The transfer cannot continue.

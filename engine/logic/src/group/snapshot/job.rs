@@ -1,4 +1,4 @@
-//! Carries out the steps of a `Writer` as effects, one at a time.
+//! Carries out the steps of a `SnapshotWriter` as effects, one at a time.
 
 use proto::ids::LogIndex;
 use proto::pages::PageRef;

@@ -66,8 +66,10 @@ pub struct SnapshotChecker {
     expected: [u8; HEADER_BYTES],
     seed: u32,
     has_header: bool,
-    number: u64,   // of the next piece
-    rest: Vec<u8>, // the start of an incomplete piece
+    /// Of the next piece.
+    number: u64,
+    /// The start of an incomplete piece.
+    rest: Vec<u8>,
     is_complete: bool,
 }
 
@@ -224,7 +226,8 @@ impl SnapshotLoader {
         self.rebuild.finish().map_err(|error| LoadError::State { number: self.checker.number, error })
     }
 
-    /// The root has no more bytes: reads its rows from this node's own files. It is usable even if descriptions are missing.
+    /// The root has no more bytes: reads its rows from this node's own files. It is usable even if descriptions are
+    /// missing.
     pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<LoadedSnapshot, LoadError> {
         self.checker.finish()?;
         while let Some(page) = self.pages.front() {
@@ -234,8 +237,8 @@ impl SnapshotLoader {
     }
 }
 
-/// A loaded snapshot. A start loads the newest one ahead, while it reads the other files. That only saves time: recovery still decides
-/// which snapshot counts, and reports damage.
+/// A loaded snapshot. A start loads the newest one ahead, while it reads the other files. That only saves time:
+/// recovery still decides which snapshot counts, and reports damage.
 #[derive(Debug)]
 pub struct LoadedSnapshot {
     /// Of its root.

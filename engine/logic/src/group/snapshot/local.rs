@@ -37,9 +37,11 @@ const BALLAST_STEP_BYTES: u64 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct KeptSnapshot {
     pub id: SnapshotId,
-    pub bytes: u64, // of its root
+    /// Of its root.
+    pub bytes: u64,
     pub files: BTreeSet<PageFile>,
-    pub last_read_at: Option<Timestamp>, // when another node last asked for a part of it
+    /// When another node last asked for a part of it.
+    pub last_read_at: Option<Timestamp>,
 }
 
 /// A part that is read for another node.
@@ -60,20 +62,30 @@ struct FailedRead {
 /// Makes, keeps and serves this node's own snapshots.
 #[derive(Default)]
 pub(super) struct LocalSnapshots {
-    kept: Vec<KeptSnapshot>, // ascending
-    bad: Vec<LogIndex>,      // damaged, but still on disk
-    is_one_missing: bool,    // a kept snapshot was found damaged, and no new one was made since
+    /// Ascending.
+    kept: Vec<KeptSnapshot>,
+    /// Damaged, but still on disk.
+    bad: Vec<LogIndex>,
+    /// A kept snapshot was found damaged, and no new one was made since.
+    is_one_missing: bool,
     job: Option<SnapshotJob>,
     failed: Option<FailedRead>,
-    budget: u64,            // bytes that may still be written in this tick
-    log_bytes_min: u64,     // of log after the newest snapshot, before another is made
-    retry_after: Timestamp, // after a failure, none is begun earlier
+    /// Bytes that may still be written in this tick.
+    budget: u64,
+    /// Of log after the newest snapshot, before another is made.
+    log_bytes_min: u64,
+    /// After a failure, none is begun earlier.
+    retry_after: Timestamp,
     reads: BTreeMap<Ticket, PeerRead>,
     pub files: PageFiles,
-    rows: u64,                // the most that the state has had since the last snapshot began
-    unstored_bytes: u64,      // the most descriptions that were only in memory
-    ballast_bytes: u64,       // as last asked for
-    compact_after: Timestamp, // no snapshot only tidies before then
+    /// The most that the state has had since the last snapshot began.
+    rows: u64,
+    /// The most descriptions that were only in memory.
+    unstored_bytes: u64,
+    /// As last asked for.
+    ballast_bytes: u64,
+    /// No snapshot is made only for compaction before then.
+    compact_after: Timestamp,
 }
 
 impl LocalSnapshots {
@@ -139,7 +151,7 @@ impl LocalSnapshots {
         self.advance(cx, state, manager.log_mut());
     }
 
-    /// Has the room for the pages of one whole snapshot allocated.
+    /// Has the space for the pages of one whole snapshot allocated.
     fn keep_ballast(&mut self, cx: &mut Context<'_>, state: &State) {
         let bytes = (2 * (state.rows() * ROW_BYTES + self.unstored_bytes)).max(1).next_multiple_of(BALLAST_STEP_BYTES);
         if self.job.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
@@ -148,7 +160,8 @@ impl LocalSnapshots {
         }
     }
 
-    /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
+    /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in
+    /// an idle cluster.
     fn request_compaction(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
         if cx.now.mono < self.compact_after || !has_pages(state) || !self.files.needs_compaction(has_shrunk) {

@@ -1,5 +1,5 @@
-//! Pages of descriptions that neither copy gives. The disk and the other nodes are asked again and again, and the images wait
-//! meanwhile. Only an operator lets them go on without their names.
+//! Recovers pages of descriptions that are unreadable in both copies. The disk and the other nodes are asked again and
+//! again, and the images wait meanwhile. Only an operator lets them go on without their names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +21,10 @@ const ATTEMPTS: usize = 6;
 /// Pages of descriptions that are unreadable in both copies, and are being retried.
 #[derive(Debug, Default)]
 pub(super) struct LostPages {
-    pages: BTreeMap<LogIndex, PageSearch>, // by their first record
-    next: LogIndex,                        // where the next round begins
+    /// By their first record.
+    pages: BTreeMap<LogIndex, PageSearch>,
+    /// Where the next round begins.
+    next: LogIndex,
     due: Timestamp,
 }
 

@@ -1,4 +1,5 @@
-//! Snapshots of the replicated state: their file format, those that this node makes and keeps, and one that it receives.
+//! Snapshots of the replicated state: their file format, those that this node makes and keeps, and one that it
+//! receives.
 //!
 //! A member that lacks entries which its leader deleted is offered the newest snapshot, and starts its log after it.
 //!

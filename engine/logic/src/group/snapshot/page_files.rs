@@ -1,5 +1,5 @@
-//! The page files of this node: reads a page from whichever copy is intact, chooses the files whose pages the next snapshot carries
-//! over, and removes those that nothing uses.
+//! The page files of this node: reads a page from whichever copy is intact, chooses the files whose pages the next
+//! snapshot carries over, and removes those that nothing uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,10 +39,14 @@ pub(super) type PageRead = (PageReadPurpose, PageRef, Option<Vec<u8>>);
 #[derive(Debug, Default)]
 pub(super) struct PageFiles {
     lengths: BTreeMap<PageFile, u64>,
-    bytes: u64,                  // their sum
-    used_bytes: u64,             // of that, by `catalog`
-    damaged: BTreeSet<PageFile>, // in at least one copy
-    catalog: Arc<Catalog>,       // of the state, even if its root is damaged
+    /// Their sum.
+    bytes: u64,
+    /// Of that, by `catalog`.
+    used_bytes: u64,
+    /// In at least one copy.
+    damaged: BTreeSet<PageFile>,
+    /// Of the state, even if its root is damaged.
+    catalog: Arc<Catalog>,
     reads: BTreeMap<Ticket, (PageReadPurpose, PageRef, u8)>,
 }
 
@@ -104,7 +108,8 @@ impl PageFiles {
         }
     }
 
-    /// Whether further snapshots would replace a damaged file, or give much space back. `has_shrunk`: the state since the last one.
+    /// Whether further snapshots would replace a damaged file, or give much space back. `has_shrunk`: the state since
+    /// the last one.
     pub fn needs_compaction(&self, has_shrunk: bool) -> bool {
         let needed = if has_shrunk { 0 } else { 2 * self.used_bytes };
         !self.damaged.is_empty() || self.bytes > needed + sized(CARRIED_BYTES, 32 << 10)

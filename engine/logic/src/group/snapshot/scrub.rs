@@ -1,10 +1,12 @@
 //! Reads the log and the snapshots again, pass after pass, at a bounded rate. `log::scrub` handles corruption in the
-//! log. A corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page file.
+//! log. A corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page
+//! file.
 //!
 //! ```text
 //! idle -- pass_interval --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
 //! ```
-//! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the snapshots.
+//! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the
+//! snapshots.
 
 use std::time::Duration;
 
@@ -24,10 +26,13 @@ use crate::io::limits::SCRUB_GROUP_TICK_BYTES;
 /// Progress of a pass.
 pub(super) struct GroupScrub {
     cluster: ClusterId,
-    pass_interval: Duration, // least time between the starts of two passes; zero for no passes
-    next: Option<Now>,       // when the next pass begins; drawn with the first tick
+    /// Least time between the starts of two passes; zero for no passes.
+    pass_interval: Duration,
+    /// When the next pass begins; drawn with the first tick.
+    next: Option<Now>,
     phase: ScrubPhase,
-    bytes: u32, // of snapshots that may still be read in this tick
+    /// Of snapshots that may still be read in this tick.
+    bytes: u32,
 }
 
 enum ScrubPhase {
@@ -40,7 +45,8 @@ enum ScrubPhase {
 /// A file that is good up to `offset`.
 struct FileScrub {
     file: SnapshotFile,
-    id: Option<SnapshotId>, // of a root
+    /// Of a root.
+    id: Option<SnapshotId>,
     offset: u64,
     checker: SnapshotChecker,
     in_flight: Option<Ticket>,

@@ -72,9 +72,11 @@ pub struct SnapshotWriter {
     tables: FrozenTables,
     root: PieceBuffer,
     pages: Option<(PageFile, PieceBuffer)>,
-    listed: SnapshotPiece, // pages that are not in `root` yet
+    /// Pages that are not in `root` yet.
+    listed: SnapshotPiece,
     fetching: Option<(LogIndex, DescriptionPage, PageRef)>,
-    described: Vec<DescriptionPageItem>, // the pages of descriptions that were written
+    /// The pages of descriptions that were written.
+    described: Vec<DescriptionPageItem>,
     steps: VecDeque<WriteStep>,
     written: WrittenSnapshot,
     encoder: Encoder,
@@ -84,8 +86,10 @@ pub struct SnapshotWriter {
 struct PieceBuffer {
     files: Vec<SnapshotFile>,
     seed: u32,
-    number: u64, // of the next piece
-    offset: u64, // of `gathered`
+    /// Of the next piece.
+    number: u64,
+    /// Of `gathered`.
+    offset: u64,
     gathered: Vec<u8>,
 }
 

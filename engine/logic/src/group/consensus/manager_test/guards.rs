@@ -1,4 +1,5 @@
-//! The safeguards around raft: bounds, links, disks that are torn, full, slow or corrupt, and requests for the leader.
+//! The safeguards around raft: bounds, connections, disks that are torn, full, slow or corrupt, and requests for the
+//! leader.
 
 use std::time::Duration;
 
@@ -236,7 +237,7 @@ fn too_much_uncommitted_is_busy_and_nothing_of_the_batch_is_proposed() {
     assert_eq!(world.node(1).up().status().last.0, last.0 + 1);
 }
 
-/// Promise P5: without room for more log, proposals that do not fit are refused. Once there is room, everything
+/// Promise P5: without space for more log, proposals that do not fit are refused. Once there is space, everything
 /// continues.
 #[test]
 fn full_disk_makes_proposals_busy_until_there_is_space() {
@@ -265,7 +266,7 @@ fn full_disk_makes_proposals_busy_until_there_is_space() {
     assert_eq!(world.records(1).len(), taken + 1);
 }
 
-/// A message that arrives over a replaced link is dropped.
+/// A message that arrives over a replaced connection is dropped.
 #[test]
 fn message_of_an_older_connection_is_dropped() {
     let mut world = RaftTestCluster::elected(3, 0);

@@ -1,4 +1,4 @@
-//! Nodes that lack room for their log, or lost a part of it.
+//! Nodes that lack space for their log, or lost a part of it.
 
 use proto::ids::NodeId;
 use proto::peer::PeerMessage;
@@ -20,7 +20,7 @@ fn pass_without_space(world: &mut RaftTestCluster, nodes: &[u64], ticks: usize) 
     }
 }
 
-/// A leader with a full disk must not block the group while others have room. If no node has room, that is reported.
+/// A leader with a full disk must not block the group while others have space. If no node has space, that is reported.
 #[test]
 fn leader_without_log_space_transfers_leadership_until_nobody_has_space() {
     let mut world = RaftTestCluster::elected(3, 0);
@@ -47,7 +47,7 @@ fn leader_without_log_space_transfers_leadership_until_nobody_has_space() {
             _ => assert!(is_out_of_space),
         }
     }
-    // Once there is room again, everything continues.
+    // Once there is space again, everything continues.
     world.held.clear();
     world.pass(60);
     leader = world.leader().unwrap();

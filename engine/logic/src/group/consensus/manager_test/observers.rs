@@ -1,5 +1,5 @@
-//! Nodes without a vote, which get the log from each other. The names O1 to O4 are those of schedules that break simpler designs
-//! (`docs/design/scaling.md#observers`).
+//! Nodes without a vote, which get the log from each other. The names O1 to O4 are those of schedules that break
+//! simpler designs (`docs/design/scaling.md#observers`).
 
 use proto::ids::{NodeId, Term};
 use proto::peer::RaftMessage;
@@ -66,8 +66,8 @@ fn nodes_whose_parent_is_silent_get_another() {
     }
 }
 
-/// O3: node 4 knows of a newer term than the leader, from a campaign that failed. Committed entries are taken all the same, and
-/// the others move on to a newer term.
+/// O3: node 4 knows of a newer term than the leader, from a campaign that failed. Committed entries are taken all the
+/// same, and the others move on to a newer term.
 #[test]
 fn node_in_a_newer_term_follows_again() {
     let mut world = RaftTestCluster::elected(3, 1);

@@ -84,7 +84,8 @@ fn leader_that_is_to_end_hands_over_and_leads_no_more() {
     assert!(!RaftTestCluster::elected(1, 1).node(1).up().resign());
 }
 
-/// V6: nodes 4 and 5 are to vote, too, while 2 and 3 are cut off. Had both changes counted, each side would have a majority.
+/// V6: nodes 4 and 5 are to vote, too, while 2 and 3 are cut off. Had both changes counted, each side would have a
+/// majority.
 pub fn two_changes_at_once() {
     let mut world = RaftTestCluster::elected(3, 2);
     world.cut = [2, 3].into();

@@ -78,7 +78,7 @@ pub struct RaftTestNode {
     pub handed: u64,
     // Terms of the entries on its disk: the harness's own record, read back after every flush.
     durable: Vec<u64>,
-    /// Number of its links to others: a new one after each restart.
+    /// Number of its connections to others: a new one after each restart.
     pub connection: u64,
     lives: u64,
 }
@@ -116,8 +116,10 @@ pub struct RaftTestCluster {
     pub sent: Vec<Envelope>,
     /// Every entry that was ever handed out, by index.
     pub chosen: Vec<(u64, Vec<u8>)>,
-    voters: Vec<NodeId>,          // at the beginning
-    voted: Vec<BTreeSet<NodeId>>, // and since then
+    /// At the beginning.
+    voters: Vec<NodeId>,
+    /// And since then.
+    voted: Vec<BTreeSet<NodeId>>,
     seed: u64,
     newest_connections: u64,
     // The leader of each term, and the terms of its log when last seen.
