@@ -23,10 +23,10 @@ use crate::io::events::Now;
 /// What a leader proposes for a request, and how many answers it gives at once.
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (state, _) = cluster();
-    let mut admission = Proposer::default();
+    let mut proposer = Proposer::default();
     let mut out = Vec::new();
     let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
-    let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
+    let mut admitter = Admitter { proposer: &mut proposer, state: &state, now, out: &mut out };
     admitter.admit(RoutedRequest {
         origin: CoreAddress { node: NodeId(1), core: CoreId(0) },
         request: RequestId(1),
@@ -35,7 +35,7 @@ fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
         body,
         by: None,
     });
-    (admission.due.into_iter().map(|(_, body)| body).collect(), out.len())
+    (proposer.due.into_iter().map(|(_, body)| body).collect(), out.len())
 }
 
 fn intent(key: u128) -> Intent {
@@ -82,10 +82,10 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
 #[test]
 fn leader_of_an_older_cluster_refuses_requests_until_the_base_is_enabled() {
     let mut feed = PoolFeed::of(true, Default::default()).with(1);
-    let mut admission = Proposer::default();
-    assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 0, false), admission.has_due()), (1, false));
+    let mut proposer = Proposer::default();
+    assert_eq!((ask_lease(&mut proposer, &feed, 1, 7, 0, false), proposer.has_due()), (1, false));
     feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
-    assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 0, false), admission.has_due()), (0, true));
+    assert_eq!((ask_lease(&mut proposer, &feed, 2, 7, 0, false), proposer.has_due()), (0, true));
 }
 
 #[test]
@@ -126,8 +126,8 @@ fn ask_lease(
 fn repeated_lease_is_not_told_that_the_pool_is_empty_while_its_record_is_under_way() {
     let mut feed = PoolFeed::of(true, Default::default()).with(1);
     feed.state.pretend_base();
-    let mut admission = Proposer::default();
-    assert_eq!([7, 7, 8].map(|lease| ask_lease(&mut admission, &feed, lease, lease, 0, false)), [0, 0, 1]);
+    let mut proposer = Proposer::default();
+    assert_eq!([7, 7, 8].map(|lease| ask_lease(&mut proposer, &feed, lease, lease, 0, false)), [0, 0, 1]);
 }
 
 #[test]
@@ -136,20 +136,20 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
     for mono_us in [0, 1_000_000] {
         let mut feed = PoolFeed::of(true, Default::default());
         feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
-        let mut admission = Proposer::default();
-        assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, false), 0);
-        assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, true), 0, "it still waits");
+        let mut proposer = Proposer::default();
+        assert_eq!(ask_lease(&mut proposer, &feed, 1, 7, 1000, false), 0);
+        assert_eq!(ask_lease(&mut proposer, &feed, 1, 7, 1000, true), 0, "it still waits");
         let feed = feed.with(1);
         let mut out = Vec::new();
-        admission.tick_inboxes(
+        proposer.tick_inboxes(
             &mut out,
             &feed.state,
             Now { mono: Timestamp::from_micros(mono_us), wall: WallTime::from_millis(0) },
         );
         assert_eq!(out.len(), 1);
-        assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 1000, true), admission.due.len()), (1, 0), "the repeat");
-        assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000, false), admission.due.len()), (0, 1), "a new request");
-        assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000, true), admission.due.len()), (0, 1), "its repeat");
+        assert_eq!((ask_lease(&mut proposer, &feed, 1, 7, 1000, true), proposer.due.len()), (1, 0), "the repeat");
+        assert_eq!((ask_lease(&mut proposer, &feed, 2, 7, 1000, false), proposer.due.len()), (0, 1), "a new request");
+        assert_eq!((ask_lease(&mut proposer, &feed, 2, 7, 1000, true), proposer.due.len()), (0, 1), "its repeat");
         let mut successor = Proposer::default();
         assert_eq!((ask_lease(&mut successor, &feed, 1, 7, 1000, true), successor.due.len()), (1, 0), "a new leader");
     }
@@ -180,16 +180,16 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     let incarnation = Incarnation(1);
     let rejoin = Some(5);
     let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
-    let mut admission = Proposer::default();
-    admission.propose(None, join);
-    admission.turn(&mut Vec::new(), (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
-    admission.enable(Version::CURRENT, false);
-    assert!(!admission.is_enabling());
-    admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &ApplyOutcome::RingChanged);
+    let mut proposer = Proposer::default();
+    proposer.propose(None, join);
+    proposer.turn(&mut Vec::new(), (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
+    proposer.enable(Version::CURRENT, false);
+    assert!(!proposer.is_enabling());
+    proposer.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &ApplyOutcome::RingChanged);
     for _ in 0..2 {
-        admission.enable(Version::CURRENT, false);
+        proposer.enable(Version::CURRENT, false);
     }
-    assert!(admission.is_enabling() && admission.due.len() == 1);
+    assert!(proposer.is_enabling() && proposer.due.len() == 1);
 }
 
 #[test]
@@ -201,13 +201,13 @@ fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_
 }
 
 /// A leader gets these changes one turn after the other, and then applies its records. Returns how many it refused.
-fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize {
-    let mut admission = Proposer::default();
+fn change(state: &mut State, space: LogSpace, changes: &[ClusterChange]) -> usize {
+    let mut proposer = Proposer::default();
     let mut out = Vec::new();
     let mut log = Vec::new();
     for change in changes {
         let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(state.applied().0) };
-        let mut admitter = Admitter { proposer: &mut admission, state, now, out: &mut out };
+        let mut admitter = Admitter { proposer: &mut proposer, state, now, out: &mut out };
         let body = LeaderRequest::ChangeCluster(change.clone());
         admitter.admit(RoutedRequest {
             origin: CoreAddress::default(),
@@ -217,7 +217,7 @@ fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize
             body,
             by: None,
         });
-        admission.turn(&mut out, (room, 0), |records| {
+        proposer.turn(&mut out, (space, 0), |records| {
             let first = LogIndex(state.applied().0 + 1 + log.len() as u64);
             log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
@@ -304,14 +304,14 @@ fn token_that_is_derived_anew_is_not_evicted() {
     for number in [1, 2] {
         change(&mut state, LogSpace::Enough, &[ClusterChange::Revoke(key(number))]);
     }
-    let mut admission = Proposer::default();
+    let mut proposer = Proposer::default();
     let mut out = Vec::new();
     let link = |number| SignIn { step: SignInStep::Link, key: key(number), by: key(0), is_by_certificate: false };
     // The first forgets key 1, and the second derives it.
     let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
     for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
         let now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_millis(1) };
-        let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
+        let mut admitter = Admitter { proposer: &mut proposer, state: &state, now, out: &mut out };
         admitter.admit(RoutedRequest {
             origin: CoreAddress::default(),
             request: RequestId(1),
@@ -321,7 +321,7 @@ fn token_that_is_derived_anew_is_not_evicted() {
             by: None,
         });
     }
-    for (_, body) in admission.due {
+    for (_, body) in proposer.due {
         apply(&mut state, body);
     }
     assert!(state.keys().grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));

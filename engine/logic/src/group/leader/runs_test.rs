@@ -29,7 +29,7 @@ const NOW: Now = Now { mono: Timestamp::from_micros(1), wall: WallTime::from_mil
 struct TestLeader {
     state: State,
     session: SessionId,
-    admission: Proposer,
+    proposer: Proposer,
     /// Proposed, and not applied yet.
     log: Vec<RecordBody>,
     out: Vec<Effect>,
@@ -42,8 +42,7 @@ fn holder(node: u64, incarnation: u32) -> Holder {
 impl TestLeader {
     fn new() -> TestLeader {
         let (state, session) = cluster();
-        let mut leader =
-            TestLeader { state, session, admission: Proposer::default(), log: Vec::new(), out: Vec::new() };
+        let mut leader = TestLeader { state, session, proposer: Proposer::default(), log: Vec::new(), out: Vec::new() };
         leader.propose(RecordBody::Enable { version: Version::BASE, is_new: false });
         leader.commit();
         leader
@@ -77,7 +76,7 @@ impl TestLeader {
     }
 
     fn admit(&mut self, ingest: u64, body: LeaderRequest) {
-        let mut admitter = Admitter { proposer: &mut self.admission, state: &self.state, now: NOW, out: &mut self.out };
+        let mut admitter = Admitter { proposer: &mut self.proposer, state: &self.state, now: NOW, out: &mut self.out };
         admitter.admit(RoutedRequest {
             origin: holder(ingest, 1).address,
             request: RequestId(1000),
@@ -94,13 +93,13 @@ impl TestLeader {
     }
 
     fn propose(&mut self, body: RecordBody) {
-        self.admission.propose(None, body);
+        self.proposer.propose(None, body);
         self.turn();
     }
 
     fn turn(&mut self) {
         let first = LogIndex(self.state.applied().0 + 1 + self.log.len() as u64);
-        self.admission.turn(&mut self.out, (LogSpace::Enough, 0), |records| {
+        self.proposer.turn(&mut self.out, (LogSpace::Enough, 0), |records| {
             self.log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
         });
@@ -113,10 +112,10 @@ impl TestLeader {
                 let index = LogIndex(self.state.applied().0 + 1);
                 let record = Record::new(1000, 1000, body);
                 let outcome = self.state.apply(index, &record);
-                self.admission.on_image(&mut self.out, &self.state, &record.body, &outcome);
-                self.admission.on_applied(&mut self.out, &self.state, index, Term(1), &outcome);
+                self.proposer.on_image(&mut self.out, &self.state, &record.body, &outcome);
+                self.proposer.on_applied(&mut self.out, &self.state, index, Term(1), &outcome);
             }
-            self.admission.acceptances.flush(&mut self.out);
+            self.proposer.acceptances.flush(&mut self.out);
             self.turn();
         }
     }
@@ -153,7 +152,7 @@ impl TestLeader {
     }
 
     fn undecided(&self) -> u64 {
-        self.admission.load(ShardUsage::default()).undecided
+        self.proposer.load(ShardUsage::default()).undecided
     }
 }
 
@@ -161,7 +160,7 @@ impl TestLeader {
 fn runs_whose_turn_it_is_never_wait_and_share_one_answer() {
     let mut leader = TestLeader::new();
     leader.send(1, leader.run(1..=3));
-    leader.admission.sweep_undecided(&leader.state, NOW);
+    leader.proposer.sweep_undecided(&leader.state, NOW);
     leader.send(1, leader.run(4..=5));
     assert_eq!((leader.log.len(), leader.undecided()), (5, 0));
     leader.commit();
@@ -204,7 +203,7 @@ fn report_of_a_holder_that_has_rejoined_since_does_not_count() {
         leader.commit();
         assert_eq!((leader.waiting(), leader.refusals(1)), (vec![], vec![]));
         for (image, own) in leader.run(1..=2).into_images().1 {
-            leader.admission.on_stored(&leader.state, image, own.fingerprint, holder(3, 1), NOW);
+            leader.proposer.on_stored(&leader.state, image, own.fingerprint, holder(3, 1), NOW);
         }
         leader.turn();
         leader.commit();
@@ -218,7 +217,7 @@ fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
         let mut leader = TestLeader::new();
         leader.send(1, leader.run(1..=4));
         if is_new_leader {
-            leader.admission = Proposer::default();
+            leader.proposer = Proposer::default();
         }
         if is_applied {
             leader.commit();
@@ -321,7 +320,7 @@ fn acknowledgement_between_batches_waits_for_the_next_one_or_the_next_tick() {
     assert!(matches!(leader.log[..], [RecordBody::Ready(_), RecordBody::Acked { .. }]));
     leader.commit();
     leader.admit(2, ack(2));
-    leader.admission.sweep_undecided(&leader.state, Now { mono: Timestamp::from_micros(micros(TICK)), ..NOW });
+    leader.proposer.sweep_undecided(&leader.state, Now { mono: Timestamp::from_micros(micros(TICK)), ..NOW });
     leader.turn();
     assert!(matches!(leader.log[..], [RecordBody::Acked { .. }]));
 }

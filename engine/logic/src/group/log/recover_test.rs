@@ -588,9 +588,9 @@ fn check_corruption(sector_bytes: usize) {
         let content = run.disk.recover_at(run.term).unwrap().1;
         assert_eq!(content, run.memory);
         for _ in 0..40 {
-            let mut rotten = run.disk.clone();
-            damage(&mut run.random, &mut rotten);
-            match rotten.recover_at(run.term) {
+            let mut corrupt = run.disk.clone();
+            damage(&mut run.random, &mut corrupt);
+            match corrupt.recover_at(run.term) {
                 Ok((_, found)) => {
                     assert!(found == content, "seed {seed}: {} entries of {}", found.len(), content.len());
                     harmless += 1;

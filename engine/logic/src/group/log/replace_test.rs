@@ -12,7 +12,7 @@ use crate::group::log::verdict::LogVerdict;
 use crate::group::log::vote::LogLoss;
 use crate::io::events::LogFile;
 
-fn mark(index: u64, term: u64) -> SnapshotId {
+fn snapshot_id(index: u64, term: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(term) }
 }
 
@@ -80,7 +80,7 @@ fn check_replacement(disk: &DiskModel, log: &LogStore, snapshot: SnapshotId) {
 #[test]
 fn replacement_that_is_cut_at_any_step_needs_no_repair() {
     let (disk, log) = old_log();
-    check_replacement(&disk, &log, mark(1000, 2));
+    check_replacement(&disk, &log, snapshot_id(1000, 2));
 }
 
 /// Whichever entry begins the segments that are left, it must not pass for the one after the snapshot.
@@ -88,14 +88,14 @@ fn replacement_that_is_cut_at_any_step_needs_no_repair() {
 fn entries_of_a_divergent_log_do_not_outlast_a_replacement_that_is_cut() {
     let (disk, log) = old_log();
     for index in 1..log.last_index().unwrap() {
-        let snapshot = mark(index, 2);
+        let snapshot = snapshot_id(index, 2);
         let mut cut = disk.clone();
         cut.write(&log.install(snapshot).take_flush().unwrap().writes);
         cut.segments.remove(&1);
         let (log, content) = cut.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
         assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 0), "snapshot at {index}");
     }
-    check_replacement(&disk, &log, mark(20, 2));
+    check_replacement(&disk, &log, snapshot_id(20, 2));
 }
 
 #[test]
@@ -105,13 +105,13 @@ fn replacement_after_a_whole_turn_of_the_ring_needs_no_repair() {
     while log.stats().round <= ROUNDS_SLOTS + 20 {
         append_flushed(&mut disk, &mut log, 1, 0);
     }
-    check_replacement(&disk, &log, mark(5000, 2));
+    check_replacement(&disk, &log, snapshot_id(5000, 2));
 }
 
 #[test]
 fn start_that_continues_a_replacement_may_be_cut_again() {
     let (mut disk, log) = old_log();
-    let snapshot = mark(1000, 2);
+    let snapshot = snapshot_id(1000, 2);
     disk.write(&log.install(snapshot).take_flush().unwrap().writes);
     disk.segments.retain(|id, _| *id <= 2);
     let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
@@ -126,14 +126,14 @@ fn replacement_also_removes_segments_that_were_not_retired_yet() {
     log.set_commit(20);
     log.set_applied(20);
     assert!(log.compact(LogIndex(20)).is_some());
-    disk.settle(&mut log.install(mark(1000, 2)));
-    check_begins_anew(disk, mark(1000, 2));
+    disk.settle(&mut log.install(snapshot_id(1000, 2)));
+    check_begins_anew(disk, snapshot_id(1000, 2));
 }
 
 #[test]
 fn segments_that_are_lost_before_or_after_a_replacement_are_repaired() {
     let (mut disk, log) = old_log();
-    let snapshot = mark(1000, 2);
+    let snapshot = snapshot_id(1000, 2);
     let check_losses = |disk: &DiskModel| {
         // The last one is only prepared.
         for first_lost in disk.segments.keys().rev().skip(1) {
@@ -158,7 +158,7 @@ fn segments_that_are_lost_before_or_after_a_replacement_are_repaired() {
 #[test]
 fn ring_of_an_earlier_replacement_discards_no_later_entry() {
     let (mut disk, log) = old_log();
-    let snapshot = mark(1000, 2);
+    let snapshot = snapshot_id(1000, 2);
     disk.write(&log.install(snapshot).take_flush().unwrap().writes);
     disk.segments.clear();
     let old_ring = disk.rounds.clone();
@@ -177,8 +177,8 @@ fn void_ring_discards_no_entry_if_its_snapshot_is_gone() {
     let (mut disk, mut log) = old_log();
     append_flushed(&mut disk, &mut log, 1, 100);
     let last = log.last_index().unwrap();
-    disk.write(&log.install(mark(1000, 2)).take_flush().unwrap().writes);
-    for (snapshots, covered) in [(&[][..], 0), (&[mark(5, 1)][..], 5)] {
+    disk.write(&log.install(snapshot_id(1000, 2)).take_flush().unwrap().writes);
+    for (snapshots, covered) in [(&[][..], 0), (&[snapshot_id(5, 1)][..], 5)] {
         let (_, content) = disk.recover_with(u64::MAX, snapshots, LogLoss::Corruption).unwrap();
         assert_eq!(content.len() as u64, last - covered);
     }

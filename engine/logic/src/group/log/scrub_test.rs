@@ -50,7 +50,7 @@ fn pass(disk: &mut DiskModel, log: &mut LogStore) -> u64 {
     sum
 }
 
-fn mark(log: &LogStore, index: u64) -> SnapshotId {
+fn snapshot_id(log: &LogStore, index: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(log.term(index).unwrap()) }
 }
 
@@ -66,7 +66,7 @@ fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
         let (mut log, _) = disk.recover().unwrap();
         pass(&mut disk, &mut log);
         let last = log.last_index().unwrap();
-        let newest = mark(&log, 1 + random.below(last));
+        let newest = snapshot_id(&log, 1 + random.below(last));
         let (mut log, _) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
         log.begin_scrub();
         while let Some(read) = log.take_scrub() {
@@ -114,7 +114,7 @@ fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
         while log.last_index().unwrap() < corruption.upto.0 {
             append_flushed(&mut disk, &mut log, 1000, 50);
         }
-        let newest = mark(&log, corruption.upto.0);
+        let newest = snapshot_id(&log, corruption.upto.0);
         let (again, _) = disk.recover_with(u64::MAX, &[newest], LogLoss::Corruption).unwrap();
         assert_eq!(again.judgement(), LogVerdict::Clean, "turn {turn}: {corruption:?}");
         // The running log also forgets the corruption.

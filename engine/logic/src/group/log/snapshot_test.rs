@@ -10,7 +10,7 @@ use crate::group::log::verdict::LogVerdict;
 use crate::group::log::vote::LogLoss;
 use crate::io::profile::scaled;
 
-fn mark(index: u64, term: u64) -> SnapshotId {
+fn snapshot_id(index: u64, term: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(term) }
 }
 
@@ -40,7 +40,7 @@ fn truncated_log_starts_after_its_snapshots() {
         disk.segments.retain(|id, _| end.is_none_or(|end| *id >= end.0));
         let term = |index: u64| whole[index as usize - 1].0;
         for newer in [older, (older + 5).min(last), last] {
-            let marks = [mark(older, term(older)), mark(newer, term(newer))];
+            let marks = [snapshot_id(older, term(older)), snapshot_id(newer, term(newer))];
             let marks = if older == newer { &marks[1..] } else { &marks[..] };
             let (log, content) = disk.recover_with(u64::MAX, marks, LogLoss::Nothing).unwrap();
             assert_eq!(log.judgement(), LogVerdict::Clean);
@@ -75,7 +75,7 @@ fn truncated_log_does_not_begin_with_replaced_entries_that_no_snapshot_reaches()
         let end = log.compact(LogIndex(index));
         assert_eq!(restarted.compact(LogIndex(index)), end);
         disk.segments.retain(|id, _| end.is_none_or(|end| *id >= end.0));
-        let (again, content) = disk.recover_with(u64::MAX, &[mark(index, 2)], LogLoss::Corruption).unwrap();
+        let (again, content) = disk.recover_with(u64::MAX, &[snapshot_id(index, 2)], LogLoss::Corruption).unwrap();
         assert_eq!((again.judgement(), content.len() as u64), (LogVerdict::Clean, 41 - index), "after {index}");
     }
     assert!(disk.segments.len() <= 3, "{:?}", disk.segments.keys());
@@ -89,7 +89,7 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
     let mut clean = 0;
     for turn in 0..scaled(3000) {
         let at = 1 + random.below(last);
-        let newest = mark(at, whole[at as usize - 1].0);
+        let newest = snapshot_id(at, whole[at as usize - 1].0);
         let mut damaged = disk.clone();
         for _ in 0..=random.below(3) {
             let id = 1 + random.below(6);
@@ -133,7 +133,7 @@ fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
     let last = whole.len() as u64;
     for turn in 0..scaled(6000) {
         let at = 1 + random.below(last);
-        let newest = mark(at, whole[at as usize - 1].0);
+        let newest = snapshot_id(at, whole[at as usize - 1].0);
         let mut damaged = disk.clone();
         let bytes = damaged.segments.get_mut(&(1 + random.below(6))).unwrap();
         let length = 8 * (1 + random.below(200)) as usize;
@@ -171,7 +171,7 @@ fn log_continues_after_a_snapshot_of_another_node() {
             log.append(&entries, last - 1);
             disk.settle(&mut log);
         }
-        let newest = mark(last + 4, 4);
+        let newest = snapshot_id(last + 4, 4);
         let mut log = log.install(newest);
         if !restarts {
             disk.settle(&mut log);
@@ -197,7 +197,7 @@ fn log_continues_after_a_snapshot_of_another_node() {
         let (again, content) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
         assert_eq!((content.len(), again.judgement()), (40, LogVerdict::Clean), "stale {stale} restarts {restarts}");
         // A later snapshot of this node, and a log that continues after both.
-        let later = mark(last + 20, 4);
+        let later = snapshot_id(last + 20, 4);
         let (mut again, content) = disk.recover_with(u64::MAX, &[newest, later], LogLoss::Nothing).unwrap();
         assert_eq!((content.len(), again.judgement()), (24, LogVerdict::Clean));
         again.set_applied(last + 44);
@@ -217,17 +217,17 @@ fn log_that_begins_anew_after_a_snapshot_and_has_no_segment_yet_is_clean() {
     let (disk, _, content) = several_segments();
     let last = content.len() as u64;
     let (log, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
-    let mut installed = log.install(mark(last + 5, 4));
+    let mut installed = log.install(snapshot_id(last + 5, 4));
     let mut disk = disk;
     disk.settle(&mut installed);
     disk.segments.clear();
-    let (mut again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], LogLoss::Nothing).unwrap();
+    let (mut again, content) = disk.recover_with(u64::MAX, &[snapshot_id(last + 5, 4)], LogLoss::Nothing).unwrap();
     assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, 0));
     disk.settle(&mut again);
     for _ in 0..40 {
         append_flushed(&mut disk, &mut again, 4, 100);
     }
-    let (again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], LogLoss::Nothing).unwrap();
+    let (again, content) = disk.recover_with(u64::MAX, &[snapshot_id(last + 5, 4)], LogLoss::Nothing).unwrap();
     assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, 40));
 }
 
@@ -243,10 +243,10 @@ fn log_without_files_is_repaired_from_the_beginning() {
     assert_eq!(bare.recover().unwrap().1.len(), 1);
     // And it accepts a snapshot of another node at once.
     let (log, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
-    let mut installed = log.install(mark(1000, 9));
+    let mut installed = log.install(snapshot_id(1000, 9));
     let mut disk = disk;
     disk.settle(&mut installed);
     append_flushed(&mut disk, &mut installed, 9, 100);
-    let (log, content) = disk.recover_with(u64::MAX, &[mark(1000, 9)], LogLoss::Nothing).unwrap();
+    let (log, content) = disk.recover_with(u64::MAX, &[snapshot_id(1000, 9)], LogLoss::Nothing).unwrap();
     assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 1));
 }

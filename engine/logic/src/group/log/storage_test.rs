@@ -256,7 +256,7 @@ fn segment_is_requested_ahead_and_a_full_disk_is_reported() {
 fn large_batch_is_flushed_in_parts_over_several_segments() {
     let (mut disk, mut log) = start(1 << 20);
     let entries: Vec<Entry> = (1..=60).map(|index| entry(index, 1, vec![index as u8; 200 << 10])).collect();
-    let mark = log.append(&entries, 0);
+    let append_seq = log.append(&entries, 0);
     let mut flushes = 0;
     while log.durable().0 < 60 {
         if let Some((segment, header)) = log.take_prepare() {
@@ -268,8 +268,8 @@ fn large_batch_is_flushed_in_parts_over_several_segments() {
             assert!(bytes <= FLUSH_BYTES_MAX as usize + 4096, "{bytes}");
             disk.write(&flush.writes);
             let flushed = log.on_flushed(flush.round);
-            assert_eq!(flushed.upto == mark, flushed.index.0 == 60);
-            assert!(flushed.upto == mark || flushed.upto == AppendSeq(0));
+            assert_eq!(flushed.upto == append_seq, flushed.index.0 == 60);
+            assert!(flushed.upto == append_seq || flushed.upto == AppendSeq(0));
             flushes += 1;
         }
     }

@@ -16,12 +16,12 @@ fn report(node: u64, min_version: u16, runs: u16) -> RecordBody {
     RecordBody::Probe { payload: VersionReport { node: NodeId(node), incarnation: Incarnation(1), versions }.encode() }
 }
 
-fn ring(node: u64, life: u32, up: bool) -> RecordBody {
+fn ring(node: u64, incarnation_number: u32, up: bool) -> RecordBody {
     let client_address = String::new();
     let peer_address = String::new();
     let node = NodeId(node);
-    let incarnation = Incarnation(life);
-    let rejoin = (life > 1).then_some(5);
+    let incarnation = Incarnation(incarnation_number);
+    let rejoin = (incarnation_number > 1).then_some(5);
     RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin }
 }
 

@@ -80,7 +80,7 @@ pub struct RaftTestNode {
     durable: Vec<u64>,
     /// Number of its connections to others: a new one after each restart.
     pub connection: u64,
-    lives: u64,
+    starts: u64,
 }
 
 impl RaftTestNode {
@@ -160,7 +160,7 @@ impl RaftTestCluster {
                 handed: 0,
                 durable: Vec::new(),
                 connection: 0,
-                lives: 0,
+                starts: 0,
             };
             world.nodes.insert(node, blank);
         }
@@ -194,7 +194,7 @@ impl RaftTestCluster {
         });
         assert!(self.chosen.starts_with(&replayed), "node {node} replays what was not chosen");
         let voters = replayed.iter().rev().find_map(|(_, data)| voters_in(data)).unwrap_or_else(|| self.voters.clone());
-        let seed = SplitMix64::new(self.seed ^ (node << 32) ^ self.nodes[&node].lives).draw();
+        let seed = SplitMix64::new(self.seed ^ (node << 32) ^ self.nodes[&node].starts).draw();
         let config = ManagerConfig {
             node: NodeId(node),
             observers: self.ids().into_iter().map(NodeId).filter(|other| !voters.contains(other)).collect(),
@@ -217,7 +217,7 @@ impl RaftTestCluster {
         it.manager = Some(RaftManager::new(config, log, vote, applied));
         it.handed = applied.0;
         it.connection = connection;
-        it.lives += 1;
+        it.starts += 1;
         it.sink = RecordingSink::default();
         self.turn(node);
     }
@@ -463,8 +463,8 @@ impl RaftTestCluster {
     pub fn propose(&mut self, node: u64, records: &[&str]) -> Result<ProposedBatch, ProposeError> {
         let batch = records.iter().map(|record| record.as_bytes().to_vec()).collect();
         let manager = self.node(node).up();
-        let room = manager.log_space();
-        let proposed = manager.propose(batch, room);
+        let space = manager.log_space();
+        let proposed = manager.propose(batch, space);
         self.maybe_turn(node);
         proposed
     }
@@ -474,8 +474,8 @@ impl RaftTestCluster {
         let body = RecordBody::Voters { nodes: nodes.iter().copied().map(NodeId).collect() };
         self.voted.push(nodes.iter().copied().map(NodeId).collect());
         let manager = self.node(leader).up();
-        let room = manager.log_space();
-        let proposed = manager.propose(vec![encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None })], room);
+        let space = manager.log_space();
+        let proposed = manager.propose(vec![encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None })], space);
         self.maybe_turn(leader);
         proposed.is_ok()
     }
