@@ -42,12 +42,15 @@ mod shared;
 mod transactions;
 mod views;
 
+use std::time::Duration;
+
 use proto::audit::{Author, CLUSTER_NAME};
 use proto::history::DEFAULT_RETAIN_MS;
 use proto::ids::LogIndex;
 use proto::record::{Record, RecordBody};
 use proto::ring::Ring;
 use proto::snapshot::ImageItem;
+use proto::time::{LogTime, WallTime};
 use proto::versions::Version;
 
 pub use self::audit_trail::AuditTrail;
@@ -90,8 +93,8 @@ pub struct State {
     routes: RouteTable,
     links: LinkTable,
     audit_trail: AuditTrail,
-    log_time_ms: u64, // never falls
-    wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot without pages
+    log_time: LogTime,   // never falls
+    wall_time: WallTime, // of the record that is being applied, or was last; 0 after a snapshot without pages
     applied: LogIndex,
     checksum_chain: ChecksumChain,
     timelines: TimelineList,
@@ -102,9 +105,9 @@ impl State {
     /// Applies the record at `index`, which must come after the last applied one.
     pub fn apply(&mut self, index: LogIndex, record: &Record) -> ApplyOutcome {
         self.advance(index);
-        self.log_time_ms = self.log_time_ms.max(record.time_ms);
-        self.wall_ms = record.wall_ms();
-        self.deduplication.sweep(self.log_time_ms);
+        self.log_time = self.log_time.max(LogTime::from_millis(record.time_ms));
+        self.wall_time = WallTime::from_millis(record.wall_ms());
+        self.deduplication.sweep(self.log_time);
         self.apply_due_postponed();
         let State { cluster, keys, images, inboxes, history, routes, .. } = &*self;
         let step = audit_steps::audit_step(
@@ -114,18 +117,18 @@ impl State {
         let outcome = self.dispatch(index, record);
         if let Some(step) = step.and_then(|step| step.with_outcome(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");
-            self.audit_trail.add((index, self.wall_ms), record.by.as_deref().unwrap_or(&cluster), step);
+            self.audit_trail.add(index, self.wall_time, record.by.as_deref().unwrap_or(&cluster), step);
         }
         outcome
     }
 
     fn dispatch(&mut self, index: LogIndex, record: &Record) -> ApplyOutcome {
-        let ApplyContext { log_ms, wall_ms, enabled } = self.apply_context();
+        let ApplyContext { log_time, wall_time, enabled } = self.apply_context();
         match &record.body {
             // The cluster.
             RecordBody::Genesis { .. } => self.cluster.apply_genesis(index, &record.body),
-            RecordBody::RingChange { .. } => self.cluster.change_ring(index, &record.body, log_ms),
-            RecordBody::Probe { payload } => self.cluster.record_version_report(payload, log_ms),
+            RecordBody::RingChange { .. } => self.cluster.change_ring(index, &record.body, log_time),
+            RecordBody::Probe { payload } => self.cluster.record_version_report(payload, log_time),
             RecordBody::Capacity(capacity) => self.cluster.record_capacity(*capacity),
             RecordBody::Gone { node, incarnation } => self.cluster.members_mut().mark_gone(*node, *incarnation),
             RecordBody::Slow { node, incarnation, slow } => {
@@ -139,7 +142,11 @@ impl State {
             RecordBody::Set(settings) => self.set(settings),
             RecordBody::Enable { version, is_new } => {
                 if self.cluster.enable(*version, *is_new) {
-                    self.history.set_default_ms(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
+                    self.history.set_default_retention(Duration::from_millis(if *is_new {
+                        DEFAULT_RETAIN_MS
+                    } else {
+                        0
+                    }));
                 }
                 // The rules change their meaning, so a choice that is under way must be made again.
                 if enabled < Version::CASELESS_ROUTES && *version >= Version::CASELESS_ROUTES {
@@ -155,28 +162,28 @@ impl State {
                 ApplyOutcome::Changed
             }
             // Keys.
-            RecordBody::Grant(grant) => self.keys.grant(grant, wall_ms),
-            RecordBody::Restrict(grant) => self.keys.restrict(grant, wall_ms),
-            RecordBody::Revoke { key } => self.keys.revoke(*key, wall_ms),
-            RecordBody::SignIn(sign_in) => self.keys.sign_in(sign_in, wall_ms),
+            RecordBody::Grant(grant) => self.keys.grant(grant, wall_time),
+            RecordBody::Restrict(grant) => self.keys.restrict(grant, wall_time),
+            RecordBody::Revoke { key } => self.keys.revoke(*key, wall_time),
+            RecordBody::SignIn(sign_in) => self.keys.sign_in(sign_in, wall_time),
             // Names.
             RecordBody::Register { name, seal } => self.register(index, name, seal),
             RecordBody::Postpone(postponement) => self.postpone(postponement),
             RecordBody::ChangeRoute(change) => self.change_route(index, change),
             RecordBody::ChangeLink(change) => self.change_link(change),
             // Sending.
-            RecordBody::OpenSession { sender, key } => self.sessions.open(index, sender, *key, log_ms),
+            RecordBody::OpenSession { sender, key } => self.sessions.open(index, sender, *key, log_time),
             RecordBody::EndSession { session } => {
                 self.sessions.end(*session);
                 ApplyOutcome::Nothing
             }
             RecordBody::ExpireSessions { idle_since_ms } => {
-                self.sessions.expire(*idle_since_ms, enabled);
+                self.sessions.expire(LogTime::from_millis(*idle_since_ms), enabled);
                 ApplyOutcome::Nothing
             }
             &RecordBody::Refused { image, low_water, fingerprint, refusal, .. } => {
                 let refused = ImageItem { image, fingerprint, content: 0, index, refusal: Some(refusal) };
-                self.sessions.refuse(&refused, low_water, log_ms)
+                self.sessions.refuse(&refused, low_water, log_time)
             }
             RecordBody::Ready(ready) => self.apply_ready(index, ready),
             RecordBody::Forward(forward) => self.forward(index, forward),
@@ -221,8 +228,13 @@ impl State {
     }
 
     /// The log time of the last record.
+    pub fn log_time(&self) -> LogTime {
+        self.log_time
+    }
+
+    /// The same in milliseconds, as records and messages carry it.
     pub fn log_time_ms(&self) -> u64 {
-        self.log_time_ms
+        self.log_time.as_millis()
     }
 
     /// The checksum over the applied entries.
@@ -332,7 +344,12 @@ impl State {
     }
 
     fn apply_context(&self) -> ApplyContext {
-        ApplyContext { log_ms: self.log_time_ms, wall_ms: self.wall_ms, enabled: self.enabled() }
+        ApplyContext { log_time: self.log_time, wall_time: self.wall_time, enabled: self.enabled() }
+    }
+
+    /// The log time. A planted `mutant` wrongly takes the wall clock for it.
+    fn log_time_unless(&self, mutant: Mutant) -> LogTime {
+        if mutant.is_planted() { LogTime::from_millis(self.wall_time.as_millis()) } else { self.log_time }
     }
 
     fn advance(&mut self, index: LogIndex) {

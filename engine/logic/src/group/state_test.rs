@@ -91,7 +91,8 @@ impl StateFixture {
 
     fn refuse(&mut self, session: SessionId, sequence: u64) -> ApplyOutcome {
         let image = ImageId { session, sequence: Sequence(sequence) };
-        let (low_water, refusal) = (Sequence(1), Refusal::UnknownReceiver);
+        let low_water = Sequence(1);
+        let refusal = Refusal::UnknownReceiver;
         self.apply(RecordBody::Refused { image, low_water, fingerprint: BYTES, refusal, text: String::new() })
     }
 
@@ -138,7 +139,8 @@ fn holders() -> Vec<Holder> {
 #[test]
 fn image_shows_the_wall_clock_although_log_time_stood_still() {
     let mut feed = StateFixture::new();
-    let (inbox, session) = (feed.register("a"), feed.session());
+    let inbox = feed.register("a");
+    let session = feed.session();
     feed.wall_ms = 86_400_000;
     feed.ready(session, 1, 1, &[inbox]);
     assert_eq!(feed.drop_images(inbox, 0, false).map(|(dropped, _)| dropped.left.oldest_ms), Some(86_400_000));
@@ -148,7 +150,8 @@ fn image_shows_the_wall_clock_although_log_time_stood_still() {
 #[test]
 fn a_record_that_comes_again_changes_nothing_and_the_retry_gets_the_first_answer() {
     let mut feed = StateFixture::new();
-    let (gallery, session) = (feed.register("gallery"), feed.session());
+    let gallery = feed.register("gallery");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 1);
     let index = LogIndex(feed.index);
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 0);
@@ -165,7 +168,9 @@ fn a_record_that_comes_again_changes_nothing_and_the_retry_gets_the_first_answer
 #[test]
 fn an_image_stands_for_its_bytes_its_name_and_its_receivers() {
     let mut feed = StateFixture::new();
-    let (a, _, session) = (feed.register("a"), feed.register("b"), feed.session());
+    let a = feed.register("a");
+    let _ = feed.register("b");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
     let other = AcceptanceStatus::Refused(Refusal::DifferentBytes);
     assert_eq!(feed.standing(session, 1, BYTES, &["a", "b"]), other);
@@ -176,7 +181,8 @@ fn an_image_stands_for_its_bytes_its_name_and_its_receivers() {
 #[test]
 fn images_of_a_session_are_accepted_in_its_order() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 2, 1, &[a]), 0, "1 is not decided");
     assert_eq!(feed.state.sessions().next_of(session), Some(Sequence(1)));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
@@ -190,7 +196,8 @@ fn images_of_a_session_are_accepted_in_its_order() {
 #[test]
 fn record_counts_only_if_enough_nodes_have_the_bytes_in_their_present_incarnation() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     for holders in [&[holder(1, 1)][..], &[holder(1, 1), holder(2, 2)], &[holder(1, 1), holder(9, 1)]] {
         assert_eq!(feed.ready_on(session, (1, 1), &[a], holders), 0, "{holders:?}");
     }
@@ -200,7 +207,8 @@ fn record_counts_only_if_enough_nodes_have_the_bytes_in_their_present_incarnatio
 #[test]
 fn a_retry_that_cannot_be_judged_gets_an_error() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     assert_eq!(feed.standing(SessionId(99), 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
     assert_eq!(feed.standing(session, SESSION_WINDOW, BYTES, &["a"]), AcceptanceStatus::Open);
@@ -228,7 +236,8 @@ fn a_session_is_found_again_by_its_key_until_it_ends() {
 #[test]
 fn an_unknown_receiver_refuses_the_whole_record() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[a, InboxId(77)]), 0);
     assert_eq!(feed.inbox(a), []);
 }
@@ -236,7 +245,9 @@ fn an_unknown_receiver_refuses_the_whole_record() {
 #[test]
 fn bytes_are_freed_with_the_last_receivers_acknowledgement_and_not_before() {
     let mut feed = StateFixture::new();
-    let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
+    let a = feed.register("a");
+    let b = feed.register("b");
+    let session = feed.session();
     assert!(feed.ready(session, 1, 1, &[a, b]) > 0);
     let image = ImageId { session, sequence: Sequence(1) };
     let index = LogIndex(feed.index);
@@ -253,7 +264,8 @@ fn bytes_are_freed_with_the_last_receivers_acknowledgement_and_not_before() {
 #[test]
 fn an_acknowledgement_is_clamped_to_what_was_assigned() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     assert!(feed.ready(session, 1, 1, &[a]) > 0);
     match feed.apply(RecordBody::Acked { upto: vec![(a, InboxSeq(50))] }) {
         ApplyOutcome::Acked(acked, _) => assert_eq!(acked, vec![(a, InboxSeq(1))]),
@@ -309,7 +321,9 @@ fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
 #[test]
 fn dropped_images_go_on_to_their_other_receivers_and_are_freed_with_the_last() {
     let mut feed = StateFixture::new();
-    let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
+    let a = feed.register("a");
+    let b = feed.register("b");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[a, b]), 2);
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
     assert_eq!(feed.ready(session, 3, 1, &[a]), 1);
@@ -331,7 +345,8 @@ fn dropped_images_go_on_to_their_other_receivers_and_are_freed_with_the_last() {
 #[test]
 fn inbox_is_removed_only_when_nothing_waits_in_it() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     let images = DROP_IMAGES_MAX + 2;
     for sequence in 1..=images {
         assert_eq!(feed.ready(session, sequence, sequence, &[a]), 1);
@@ -351,7 +366,8 @@ fn inbox_is_removed_only_when_nothing_waits_in_it() {
 #[test]
 fn image_that_is_decided_stays_so() {
     let mut feed = StateFixture::new();
-    let (a, session) = (feed.register("a"), feed.session());
+    let a = feed.register("a");
+    let session = feed.session();
     assert_eq!(feed.refuse(session, 1), ApplyOutcome::Refused);
     assert_eq!(feed.ready(session, 1, 1, &[a]), 0);
     assert_eq!(feed.standing(session, 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::UnknownReceiver));
@@ -363,7 +379,9 @@ fn image_that_is_decided_stays_so() {
 #[test]
 fn name_that_is_registered_again_begins_empty_and_gets_nothing_from_before() {
     let mut feed = StateFixture::new();
-    let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
+    let a = feed.register("a");
+    let b = feed.register("b");
+    let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[a, b]), 2);
     feed.drop_images(a, 1, true).unwrap();
     let anew = feed.register("a");
@@ -411,7 +429,8 @@ fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
     };
     for patterns in [&["cam"][..], &["ca"], &[], &["*"], &["*-1", "gallery"], &["cam-1*", "cam-*", "cam"], &["c*1*"]] {
         for prefix in ["", "c", "cam", "cam-2", "gallery-", "x"] {
-            let (grant, mut found) = (grant(patterns), Vec::<String>::new());
+            let grant = grant(patterns);
+            let mut found = Vec::<String>::new();
             loop {
                 let (page, more) =
                     feed.state.readable_after(&grant, prefix, found.last().map_or("", |last| last)).unwrap();
@@ -436,7 +455,8 @@ fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
 #[test]
 fn clients_may_ask_for_any_place_of_an_inbox() {
     let mut feed = StateFixture::new();
-    let (gallery, session) = (feed.register("gallery"), feed.session());
+    let gallery = feed.register("gallery");
+    let session = feed.session();
     for sequence in 1..=3 {
         feed.ready(session, sequence, 1, &[gallery]);
     }

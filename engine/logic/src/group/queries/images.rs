@@ -9,7 +9,7 @@ use proto::refusal::Refusal;
 use super::description_waits::{DescriptionWait, PendingReply};
 use super::requester::Requester;
 use super::watches::InboxWatch;
-use super::{Queries, absent_image_text, answer_watch, deadline_us, unregistered_text};
+use super::{Queries, absent_image_text, answer_watch, deadline_after, unregistered_text};
 use crate::group::state::{FetchedDescriptions, ImageScan, PackedDescriptions, State};
 use crate::io::context::Context;
 use crate::io::events::CoreNote;
@@ -32,7 +32,7 @@ impl Queries {
                     Some(page) if wait_ms == 0 => requester.reply(cx, ClientReply::Waiting { request, page }),
                     Some(page) => {
                         let inbox = page.inbox.inbox;
-                        let until_us = deadline_us(cx, wait_ms);
+                        let deadline = deadline_after(cx, wait_ms);
                         let name = name.clone();
                         self.watch(
                             cx,
@@ -43,7 +43,7 @@ impl Queries {
                                 inbox,
                                 after,
                                 is_fresh,
-                                until_us,
+                                deadline,
                             },
                             page,
                         );
@@ -78,8 +78,8 @@ impl Queries {
                 })
             }
             ClientRequest::Query { request, query, is_lenient: _ } => {
-                if let Some(Err((refusal, text))) =
-                    query.missed().map(|missed| state.check_missed(missed, requester.grant.as_deref()))
+                if let Some((route, target)) = query.missed()
+                    && let Err((refusal, text)) = state.check_missed(route, target, requester.grant.as_deref())
                 {
                     return requester.refuse(cx, request, refusal, &text);
                 }
@@ -204,10 +204,9 @@ impl Queries {
                 self.answer_image_query(cx, state, requester, *query, fetched)
             }
             PendingReply::Query(requester, query) => {
-                query
-                    .request()
-                    .into_iter()
-                    .for_each(|request| requester.refuse(cx, request, Refusal::Busy, UNREADABLE_DESCRIPTIONS_TEXT));
+                if let Some(request) = query.request() {
+                    requester.refuse(cx, request, Refusal::Busy, UNREADABLE_DESCRIPTIONS_TEXT);
+                }
             }
             PendingReply::Scan(requester, request, scan) if missing.is_empty() && has_rights(&requester) => {
                 self.scan(cx, state, requester, request, scan)
@@ -223,7 +222,9 @@ impl Queries {
             PendingReply::Lease(..) => {} // The request is repeated.
             PendingReply::Peer(to) => {
                 let mut texts = PackedDescriptions::default();
-                fetched.iter().for_each(|(record, description)| texts.push(*record, description));
+                for (record, description) in fetched.iter() {
+                    texts.push(*record, description);
+                }
                 cx.send(to, PeerMessage::Descriptions { data: texts.bytes().to_vec() });
             }
         }

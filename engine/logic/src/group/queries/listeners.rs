@@ -2,26 +2,28 @@
 //! later.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::ids::{InboxId, NodeId};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 
 use crate::group::consensus::group_address;
 use crate::io::context::Context;
 use crate::io::limits::WATCHES_MAX;
 
 /// A node names an inbox about this often.
-const ANNOUNCE_INTERVAL_US: u64 = 2_000_000;
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// The leader believes it until the last watch that began meanwhile has ended.
-const ANNOUNCEMENT_TTL_US: u64 = ANNOUNCE_INTERVAL_US + RECEIVED_WAIT_MS_MAX as u64 * 1000;
+const ANNOUNCEMENT_TTL: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_millis(RECEIVED_WAIT_MS_MAX as u64));
 
 /// The nodes at which clients wait for new images. What exceeds `WATCHES_MAX` is only told later.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteListeners {
-    announced: BTreeMap<InboxId, NodeId>,     // which leader, since the last sweep
-    remote: BTreeMap<(InboxId, NodeId), u64>, // until when
-    sweep_us: u64,
+    announced: BTreeMap<InboxId, NodeId>,           // which leader, since the last sweep
+    remote: BTreeMap<(InboxId, NodeId), Timestamp>, // until when
+    next_sweep_at: Timestamp,
 }
 
 impl RemoteListeners {
@@ -40,7 +42,7 @@ impl RemoteListeners {
     /// Another node says so.
     pub fn on_listening(&mut self, inbox: InboxId, node: NodeId, now_us: u64) {
         if self.remote.len() < WATCHES_MAX {
-            self.remote.insert((inbox, node), now_us + ANNOUNCEMENT_TTL_US);
+            self.remote.insert((inbox, node), Timestamp::from_micros(now_us) + ANNOUNCEMENT_TTL);
         }
     }
 
@@ -50,11 +52,11 @@ impl RemoteListeners {
     }
 
     /// Time passes.
-    pub(super) fn on_tick(&mut self, now_us: u64) {
-        if now_us >= self.sweep_us {
-            self.sweep_us = now_us + ANNOUNCE_INTERVAL_US;
+    pub(super) fn on_tick(&mut self, now: Timestamp) {
+        if now >= self.next_sweep_at {
+            self.next_sweep_at = now + ANNOUNCE_INTERVAL;
             self.announced.clear();
-            self.remote.retain(|_, until_us| now_us < *until_us);
+            self.remote.retain(|_, expiry| now < *expiry);
         }
     }
 }

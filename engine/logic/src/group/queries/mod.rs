@@ -23,6 +23,7 @@ mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreId, Holder, InboxId, InboxSeq, ObjectId};
@@ -31,6 +32,7 @@ use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
 use proto::refusal::Refusal;
 use proto::request_class::Freshness;
+use proto::time::Timestamp;
 
 use self::barrier::{BarrierProgress, BarrierWaiter, ReadBarrier, Waiters};
 use self::description_waits::DescriptionWaits;
@@ -81,11 +83,9 @@ impl Queries {
                 }
             }
             CoreNote::HoldersQuery { image, index } => {
-                let holders = state
-                    .images()
-                    .holders_of(index)
-                    .filter(|_| !state.images().is_erased(index))
-                    .map(<[Holder]>::to_vec);
+                let images = state.images();
+                let holders =
+                    if images.is_erased(index) { None } else { images.holders_of(index).map(<[Holder]>::to_vec) };
                 cx.notify(core, CoreNote::HoldersReply { image, index, holders });
             }
             CoreNote::InboxSubscribe { name, conn } => {
@@ -122,8 +122,8 @@ impl Queries {
         } else if let ApplyOutcome::Inbox(Ok(changed), _) = outcome
             && changed.images > 0
         {
-            if let Some(left) =
-                (!state.inboxes().is_pool(changed.inbox)).then(|| state.inbox_status(changed.inbox)).flatten()
+            if !state.inboxes().is_pool(changed.inbox)
+                && let Some(left) = state.inbox_status(changed.inbox)
             {
                 self.subscriptions.on_dropped(state, &left, cx.out);
             }
@@ -160,12 +160,12 @@ impl Queries {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
-        self.listeners.on_tick(cx.now.mono.as_micros());
+        self.listeners.on_tick(cx.now.mono);
         self.subscriptions.report_to_leader(cx, state);
         for conn in std::mem::take(&mut self.subscriptions.stalled) {
             self.subscriptions.resume(state, conn, &FetchedDescriptions::new(), cx.out);
         }
-        for watch in self.watches.take_due(cx.now.mono.as_micros()).collect::<Vec<_>>() {
+        for watch in self.watches.take_due(cx.now.mono).collect::<Vec<_>>() {
             self.end_watch(cx, state, watch, false);
         }
     }
@@ -179,9 +179,8 @@ impl Queries {
         // Cores ask for the grants again by themselves.
         for (conn, BarrierWaiter { requester, inbox_to_open, end, queries }) in self.barrier.end().conns {
             // A connection whose inbox cannot be opened ends, with its question about the last place.
-            for request in
-                queries.iter().filter_map(ClientRequest::request).chain(end.filter(|_| inbox_to_open.is_none()))
-            {
+            let end = if inbox_to_open.is_some() { None } else { end };
+            for request in queries.iter().filter_map(ClientRequest::request).chain(end) {
                 requester.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");
             }
             if inbox_to_open.is_some() {
@@ -240,17 +239,19 @@ impl Queries {
                     return requester.refuse(cx, request, Refusal::BadRequest, text);
                 };
                 for inbox in &mut inboxes {
-                    let idle = self.idle_workers.as_ref().filter(|_| inbox.pool.is_some());
-                    let idle = idle.map(|idle| idle.get(&inbox.inbox).copied().unwrap_or(0));
-                    let workers = idle.map(|idle| idle + state.leases().busy_workers(inbox.inbox));
-                    inbox.receivers = workers.unwrap_or_else(|| self.subscriptions.count_of(inbox.inbox));
+                    inbox.receivers = match &self.idle_workers {
+                        Some(idle) if inbox.pool.is_some() => {
+                            idle.get(&inbox.inbox).copied().unwrap_or(0) + state.leases().busy_workers(inbox.inbox)
+                        }
+                        _ => self.subscriptions.count_of(inbox.inbox),
+                    };
                 }
                 let page = InboxPage { applied: state.applied(), contact: cx.view.has_leader, inboxes, more };
                 requester.reply(cx, ClientReply::Inboxes { request, page });
             }
             ClientRequest::Received { request, records, wait_ms } => {
-                let until_us = deadline_us(cx, wait_ms);
-                self.receipts.on_query(cx, state, until_us, ReceiptQuery { requester, request, records });
+                let deadline = deadline_after(cx, wait_ms);
+                self.receipts.on_query(cx, state, deadline, ReceiptQuery { requester, request, records });
             }
             ClientRequest::Waiting { .. }
             | ClientRequest::Peek { .. }
@@ -282,7 +283,7 @@ impl Queries {
                 );
             }
             ClientRequest::Postponed { request, first } => {
-                let page = state.inboxes().postponed_from(first, requester.grant.as_deref(), state.log_time_ms());
+                let page = state.inboxes().postponed_from(first, requester.grant.as_deref(), state.log_time());
                 requester.reply(cx, ClientReply::Postponed { request, page });
             }
             ClientRequest::DedupRecord { request, sender, name, path } => {
@@ -372,8 +373,8 @@ fn is_absent(state: &State, query: &ClientRequest) -> bool {
     }
 }
 
-fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
-    cx.now.mono.as_micros() + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
+fn deadline_after(cx: &Context<'_>, wait_ms: u32) -> Timestamp {
+    cx.now.mono + Duration::from_millis(wait_ms.min(RECEIVED_WAIT_MS_MAX).into())
 }
 
 fn answer_watch(cx: &mut Context<'_>, watch: &InboxWatch, page: WaitingPage, is_news: bool) {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::client::ClientReply;
 use proto::ids::{LogIndex, RequestId};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use super::requester::Requester;
 use crate::group::state::{Freed, State};
@@ -15,7 +16,7 @@ use crate::io::context::Context;
 use crate::io::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 
 /// Deadline of a question, and its number.
-type DeadlineKey = (u64, u64);
+type DeadlineKey = (Timestamp, u64);
 
 /// Questions that wait until an image is received.
 #[derive(Debug, Default)]
@@ -41,7 +42,8 @@ impl ReceiptQuery {
     }
 
     fn answer(&self, cx: &mut Context<'_>, state: &State) {
-        let (request, missing) = (self.request, state.missing_receipts(&self.records));
+        let request = self.request;
+        let missing = state.missing_receipts(&self.records);
         let deleted = state.inboxes().deleted(&self.records);
         if self.is_forbidden(state) {
             let text = "this key may neither send as the image's sender, nor receive it";
@@ -61,19 +63,18 @@ impl ReceiptQuery {
 
 impl ReceiptWaits {
     /// Answers now if there is nothing to wait for.
-    pub fn on_query(&mut self, cx: &mut Context<'_>, state: &State, until_us: u64, query: ReceiptQuery) {
+    pub fn on_query(&mut self, cx: &mut Context<'_>, state: &State, deadline: Timestamp, query: ReceiptQuery) {
         let open = query.records.iter().find(|&&record| state.missing_receipts(&[record]) > 0);
-        let Some(&open) =
-            open.filter(|_| cx.view.has_leader && cx.now.mono.as_micros() < until_us && !query.is_forbidden(state))
-        else {
+        let Some(&open) = open else { return query.answer(cx, state) };
+        if !cx.view.has_leader || deadline <= cx.now.mono || query.is_forbidden(state) {
             return query.answer(cx, state);
-        };
+        }
         if self.waiting.len() >= RECEIPTS_MAX {
             let text = "too many clients already wait at this node for an image to be received; try again";
             return query.requester.refuse(cx, query.request, Refusal::Busy, text);
         }
         self.query_count += 1;
-        let due = (until_us, self.query_count);
+        let due = (deadline, self.query_count);
         self.by_record.insert((open, due));
         self.waiting.insert(due, (open, query));
     }
@@ -84,7 +85,7 @@ impl ReceiptWaits {
             return;
         }
         for Freed { index, .. } in freed {
-            let ended = self.by_record.range((*index, (0, 0))..=(*index, (u64::MAX, u64::MAX)));
+            let ended = self.by_record.range((*index, (Timestamp::ZERO, 0))..=(*index, (Timestamp::MAX, u64::MAX)));
             for (record, due) in ended.copied().collect::<Vec<_>>() {
                 self.by_record.remove(&(record, due));
                 let (_, query) = self.waiting.remove(&due).expect("both change together");
@@ -97,8 +98,7 @@ impl ReceiptWaits {
     /// another node.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         for _ in 0..RECEIPTS_TICK_MAX {
-            let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= cx.now.mono.as_micros())
-            else {
+            let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= cx.now.mono) else {
                 return;
             };
             let (due, (open, query)) = first.remove_entry();

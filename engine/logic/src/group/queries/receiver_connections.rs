@@ -54,7 +54,9 @@ mod tests {
         assert_eq!([ended("a", 1, 1), ended("b", 2, 2), ended("a", 2, 4)], [None, None, Some(1)]);
         assert_eq!(ended("a", 3, 3), Some(3));
         assert_eq!(ended("a", 2, 5), None, "its own core has ended the one before");
-        [1, 2, 3, 4].into_iter().for_each(|conn| receivers.close(ConnId(conn)));
+        for conn in [1, 2, 3, 4] {
+            receivers.close(ConnId(conn));
+        }
         assert_eq!(receivers.open("a", CoreId(1), ConnId(6)), Some((CoreId(2), ConnId(5))));
         receivers.close(ConnId(6));
         assert!(receivers.by_name.is_empty() && receivers.by_conn.is_empty());

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
@@ -11,6 +12,7 @@ use proto::counters::NodeCounters;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
 use proto::record::RecordBody;
+use proto::time::{Timestamp, millis};
 
 use crate::group::state::State;
 use crate::io::context::Context;
@@ -21,7 +23,7 @@ use crate::io::small_map::SmallMap;
 use crate::io::stalls::StallDetector;
 
 /// The cluster counts as idle when it has accepted no image for this long.
-const IDLE_US: u64 = 3_000_000;
+const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// The rate of repair is that of so many reports.
 const RATE_SAMPLES: usize = 60;
 
@@ -34,8 +36,8 @@ pub(crate) struct CoreReports {
     pace: RepairPace,             // as last told to the cores
     core_space: Arc<[CoreSpace]>, // the same
     outboxes: StallDetector<String>,
-    next_sample_us: u64,
-    repair_samples: VecDeque<(u64, u64)>, // at recent looks during a repair: the time, and the bytes so far
+    next_sample_at: Timestamp,
+    repair_samples: VecDeque<(Timestamp, u64)>, // at recent looks during a repair: the time, and the bytes so far
     // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
     unchecked: Vec<LogIndex>,
 }
@@ -71,7 +73,9 @@ impl CoreReports {
         lack_claims: bool,
     ) {
         let missing: BTreeSet<CoreId> = (0..self.cores).map(CoreId).collect();
-        missing.iter().for_each(|&core| cx.notify(core, CoreNote::ReportRequest));
+        for &core in &missing {
+            cx.notify(core, CoreNote::ReportRequest);
+        }
         self.queries.push(StatusQuery {
             core,
             conn,
@@ -103,7 +107,9 @@ impl CoreReports {
             let (status, mut condition) = status();
             let mut status = Box::new(self.with_cores(status));
             status.cores[0].repairs += unchecked;
-            self.last.values().for_each(|report| add_faults(&mut condition, report));
+            for report in self.last.values() {
+                add_faults(&mut condition, report);
+            }
             add_failed_reads(&mut condition, failed_reads);
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
@@ -126,16 +132,16 @@ impl CoreReports {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono.as_micros() < self.next_sample_us {
+        if cx.now.mono < self.next_sample_at {
             return;
         }
-        self.next_sample_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
+        self.next_sample_at = cx.now.mono + REPORT_INTERVAL;
         self.broadcast_core_space(cx);
         let bytes = self.last.values().map(|report| report.store.repaired_bytes).sum();
         let is_repairing = self.pace.cores > 0 || self.repair_samples.back().is_some_and(|(_, before)| bytes > *before);
         self.repair_samples
             .drain(..self.repair_samples.len().saturating_sub(if is_repairing { RATE_SAMPLES } else { 0 }));
-        self.repair_samples.push_back((cx.now.mono.as_micros(), bytes));
+        self.repair_samples.push_back((cx.now.mono, bytes));
         self.outboxes.begin_check();
         for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
             if let Some((inbox, acked)) = state.inboxes().inbox_of(name)
@@ -152,8 +158,8 @@ impl CoreReports {
     pub fn disk_usage(&self) -> Option<(u64, u64)> {
         let all = self.last.values().map(|report| &report.status);
         let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
-        (self.all_cores_reported() && self.last.values().all(|report| report.store.is_settled))
-            .then(|| (used, self.free_bytes()))
+        let is_known = self.all_cores_reported() && self.last.values().all(|report| report.store.is_settled);
+        if is_known { Some((used, self.free_bytes())) } else { None }
     }
 
     /// See `Condition::reads_all`. The cores must have reported since they heard their claims.
@@ -175,8 +181,10 @@ impl CoreReports {
         repair.missing_bytes = state.missing_bytes();
         repair.own_bytes = own.sum::<u64>() * (state.images().bytes() / state.images().len().max(1));
         repair.bytes_per_second_min = state.cluster().config().repair_rate_min;
-        if let Some(((from_us, before), (to_us, after))) = self.repair_samples.front().zip(self.repair_samples.back()) {
-            repair.bytes_per_second = (after - before) * 1000 / ((to_us - from_us) / 1000).max(1);
+        if let Some(&(from, before)) = self.repair_samples.front()
+            && let Some(&(to, after)) = self.repair_samples.back()
+        {
+            repair.bytes_per_second = (after - before) * 1000 / millis(to - from).max(1);
         }
         repair
     }
@@ -199,7 +207,9 @@ impl CoreReports {
         let free_bytes_max = if Some(largest) < status.settings.image_bytes_max { largest } else { u64::MAX };
         let free_bytes = self.free_bytes().min(free_bytes_max);
         let mut counts = NodeCounters::default();
-        all.clone().for_each(|report| counts.merge(&report.counts));
+        for report in all.clone() {
+            counts.merge(&report.counts);
+        }
         let stores = all.clone().map(|report| &report.store);
         let drive = |(at, first): (usize, &DriveStatus)| DriveStatus {
             path: first.path.clone(),
@@ -225,19 +235,23 @@ impl CoreReports {
             && !self.last.values().map(core_space_of).eq(self.core_space.iter().copied())
         {
             self.core_space = self.last.values().map(core_space_of).collect();
-            self.last.keys().for_each(|&core| cx.notify(core, CoreNote::CoreSpaces(Arc::clone(&self.core_space))));
+            for &core in self.last.keys() {
+                cx.notify(core, CoreNote::CoreSpaces(Arc::clone(&self.core_space)));
+            }
         }
     }
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
     pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
-        let is_idle =
-            cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono.as_micros() >= accepted_us + IDLE_US);
+        let accepted_at = accepted_us.map(Timestamp::from_micros);
+        let is_idle = cores > 0 && accepted_at.is_none_or(|at| cx.now.mono >= at + IDLE_AFTER);
         let bytes_per_second_min = if cores > 0 { state.cluster().config().repair_rate_min } else { 0 };
         let pace = RepairPace { is_idle, cores, bytes_per_second_min };
         if std::mem::replace(&mut self.pace, pace) != pace {
-            self.last.keys().for_each(|&core| cx.notify(core, CoreNote::RepairPace(pace)));
+            for &core in self.last.keys() {
+                cx.notify(core, CoreNote::RepairPace(pace));
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use proto::inboxes::InboxStatus;
 use proto::limits::ACKS_MAX;
 use proto::peer::PeerMessage;
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::group::consensus::group_address;
 use crate::group::state::{FetchedDescriptions, State};
@@ -19,7 +20,7 @@ use crate::io::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL};
 pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
-    next_report_us: u64,                        // when the leader is told next
+    next_report_at: Timestamp,                  // when the leader is told next
     pub missing_descriptions: Vec<BlockedPull>, // for `Describing`
     pub stalled: Vec<ConnId>,                   // it could not help these; tried again with the next tick
 }
@@ -42,7 +43,7 @@ impl Subscriptions {
             .and_then(|found| if state.inboxes().is_pool(found.0) { Err(Refusal::BadRequest) } else { Ok(found) });
         if let Ok((inbox, _)) = result {
             if state.inboxes().rules_of(inbox).is_dropping() {
-                self.next_report_us = 0;
+                self.next_report_at = Timestamp::ZERO;
             }
             let before =
                 self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, awaits_descriptions: false });
@@ -64,10 +65,10 @@ impl Subscriptions {
 
     /// Tells the leader regularly which inboxes that drop have a receiver, who needs time for the oldest image.
     pub fn report_to_leader(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono.as_micros() < self.next_report_us || cx.view.leader == NodeId(0) {
+        if cx.now.mono < self.next_report_at || cx.view.leader == NodeId(0) {
             return;
         }
-        self.next_report_us = cx.now.mono.as_micros() + proto::time::micros(REPORT_INTERVAL);
+        self.next_report_at = cx.now.mono + REPORT_INTERVAL;
         let mut inboxes: Vec<InboxId> = match state.inboxes().deleting() {
             all if all.len() < self.by_inbox.len() => all.iter().copied().collect(),
             _ => self.by_inbox.keys().copied().collect(),
@@ -91,26 +92,23 @@ impl Subscriptions {
     pub fn on_pull(&mut self, state: &State, conn: ConnId, after: InboxSeq, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
         subscription.waits_after = Some(after);
-        self.missing_descriptions.extend(serve((state, &FetchedDescriptions::new()), conn, subscription, out));
+        self.missing_descriptions.extend(serve(state, &FetchedDescriptions::new(), conn, subscription, out));
     }
 
     /// Descriptions for a pull were read, or it is time to try again.
     pub fn resume(&mut self, state: &State, conn: ConnId, fetched: &FetchedDescriptions, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
         subscription.awaits_descriptions = false;
-        self.missing_descriptions.extend(serve((state, fetched), conn, subscription, out));
+        self.missing_descriptions.extend(serve(state, fetched, conn, subscription, out));
     }
 
     /// The state was replaced as a whole: any inbox may have new entries, or be gone.
     pub fn on_state_replaced(&mut self, state: &State, out: &mut Vec<Effect>) {
         for (&conn, subscription) in &mut self.by_conn {
             match state.inboxes().name_of(subscription.inbox) {
-                Some(_) => self.missing_descriptions.extend(serve(
-                    (state, &FetchedDescriptions::new()),
-                    conn,
-                    subscription,
-                    out,
-                )),
+                Some(_) => {
+                    self.missing_descriptions.extend(serve(state, &FetchedDescriptions::new(), conn, subscription, out))
+                }
                 None => notify_unregistered(conn, subscription, out),
             }
         }
@@ -133,7 +131,7 @@ impl Subscriptions {
     pub fn on_new_images(&mut self, state: &State, inboxes: &[InboxId], out: &mut Vec<Effect>) {
         for conn in inboxes.iter().filter_map(|inbox| self.by_inbox.get(inbox)).flatten() {
             let subscription = self.by_conn.get_mut(conn).expect("both maps change together");
-            self.missing_descriptions.extend(serve((state, &FetchedDescriptions::new()), *conn, subscription, out));
+            self.missing_descriptions.extend(serve(state, &FetchedDescriptions::new(), *conn, subscription, out));
         }
     }
 }
@@ -147,12 +145,16 @@ fn notify_unregistered(conn: ConnId, subscription: &Subscription, out: &mut Vec<
 /// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection what this one was
 /// to deliver, it must learn that.
 fn serve(
-    (state, fetched): (&State, &FetchedDescriptions),
+    state: &State,
+    fetched: &FetchedDescriptions,
     conn: ConnId,
     subscription: &mut Subscription,
     out: &mut Vec<Effect>,
 ) -> Option<BlockedPull> {
-    let after = subscription.waits_after.filter(|_| !subscription.awaits_descriptions)?;
+    if subscription.awaits_descriptions {
+        return None;
+    }
+    let after = subscription.waits_after?;
     let inbox = subscription.inbox;
     let entries = match state.read(fetched, |reader| reader.entries_in_memory(inbox, after, INBOX_PULL_ENTRIES)) {
         Ok(entries) => entries,

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{InboxId, InboxSeq, RequestId};
+use proto::time::Timestamp;
 
 use super::requester::Requester;
 use crate::io::events::ConnId;
@@ -16,7 +17,7 @@ use crate::io::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 pub(super) struct InboxWatches {
     by_id: BTreeMap<WatchId, InboxWatch>,
     by_inbox: BTreeSet<(InboxId, WatchId)>, // the same
-    by_due: BTreeSet<(u64, WatchId)>,       // the same
+    by_due: BTreeSet<(Timestamp, WatchId)>, // the same
 }
 
 type WatchId = (ConnId, RequestId);
@@ -30,7 +31,7 @@ pub(super) struct InboxWatch {
     pub inbox: InboxId,
     pub after: InboxSeq,
     pub is_fresh: bool,
-    pub until_us: u64,
+    pub deadline: Timestamp,
 }
 
 impl InboxWatches {
@@ -44,7 +45,7 @@ impl InboxWatches {
         let id = (watch.requester.conn, watch.request);
         self.remove(id);
         self.by_inbox.insert((watch.inbox, id));
-        self.by_due.insert((watch.until_us, id));
+        self.by_due.insert((watch.deadline, id));
         self.by_id.insert(id, watch);
     }
 
@@ -56,9 +57,9 @@ impl InboxWatches {
     }
 
     /// Takes watches whose deadline has passed, a bounded number at a time.
-    pub fn take_due(&mut self, now_us: u64) -> impl Iterator<Item = InboxWatch> {
+    pub fn take_due(&mut self, now: Timestamp) -> impl Iterator<Item = InboxWatch> {
         let next = move || {
-            let &(_, id) = self.by_due.first().filter(|(until_us, _)| *until_us <= now_us)?;
+            let &(_, id) = self.by_due.first().filter(|(deadline, _)| *deadline <= now)?;
             self.remove(id)
         };
         std::iter::from_fn(next).take(WATCHES_TICK_MAX)
@@ -67,7 +68,7 @@ impl InboxWatches {
     fn remove(&mut self, id: WatchId) -> Option<InboxWatch> {
         let watch = self.by_id.remove(&id)?;
         self.by_inbox.remove(&(watch.inbox, id));
-        self.by_due.remove(&(watch.until_us, id));
+        self.by_due.remove(&(watch.deadline, id));
         Some(watch)
     }
 }
@@ -78,10 +79,20 @@ mod tests {
 
     use super::*;
 
-    fn watch(conn: u64, inbox: u64, until_us: u64) -> InboxWatch {
+    fn watch(conn: u64, inbox: u64, micros: u64) -> InboxWatch {
         let requester = Requester { core: CoreId(0), conn: ConnId(conn), grant: None };
-        let (request, name, after) = (RequestId(until_us), String::new(), InboxSeq(0));
-        InboxWatch { requester, request, name, inbox: InboxId(inbox), after, is_fresh: false, until_us }
+        let request = RequestId(micros);
+        let name = String::new();
+        let after = InboxSeq(0);
+        InboxWatch {
+            requester,
+            request,
+            name,
+            inbox: InboxId(inbox),
+            after,
+            is_fresh: false,
+            deadline: Timestamp::from_micros(micros),
+        }
     }
 
     fn conns(watches: impl IntoIterator<Item = InboxWatch>) -> Vec<u64> {
@@ -91,15 +102,17 @@ mod tests {
     #[test]
     fn watch_ends_once_by_its_inbox_or_its_deadline_also_beside_another_of_its_connection() {
         let mut watches = InboxWatches::default();
-        for (conn, inbox, until_us) in [(1, 7, 30), (2, 7, 10), (3, 8, 20), (4, 9, 10)] {
-            watches.add(watch(conn, inbox, until_us));
+        for (conn, inbox, deadline) in [(1, 7, 30), (2, 7, 10), (3, 8, 20), (4, 9, 10)] {
+            watches.add(watch(conn, inbox, deadline));
         }
-        (0..2).for_each(|_| watches.add(watch(4, 8, 40)));
+        for _ in 0..2 {
+            watches.add(watch(4, 8, 40));
+        }
         assert_eq!(conns(watches.take_for_inbox(InboxId(9))), [4]);
         assert_eq!(conns(std::iter::from_fn(|| watches.take_for_inbox(InboxId(7)))), [1, 2]);
-        assert_eq!(conns(watches.take_due(19)), []);
-        assert_eq!(conns(watches.take_due(39)), [3]);
-        assert_eq!(conns(watches.take_due(40)), [4]);
+        assert_eq!(conns(watches.take_due(Timestamp::from_micros(19))), []);
+        assert_eq!(conns(watches.take_due(Timestamp::from_micros(39))), [3]);
+        assert_eq!(conns(watches.take_due(Timestamp::from_micros(40))), [4]);
         assert!(watches.by_id.is_empty() && watches.by_inbox.is_empty() && watches.by_due.is_empty());
     }
 
@@ -110,7 +123,7 @@ mod tests {
             watches.add(watch(conn, 1, 1));
         }
         assert!(!watches.has_capacity());
-        assert_eq!(watches.take_due(1).count(), WATCHES_TICK_MAX);
+        assert_eq!(watches.take_due(Timestamp::from_micros(1)).count(), WATCHES_TICK_MAX);
         assert!(watches.has_capacity());
     }
 }

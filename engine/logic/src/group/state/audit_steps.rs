@@ -3,6 +3,7 @@
 //! Nothing here reads a description: the trail must not keep anything of the pictures.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use proto::audit::AuditAction;
 use proto::cluster_change::{ClusterSettings, LeaveMode, SeatChange};
@@ -91,7 +92,7 @@ fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Op
     if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
         return None;
     }
-    let list = |flag, names: &[String]| named(flag, (!names.is_empty()).then(|| names.join(",")));
+    let list = |flag, names: &[String]| if names.is_empty() { None } else { named(flag, Some(names.join(","))) };
     let rights = joined([
         grant.administer.then(|| "admin".to_owned()),
         list("send-as", &grant.send_as),
@@ -125,7 +126,7 @@ fn registration_step(
         (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| rules_text(change)),
         named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != state.inboxes.seal_of(name))),
     ]);
-    (!detail.is_empty()).then(|| step(AuditAction::Inbox, name, &detail))
+    if detail.is_empty() { None } else { Some(step(AuditAction::Inbox, name, &detail)) }
 }
 
 fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Option<AuditStep> {
@@ -154,14 +155,18 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
             let limits = joined([named("retain-for-ms", limits.for_ms), named("retain-bytes", limits.bytes)]);
             Some(step(AuditAction::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
         }
-        HistoryAction::RetainByDefault { for_ms } => (*for_ms != state.history.default_ms())
-            .then(|| step(AuditAction::Setting, "", &format!("retain-for-ms={for_ms}"))),
+        HistoryAction::RetainByDefault { for_ms } => {
+            if Duration::from_millis(*for_ms) == state.history.default_retention() {
+                return None;
+            }
+            Some(step(AuditAction::Setting, "", &format!("retain-for-ms={for_ms}")))
+        }
         HistoryAction::DeleteWaiting { .. } => Some(step(AuditAction::Drop, name, "waiting")),
         HistoryAction::DeleteRetained { .. } => Some(step(AuditAction::Drop, name, "retained")),
         // Its answer counts places.
         HistoryAction::Erase { record, .. } if name.is_empty() => {
             let is_new = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
-            is_new.then(|| AuditStep { images: 1, ..step(AuditAction::Erase, "", "") })
+            if is_new { Some(AuditStep { images: 1, ..step(AuditAction::Erase, "", "") }) } else { None }
         }
         HistoryAction::Erase { .. } => Some(step(AuditAction::Erase, name, "")),
         HistoryAction::EraseAll { order, .. } => Some(step(AuditAction::Erase, name, order)),
@@ -176,11 +181,11 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
         HistoryAction::NoteArchive { address, id } => {
             let is_known =
                 state.history.archives().iter().any(|known| known.pool == *name && known.matches(address, *id));
-            (!is_known).then(|| step(AuditAction::Inbox, name, &format!("archived to {address}")))
+            if is_known { None } else { Some(step(AuditAction::Inbox, name, &format!("archived to {address}"))) }
         }
         HistoryAction::ForgetArchive { address } => {
             let is_known = state.history.archives().iter().any(|known| known.address == *address);
-            is_known.then(|| step(AuditAction::Setting, "", &format!("forgot the archive {address}")))
+            if is_known { Some(step(AuditAction::Setting, "", &format!("forgot the archive {address}"))) } else { None }
         }
         HistoryAction::Trim { .. } => None,
     }
@@ -201,7 +206,7 @@ fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep
         .chain(added.map(|rule| format!("added rule {}: {}", rule.number, route_rule_text(rule))))
         .chain(named("default", (old.default != new.default).then(|| new.default.join(","))));
     let detail = if change.is_removed { "removed".to_owned() } else { Vec::from_iter(changes).join("; ") };
-    (!detail.is_empty()).then(|| step(AuditAction::Route, &new.name, &detail))
+    if detail.is_empty() { None } else { Some(step(AuditAction::Route, &new.name, &detail)) }
 }
 
 impl AuditStep {
@@ -219,7 +224,7 @@ impl AuditStep {
         if self.images == 0 {
             self.images = images;
         }
-        (self.images > 0 || self.is_total || !self.action.counts_images()).then_some(self)
+        if self.images > 0 || self.is_total || !self.action.counts_images() { Some(self) } else { None }
     }
 }
 

@@ -11,7 +11,9 @@ use super::shared::Freed;
 
 /// `FullTargetSkipped`: leaves out the first target that does not fit, unless it is the only one.
 pub(super) fn skip_full_target(names: &mut Vec<String>, fits: impl Fn(&[String]) -> bool) {
-    if let Some(at) = names.chunks(1).position(|name| !fits(name)).filter(|_| names.len() > 1) {
+    if let Some(at) = names.chunks(1).position(|name| !fits(name))
+        && names.len() > 1
+    {
         names.remove(at);
     }
 }

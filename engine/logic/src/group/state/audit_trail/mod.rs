@@ -4,6 +4,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::audit::{AuditAction, AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_MAX, EVENTS_PAGE};
 use proto::ids::LogIndex;
+use proto::time::WallTime;
 
 use super::shared::CowMap;
 use crate::io::mutant::{Mutant, sized};
@@ -71,11 +72,12 @@ impl AuditTrail {
     }
 
     /// Adds the step of a record to the event that it continues or repeats, or else begins one.
-    pub(crate) fn add(&mut self, (record, time_ms): (LogIndex, u64), by: &Author, mut step: AuditStep) {
+    pub(crate) fn add(&mut self, record: LogIndex, now: WallTime, by: &Author, mut step: AuditStep) {
+        let time_ms = now.as_millis();
         step.detail.truncate(step.detail.floor_char_boundary(DETAIL_BYTES_MAX));
         let action = step.action.as_str();
         let is_same = |event: &&AuditEvent| {
-            (&event.by, &event.detail) == (by, &step.detail) && time_ms.abs_diff(event.last_ms) <= PAUSE_MS_MAX
+            event.by == *by && event.detail == step.detail && time_ms.abs_diff(event.last_ms) <= PAUSE_MS_MAX
         };
         let open = self.events().rev().take(OPEN_EVENTS);
         let alike = open.filter(|event| event.action == action && event.subject == step.subject);
@@ -83,12 +85,16 @@ impl AuditTrail {
         let earlier = alike.take(if step.action.counts_images() { OPEN_EVENTS } else { 1 }).find(is_same);
         let mut event = earlier.cloned().unwrap_or_else(|| {
             let mut event = AuditEvent::default();
-            (event.record, event.time_ms, event.by) = (record, time_ms, by.clone());
-            (event.action, event.subject, event.detail) =
-                (action.to_owned(), step.subject.clone(), step.detail.clone());
+            event.record = record;
+            event.time_ms = time_ms;
+            event.by = by.clone();
+            action.clone_into(&mut event.action);
+            event.subject.clone_from(&step.subject);
+            event.detail.clone_from(&step.detail);
             event
         });
-        (event.last_record, event.last_ms) = (record, time_ms);
+        event.last_record = record;
+        event.last_ms = time_ms;
         event.images =
             if step.is_total { event.images.max(step.images) } else { event.images.saturating_add(step.images) };
         self.events.insert(event.record, event);

@@ -68,7 +68,9 @@ fn failures_beyond_the_budget_stop_fresh_leases_until_some_are_dropped() {
 #[test]
 fn limits_follow_the_machines_only_upwards_in_a_new_cluster_and_until_they_are_set() {
     let limits = |feed: &mut PoolFixture, memory_bytes| {
-        (1..=3).for_each(|node| tell(feed, node, memory_bytes));
+        for node in 1..=3 {
+            tell(feed, node, memory_bytes);
+        }
         feed.state = feed.snapshot(|_| {});
         let most = feed.state.cluster.config().inbox_max;
         (most.images, most.bytes >> 40, feed.state.cluster.outbox_images_max() > 65_536)

@@ -7,6 +7,7 @@ use proto::limits::NODES_REMOVED_MAX;
 use proto::record::RecordBody;
 use proto::ring::{Member, Ring};
 use proto::snapshot::DownNode;
+use proto::time::LogTime;
 
 use crate::group::state::shared::{ApplyOutcome, HolderList};
 use crate::io::mutant::Mutant;
@@ -35,10 +36,10 @@ impl MemberTable {
         down: Vec<(NodeId, DownNode)>,
         removed: Vec<(NodeId, Incarnation)>,
         rejoined: Vec<(NodeId, u128)>,
-        log_ms: u64,
+        now: LogTime,
     ) -> MemberTable {
         // Older programs did not note since when a node is down.
-        let unknown = DownNode { since_ms: log_ms, is_gone: false };
+        let unknown = DownNode { since_ms: now.as_millis(), is_gone: false };
         let is_down = ring.members().iter().filter(|member| !member.up).map(|member| (member.node, unknown));
         let down = is_down.chain(down).collect();
         MemberTable { ring, down, removed: removed.into_iter().collect(), rejoined: rejoined.into_iter().collect() }
@@ -169,8 +170,11 @@ impl MemberTable {
         if self.all().all(|other| other.node == node || other.leaving != LeaveMode::No) {
             return Some("it is the last node of its cluster: stop it instead".to_owned());
         }
-        (self.removed.len() >= NODES_REMOVED_MAX)
-            .then(|| format!("{NODES_REMOVED_MAX} nodes were removed from this cluster, and it cannot remember more"))
+        if self.removed.len() >= NODES_REMOVED_MAX {
+            Some(format!("{NODES_REMOVED_MAX} nodes were removed from this cluster, and it cannot remember more"))
+        } else {
+            None
+        }
     }
 
     /// Applies `RecordBody::Slow`.
@@ -191,9 +195,9 @@ impl MemberTable {
     /// Applies `RecordBody::Gone`.
     pub(crate) fn mark_gone(&mut self, node: NodeId, incarnation: Incarnation) -> ApplyOutcome {
         let is_known = self.get(node).is_some_and(|member| member.incarnation == incarnation);
-        match self.down.get_mut(&node).filter(|_| is_known) {
-            Some(down) => down.is_gone = true,
-            None => return ApplyOutcome::Ignored, // It came back.
+        match self.down.get_mut(&node) {
+            Some(down) if is_known => down.is_gone = true,
+            _ => return ApplyOutcome::Ignored, // It came back.
         }
         ApplyOutcome::Changed
     }
@@ -234,7 +238,7 @@ impl MemberTable {
     }
 
     /// A `RecordBody::RingChange` that was proposed for a former incarnation does nothing.
-    pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Option<Comeback> {
+    pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, now: LogTime) -> Option<Comeback> {
         let &RecordBody::RingChange { node, incarnation, cores, up, ref client_address, ref peer_address, rejoin } =
             body
         else {
@@ -246,7 +250,7 @@ impl MemberTable {
         let new = || rejoin.map(|_| Member { incarnation: last, voter: false, ..Member::new(node) });
         let mut member =
             self.get(node).cloned().or_else(new).filter(|member| self.is_applicable(member, incarnation, rejoin))?;
-        let mut comeback = (up && !member.up).then_some(Comeback::Restarted(node));
+        let mut comeback = if up && !member.up { Some(Comeback::Restarted(node)) } else { None };
         if let Some(nonce) = rejoin {
             comeback = Some(Comeback::Rejoined(node));
             member.slow = false;
@@ -261,7 +265,7 @@ impl MemberTable {
         if up {
             self.down.remove(&node);
         } else {
-            self.down.entry(node).or_insert(DownNode { since_ms: log_ms, is_gone: false });
+            self.down.entry(node).or_insert(DownNode { since_ms: now.as_millis(), is_gone: false });
         }
         if !client_address.is_empty() {
             member.client_address.clone_from(client_address);
@@ -326,7 +330,8 @@ mod tests {
     fn check(changes: &[(u32, bool, Option<u128>)], expected: (u32, bool, Option<u128>)) {
         let mut state = founded();
         for &(incarnation, up, rejoin) in changes {
-            let (client_address, peer_address) = (String::new(), String::new());
+            let client_address = String::new();
+            let peer_address = String::new();
             let incarnation = Incarnation(incarnation);
             let node = NodeId(2);
             apply(
@@ -353,7 +358,8 @@ mod tests {
         let mut state = founded();
         apply(&mut state, RecordBody::Register { name: "gallery".to_owned(), seal: String::new() });
         apply(&mut state, RecordBody::OpenSession { sender: "camera".to_owned(), key: 1 });
-        let (inbox, session) = (InboxId(2), SessionId(3));
+        let inbox = InboxId(2);
+        let session = SessionId(3);
         let holder = |node, number| Holder {
             address: CoreAddress { node: NodeId(node), core: CoreId(0) },
             incarnation: Incarnation(number),
@@ -379,8 +385,11 @@ mod tests {
             );
         }
         assert_eq!(state.next_holder_removal(LogIndex(0), 10, |_| true), (None, None));
-        let (client_address, peer_address) = (String::new(), String::new());
-        let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
+        let client_address = String::new();
+        let peer_address = String::new();
+        let node = NodeId(2);
+        let incarnation = Incarnation(2);
+        let rejoin = Some(5);
         apply(
             &mut state,
             RecordBody::RingChange { node, incarnation, cores: 1, up: true, client_address, peer_address, rejoin },

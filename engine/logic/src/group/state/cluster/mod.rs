@@ -26,6 +26,7 @@ use proto::limits::OUTBOX_IMAGES_MAX;
 use proto::links::OUTBOXES;
 use proto::record::RecordBody;
 use proto::ring::Member;
+use proto::time::{LogTime, millis};
 use proto::versions::{Version, VersionRange, VersionReport};
 
 pub(crate) use self::budget::{ItemCounts, retained_images_max};
@@ -161,12 +162,12 @@ impl ClusterState {
 
     /// What is known of a member's versions at this log time. None is below the enabled one.
     pub fn span_of(&self, member: &Member, log_ms: u64) -> VersionRange {
-        self.versions.span_of(member, log_ms, self.report_interval_ms())
+        self.versions.span_of(member, LogTime::from_millis(log_ms), versions::report_interval(self.members.count()))
     }
 
     /// How often a member repeats its report until its version is enabled.
     pub fn report_interval_ms(&self) -> u64 {
-        versions::report_interval_ms(self.members.count())
+        millis(versions::report_interval(self.members.count()))
     }
 
     pub(crate) fn config(&self) -> &ClusterConfig {
@@ -257,8 +258,8 @@ impl ClusterState {
     }
 
     /// Applies `RecordBody::RingChange`.
-    pub(crate) fn change_ring(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> ApplyOutcome {
-        match self.members.change(index, body, log_ms) {
+    pub(crate) fn change_ring(&mut self, index: LogIndex, body: &RecordBody, now: LogTime) -> ApplyOutcome {
+        match self.members.change(index, body, now) {
             Some(Comeback::Rejoined(node)) => self.versions.forget(node),
             Some(Comeback::Restarted(node)) => self.versions.reset_to_min_version(node),
             None => {}
@@ -267,11 +268,11 @@ impl ClusterState {
     }
 
     /// Applies `RecordBody::Probe`.
-    pub(crate) fn record_version_report(&mut self, payload: &[u8], log_ms: u64) -> ApplyOutcome {
+    pub(crate) fn record_version_report(&mut self, payload: &[u8], now: LogTime) -> ApplyOutcome {
         if let Some(VersionReport { node, incarnation, versions }) = VersionReport::decode(payload)
             && self.members.get(node).is_some_and(|member| member.incarnation == incarnation)
         {
-            self.versions.record(node, versions, log_ms);
+            self.versions.record(node, versions, now);
         }
         ApplyOutcome::Nothing
     }

@@ -219,8 +219,12 @@ impl<'a> CopyPlacement<'a> {
         let is_on_full_node = || {
             self.can_rebalance && staying.len() == self.copies && staying.iter().any(|holder| self.is_on_full(holder))
         };
-        let crowded = self.only_zone(&staying).filter(|_| self.is_spread);
-        crowded.map(Deficit::CopyOutside).or_else(|| is_on_full_node().then_some(Deficit::FreeSpace))
+        if self.is_spread
+            && let Some(zone) = self.only_zone(&staying)
+        {
+            return Some(Deficit::CopyOutside(zone));
+        }
+        if is_on_full_node() { Some(Deficit::FreeSpace) } else { None }
     }
 
     /// Whether a copy on this core is what the image lacks.
@@ -267,7 +271,7 @@ impl<'a> CopyPlacement<'a> {
     fn only_zone(&self, holders: &[Holder]) -> Option<&'a str> {
         let mut members = holders.iter().filter_map(|holder| self.members.member_of(holder));
         let zone = members.next()?.zone.as_str();
-        members.all(|member| member.zone == zone).then_some(zone)
+        if members.all(|member| member.zone == zone) { Some(zone) } else { None }
     }
 }
 

@@ -3,9 +3,12 @@
 //! Snapshots of the first release lack the reports, so two nodes may know different ones. Therefore
 //! no record is judged by them. A missing report only keeps the gate closed until its member repeats it.
 
+use std::time::Duration;
+
 use proto::ids::NodeId;
 use proto::ring::Member;
 use proto::snapshot::ReportedVersion;
+use proto::time::LogTime;
 use proto::versions::{Version, VersionRange};
 
 use crate::io::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
@@ -35,13 +38,13 @@ impl Versions {
     /// The version of a member that has been down since it ran a program below the base, which was enabled without it.
     pub fn outdated(&self, member: &Member) -> Option<Version> {
         let runs = self.reports.get(&member.node)?.versions.running;
-        (!member.up && runs < Version::BASE && self.enabled >= Version::BASE).then_some(runs)
+        if !member.up && runs < Version::BASE && self.enabled >= Version::BASE { Some(runs) } else { None }
     }
 
-    pub(super) fn span_of(&self, member: &Member, log_ms: u64, interval_ms: u64) -> VersionRange {
+    pub(super) fn span_of(&self, member: &Member, now: LogTime, interval: Duration) -> VersionRange {
         let min_version = self.min_version_of(member.node);
         let is_recent = |reported: &&ReportedVersion| {
-            !member.up || log_ms.saturating_sub(reported.time_ms) <= VERSION_REPORTS_MISSED * interval_ms
+            !member.up || now - LogTime::from_millis(reported.time_ms) <= interval * VERSION_REPORTS_MISSED as u32
         };
         let runs =
             self.reports.get(&member.node).filter(is_recent).map_or(min_version, |reported| reported.versions.running);
@@ -52,10 +55,11 @@ impl Versions {
         self.enabled = self.enabled.max(version);
     }
 
-    pub(super) fn record(&mut self, node: NodeId, span: VersionRange, log_ms: u64) {
+    pub(super) fn record(&mut self, node: NodeId, span: VersionRange, now: LogTime) {
         // A report may come late, but a floor never falls.
         let min_version = span.min_version.max(self.min_version_of(node));
-        self.reports.insert(node, ReportedVersion { time_ms: log_ms, versions: VersionRange { min_version, ..span } });
+        self.reports
+            .insert(node, ReportedVersion { time_ms: now.as_millis(), versions: VersionRange { min_version, ..span } });
     }
 
     /// A member is back, perhaps with an older program.
@@ -74,6 +78,6 @@ impl Versions {
     }
 }
 
-pub(super) fn report_interval_ms(members: usize) -> u64 {
-    VERSION_REPORT_MS.max(members as u64 * VERSION_REPORT_MEMBER_MS)
+pub(super) fn report_interval(members: usize) -> Duration {
+    Duration::from_millis(VERSION_REPORT_MS.max(members as u64 * VERSION_REPORT_MEMBER_MS))
 }

@@ -7,11 +7,13 @@
 mod archives;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use proto::archives::KnownArchive;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::snapshot::FinisherItem;
+use proto::time::{LogTime, WallTime};
 
 pub(crate) use self::archives::Archives;
 use super::shared::{Amount, ApplyContext, CowMap, Place};
@@ -21,28 +23,28 @@ use crate::io::table::PackedTable;
 /// a part of the format.
 type RetainedRow = [u64; 5];
 
-/// All but `table`, `finishers`, `default_ms` and `archives` follows from the rows and the schedules.
+/// All but `table`, `finishers`, `default_retention` and `archives` follows from the rows and the schedules.
 #[derive(Clone, Debug, Default)]
 pub struct RetainedImages {
     table: PackedTable<2, 5>,
     finishers: CowMap<Place, String>, // only reviewers, so other images cost nothing
-    default_ms: u64,
+    default_retention: Duration,
     archives: Archives,
     by_age: PackedTable<3, 3>, // inbox, log time, place: a pool's images are received in any order
     inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
     schedules: BTreeMap<InboxId, TrimSchedule>,
-    due: BTreeSet<(u64, InboxId)>,            // see `TrimSchedule`
-    default_by_age: BTreeSet<(u64, InboxId)>, // the same
-    default_total: Amount,                    // of those in `default_by_age`
+    due: BTreeSet<(LogTime, InboxId)>,            // see `TrimSchedule`
+    default_by_age: BTreeSet<(LogTime, InboxId)>, // the same
+    default_total: Amount,                        // of those in `default_by_age`
 }
 
 /// When an inbox loses its next image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TrimSchedule {
     /// By its own limits.
-    pub due_ms: Option<u64>,
+    pub due: Option<LogTime>,
     /// If it retains by default: when its oldest image was received.
-    pub oldest_ms: Option<u64>,
+    pub oldest: Option<LogTime>,
 }
 
 impl RetainedImages {
@@ -71,8 +73,8 @@ impl RetainedImages {
     }
 
     /// For how long an inbox retains images unless it was told otherwise.
-    pub(crate) fn default_ms(&self) -> u64 {
-        self.default_ms
+    pub(crate) fn default_retention(&self) -> Duration {
+        self.default_retention
     }
 
     /// How many images are retained by default, and at most what one copy of them takes on disk.
@@ -82,12 +84,12 @@ impl RetainedImages {
     }
 
     /// The inbox that loses an image first by its own limits, after the log time of that.
-    pub(crate) fn first_due(&self) -> Option<(u64, InboxId)> {
+    pub(crate) fn first_due(&self) -> Option<(LogTime, InboxId)> {
         self.due.first().copied()
     }
 
     /// Of those that retain by default, the one with the oldest image, after the log time at which that was received.
-    pub(crate) fn oldest_default(&self) -> Option<(u64, InboxId)> {
+    pub(crate) fn oldest_default(&self) -> Option<(LogTime, InboxId)> {
         self.default_by_age.first().copied()
     }
 
@@ -99,18 +101,21 @@ impl RetainedImages {
         self.inboxes.get(&inbox).copied().unwrap_or_default()
     }
 
-    pub(crate) fn record_at(&self, (inbox, place): Place) -> Option<LogIndex> {
+    pub(crate) fn record_at(&self, at: Place) -> Option<LogIndex> {
+        let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| LogIndex(row[2]))
     }
 
     /// By the leader's wall clock.
-    pub(crate) fn received_ms(&self, (inbox, place): Place) -> Option<u64> {
-        self.table.get([inbox.0, place.0]).map(|row| row[4].saturating_mul(1000))
+    pub(crate) fn received_wall_time(&self, at: Place) -> Option<WallTime> {
+        let (inbox, place) = at;
+        self.table.get([inbox.0, place.0]).map(|row| WallTime::from_millis(row[4].saturating_mul(1000)))
     }
 
     /// The same by log time.
-    pub(crate) fn received_log_ms(&self, (inbox, place): Place) -> Option<u64> {
-        self.table.get([inbox.0, place.0]).map(|row| row[3])
+    pub(crate) fn received_at(&self, at: Place) -> Option<LogTime> {
+        let (inbox, place) = at;
+        self.table.get([inbox.0, place.0]).map(|row| LogTime::from_millis(row[3]))
     }
 
     /// The image that was accepted first.
@@ -119,16 +124,18 @@ impl RetainedImages {
     }
 
     /// The one that was received first, after the log time of that.
-    pub(crate) fn oldest(&self, inbox: InboxId) -> Option<(u64, InboxSeq)> {
+    pub(crate) fn oldest(&self, inbox: InboxId) -> Option<(LogTime, InboxSeq)> {
         let [found, log_ms, place] = self.by_age.from([inbox.0, 0, 0]).next()?;
-        (found == inbox.0).then_some((log_ms, InboxSeq(place)))
+        if found == inbox.0 { Some((LogTime::from_millis(log_ms), InboxSeq(place))) } else { None }
     }
 
     /// The images in the order in which they were received, each with the log time of that, from the one after `place`
     /// on. From the first if that place is not retained.
-    pub(crate) fn received_after(&self, inbox: InboxId, place: InboxSeq) -> impl Iterator<Item = (u64, InboxSeq)> {
+    pub(crate) fn received_after(&self, inbox: InboxId, place: InboxSeq) -> impl Iterator<Item = (LogTime, InboxSeq)> {
         let first = self.table.get([inbox.0, place.0]).map_or([inbox.0, 0, 0], |row| [inbox.0, row[3], place.0 + 1]);
-        self.by_age.range(first, [inbox.0, u64::MAX, u64::MAX]).map(|[_, log_ms, place]| (log_ms, InboxSeq(place)))
+        self.by_age
+            .range(first, [inbox.0, u64::MAX, u64::MAX])
+            .map(|[_, log_ms, place]| (LogTime::from_millis(log_ms), InboxSeq(place)))
     }
 
     /// The reviewer who has finished a retained image.
@@ -145,18 +152,20 @@ impl RetainedImages {
         self.finishers.insert((inbox, place), name);
     }
 
-    pub(crate) fn set_default_ms(&mut self, default_ms: u64) {
-        self.default_ms = default_ms;
+    pub(crate) fn set_default_retention(&mut self, default_retention: Duration) {
+        self.default_retention = default_retention;
     }
 
     /// Schedule the inbox afterwards, as after `remove`.
-    pub(crate) fn insert(&mut self, (inbox, place): Place, record: LogIndex, length: u64, now: ApplyContext) {
-        let row = [inbox.0, place.0, record.0, now.log_ms, now.wall_ms / 1000];
+    pub(crate) fn insert(&mut self, at: Place, record: LogIndex, length: u64, now: ApplyContext) {
+        let (inbox, place) = at;
+        let row = [inbox.0, place.0, record.0, now.log_time.as_millis(), now.wall_time.as_millis() / 1000];
         self.table.insert(row);
         self.index(row, length);
     }
 
-    pub(crate) fn remove(&mut self, (inbox, place): Place, length: u64) {
+    pub(crate) fn remove(&mut self, at: Place, length: u64) {
+        let (inbox, place) = at;
         let row = self.table.remove([inbox.0, place.0]).expect("the caller found it");
         self.by_age.remove([inbox.0, row[3], place.0]);
         if self.finishers.contains_key(&(inbox, place)) {
@@ -175,16 +184,20 @@ impl RetainedImages {
         if old == new {
             return;
         }
-        old.due_ms.iter().for_each(|&due_ms| _ = self.due.remove(&(due_ms, inbox)));
-        self.due.extend(new.due_ms.map(|due_ms| (due_ms, inbox)));
+        if let Some(due) = old.due {
+            self.due.remove(&(due, inbox));
+        }
+        if let Some(due) = new.due {
+            self.due.insert((due, inbox));
+        }
         let sum = self.total_of(inbox);
-        if let Some(oldest_ms) = old.oldest_ms {
-            self.default_by_age.remove(&(oldest_ms, inbox));
+        if let Some(oldest) = old.oldest {
+            self.default_by_age.remove(&(oldest, inbox));
             self.default_total.images -= sum.images;
             self.default_total.bytes -= sum.bytes;
         }
-        if let Some(oldest_ms) = new.oldest_ms {
-            self.default_by_age.insert((oldest_ms, inbox));
+        if let Some(oldest) = new.oldest {
+            self.default_by_age.insert((oldest, inbox));
             self.default_total.images += sum.images;
             self.default_total.bytes += sum.bytes;
         }
@@ -231,7 +244,7 @@ impl RetainedImages {
             Amount { images: 0, .. } => self.inboxes.remove(&inbox),
             sum => self.inboxes.insert(inbox, sum),
         };
-        if self.schedules.get(&inbox).is_some_and(|schedule| schedule.oldest_ms.is_some()) {
+        if self.schedules.get(&inbox).is_some_and(|schedule| schedule.oldest.is_some()) {
             self.default_total = change(self.default_total);
         }
     }

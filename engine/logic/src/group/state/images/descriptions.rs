@@ -34,7 +34,10 @@ pub(crate) struct DescriptionPage {
 
 impl DescriptionPage {
     fn unstored_bytes(&self) -> usize {
-        self.texts.as_ref().filter(|_| self.stored.is_none()).map_or(0, |texts| texts.bytes().len())
+        match &self.texts {
+            Some(texts) if self.stored.is_none() => texts.bytes().len(),
+            _ => 0,
+        }
     }
 }
 
@@ -52,7 +55,7 @@ impl Descriptions {
     /// The page that covers a record, and its first record.
     pub fn page_of(&self, record: LogIndex) -> Option<(LogIndex, &DescriptionPage)> {
         let (first, page) = self.pages.range(..=record).next_back()?;
-        (record <= page.last).then_some((*first, page))
+        if record <= page.last { Some((*first, page)) } else { None }
     }
 
     /// The stored pages that begin after a record.
@@ -103,9 +106,10 @@ impl Descriptions {
         self.unstored_bytes -= page.unstored_bytes();
         let texts = Arc::make_mut(page.texts.get_or_insert_default());
         texts.push(record, description);
-        match texts.bytes().len() < sized(DESCRIPTIONS_PAGE_BYTES, 100) {
-            true => self.open = Some(first),
-            false => texts.shrink(),
+        if texts.bytes().len() < sized(DESCRIPTIONS_PAGE_BYTES, 100) {
+            self.open = Some(first)
+        } else {
+            texts.shrink()
         }
         page.last = record;
         page.count += 1;
@@ -156,16 +160,20 @@ impl Descriptions {
     /// A copy for another state, whose rows are still to come.
     pub fn without_rows(&self) -> Descriptions {
         let mut copy = Descriptions { open: None, ..self.clone() };
-        copy.pages.values_mut().for_each(|page| page.rows = 0);
+        for page in copy.pages.values_mut() {
+            page.rows = 0;
+        }
         copy
     }
 
     /// Adds a page that a root lists. `None` if it is out of order.
     pub fn restore(&mut self, DescriptionPageItem { first, last, count, page }: DescriptionPageItem) -> Option<()> {
         let is_next = first <= last && self.pages.last_key_value().is_none_or(|(_, before)| before.last < first);
-        is_next.then(|| {
-            _ = self.pages.insert(first, DescriptionPage { last, count, rows: 0, texts: None, stored: Some(page) })
-        })
+        if !is_next {
+            return None;
+        }
+        self.pages.insert(first, DescriptionPage { last, count, rows: 0, texts: None, stored: Some(page) });
+        Some(())
     }
 
     /// All rows have come.

@@ -113,7 +113,9 @@ impl ImageTable {
         let mut stored: SmallMap<NodeId, u64> = SmallMap::new();
         for (holders, count) in self.holder_lists() {
             let nodes: BTreeSet<NodeId> = holders.complete.iter().map(|holder| holder.address.node).collect();
-            nodes.into_iter().for_each(|node| *stored.entry(node).or_default() += count);
+            for node in nodes {
+                *stored.entry(node).or_default() += count;
+            }
         }
         stored.into_iter().collect()
     }
@@ -122,7 +124,9 @@ impl ImageTable {
     pub fn incoming_per_node(&self) -> SmallMap<NodeId, u64> {
         let mut coming = SmallMap::new();
         for (holders, count) in self.holder_lists() {
-            holders.incoming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
+            for holder in &holders.incoming {
+                *coming.entry(holder.address.node).or_default() += count;
+            }
         }
         coming
     }
@@ -209,10 +213,10 @@ impl ImageTable {
     /// `first`, and each once.
     pub(crate) fn derived_from(&self, records: &[LogIndex], first: u64) -> impl Iterator<Item = LogIndex> + use<'_> {
         let next = move |record: u64, first: u64| {
-            let descendants = (!Mutant::EraseStopsAtGaps.is_planted()).then_some(&self.descendants);
+            let descendants = if Mutant::EraseStopsAtGaps.is_planted() { None } else { Some(&self.descendants) };
             let tables = [&self.forwards, &self.results].into_iter().chain(descendants);
             let later = tables.filter_map(|pairs| Some(pairs.range([record, first], [record, u64::MAX]).next()?[1]));
-            let own = (record >= first && self.table.get([record]).is_some()).then_some(record);
+            let own = if record >= first && self.table.get([record]).is_some() { Some(record) } else { None };
             Some((own.or_else(|| later.min())?, record))
         };
         let mut heads: BTreeSet<(u64, u64)> = records.iter().filter_map(|record| next(record.0, first)).collect();
@@ -303,7 +307,7 @@ impl ImageTable {
                 && if entry.retained_count > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }
                     .is_planted();
         if !self.remove_if_unused(index, &entry, freed) && (entry.waiting_count == 0 || is_freed_early) {
-            let holders = entry.holders.all().filter(|_| is_freed_early).collect();
+            let holders = if is_freed_early { entry.holders.all().collect() } else { Arc::default() };
             freed.push(Freed { image: entry.id, index, holders });
         }
         entry.fingerprint.length
@@ -396,7 +400,7 @@ impl ImageTable {
     /// Checks and adds a page of the snapshot at `upto`. Returns its stamp and its rows.
     pub(crate) fn restore_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<(u64, Vec<ImageRow>)> {
         let (stamp, rows) = self.table.push_page(bytes)?;
-        let described = rows.iter().map(|row| (row[RECORD] <= upto.0).then(|| self.restore(row))?);
+        let described = rows.iter().map(|row| if row[RECORD] <= upto.0 { self.restore(row) } else { None });
         let described = described.collect::<Option<Vec<LogIndex>>>()?;
         self.descriptions.hold(&described)?;
         Some((stamp, rows))
@@ -443,9 +447,13 @@ impl ImageTable {
         if self.is_lost(&old) != self.is_lost(&new) {
             forwards.extend(self.forwards_of(index).filter_map(|forward| self.table.get([forward.0])));
         }
-        forwards.iter().chain([&old]).for_each(|row| self.update_counts(row, false));
+        for row in forwards.iter().chain([&old]) {
+            self.update_counts(row, false);
+        }
         self.table.insert(new);
-        forwards.iter().chain([&new]).for_each(|row| self.update_counts(row, true));
+        for row in forwards.iter().chain([&new]) {
+            self.update_counts(row, true);
+        }
         if old[OWNER] != new[OWNER] {
             self.update_relations(&old, false);
             self.update_relations(&new, true);

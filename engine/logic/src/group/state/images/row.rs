@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId, InboxId, LogIndex, Sequence, SessionId};
+use proto::time::LogTime;
 
 use crate::group::state::shared::HolderList;
 
@@ -53,7 +54,7 @@ pub(crate) struct ImageEntry {
     pub receivers: ReceiverInboxes, // those that the record names
     pub waiting_count: u32,         // of them, those that have not acknowledged
     pub accepted_s: u32,            // by the leader's wall clock
-    pub log_ms: u64,                // the same by log time; 0 without `ApplyRule::AcceptanceTimes`
+    pub accepted_at: LogTime,       // the same by log time; 0 without `ApplyRule::AcceptanceTimes`
     pub retained_count: u32,        // the receivers that retain it
     pub owner: LogIndex,            // the row with its holders: its own, unless it is a forward
     pub input: Option<LogIndex>,    // whose result or output it is
@@ -112,7 +113,7 @@ pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders:
         holders,
         image.waiting_count.into(),
         image.accepted_s.into(),
-        image.log_ms,
+        image.accepted_at.as_millis(),
         index.0 - image.described.0,
         image.retained_count.into(),
         index.0 - image.owner.0,
@@ -123,7 +124,8 @@ pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders:
 }
 
 /// A row, given what its numbers stand for.
-pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<HolderList>) -> ImageEntry {
+pub(crate) fn decode(row: ImageRow, parties: &Parties, holders: Arc<HolderList>) -> ImageEntry {
+    let (sender, several) = parties;
     let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
     ImageEntry {
         id: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
@@ -138,12 +140,16 @@ pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Ho
         },
         waiting_count: left as u32,
         accepted_s: accepted_s as u32,
-        log_ms,
+        accepted_at: LogTime::from_millis(log_ms),
         retained_count: row[RETAINED_COUNT] as u32,
         owner: LogIndex(index.saturating_sub(row[OWNER])),
-        input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
+        input: if row[INPUT] != 0 { Some(LogIndex(index.saturating_sub(row[INPUT]))) } else { None },
         modified: row[MODIFIED],
-        ancestor: (ancestor_distance(&row) != 0).then(|| LogIndex(index.saturating_sub(ancestor_distance(&row)))),
+        ancestor: if ancestor_distance(&row) != 0 {
+            Some(LogIndex(index.saturating_sub(ancestor_distance(&row))))
+        } else {
+            None
+        },
         is_erased: is_erased(&row),
     }
 }

@@ -76,7 +76,7 @@ impl StoredInbox {
     /// Its images are still to come.
     pub(super) fn from_item(item: InboxItem) -> StoredInbox {
         let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes } = item;
-        let seal = (!seal.is_empty()).then(|| seal.into());
+        let seal = if seal.is_empty() { None } else { Some(seal.into()) };
         StoredInbox { name, acked, acked_record, last, images: 0, bytes, seal, extra: extra.map(Box::new) }
     }
 }

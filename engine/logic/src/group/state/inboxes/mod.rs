@@ -20,6 +20,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::postponed_limits::PostponedChange;
 use proto::rules::Rules;
 use proto::snapshot::{InboxExtras, InboxItem};
+use proto::time::LogTime;
 
 use self::deleted::RecentDeletions;
 pub(crate) use self::inbox::StoredInbox;
@@ -40,7 +41,7 @@ pub struct InboxTable {
     sealed: Arc<BTreeSet<Arc<str>>>,
     deleting: BTreeSet<InboxId>, // those whose rules delete images
     postponing: BTreeSet<InboxId>,
-    postponed_times: BTreeSet<(u64, InboxId)>,
+    postponed_times: BTreeSet<(LogTime, InboxId)>,
 }
 
 /// Why an image goes without being received.
@@ -181,7 +182,8 @@ impl InboxTable {
         rows.map(|[_, place, record]| (InboxSeq(place), LogIndex(record)))
     }
 
-    pub(crate) fn record_at(&self, (inbox, place): Place) -> Option<LogIndex> {
+    pub(crate) fn record_at(&self, at: Place) -> Option<LogIndex> {
+        let (inbox, place) = at;
         self.places.get([inbox.0, place.0]).map(|[_, _, record]| LogIndex(record))
     }
 
@@ -191,7 +193,7 @@ impl InboxTable {
 
     /// Returns the inbox of that name, new or not. An empty `seal` changes none.
     pub(crate) fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> InboxId {
-        let seal = (!seal.is_empty()).then(|| seal.into());
+        let seal = if seal.is_empty() { None } else { Some(seal.into()) };
         if let Some(id) = self.id_of(name) {
             if seal.is_some() {
                 self.inbox_mut(id).seal = seal;
@@ -223,16 +225,16 @@ impl InboxTable {
     }
 
     /// A pool stays one, whatever `is_pool` says.
-    pub(crate) fn configure(&mut self, id: InboxId, is_pool: bool, change: Rules, log_ms: u64) {
-        let extra = self.extra_mut(id, log_ms);
+    pub(crate) fn configure(&mut self, id: InboxId, is_pool: bool, change: Rules, now: LogTime) {
+        let extra = self.extra_mut(id, now);
         extra.is_pool |= is_pool;
         extra.rules = extra.rules.changed_by(change);
         self.correct_postponed(id, change);
         self.index_rules(id);
     }
 
-    pub(crate) fn set_retention(&mut self, id: InboxId, retention: Option<Retention>, log_ms: u64) {
-        self.extra_mut(id, log_ms).retention = retention;
+    pub(crate) fn set_retention(&mut self, id: InboxId, retention: Option<Retention>, now: LogTime) {
+        self.extra_mut(id, now).retention = retention;
     }
 
     /// Gives an image the next place of an inbox.
@@ -244,7 +246,8 @@ impl InboxTable {
     }
 
     /// Puts an image at a place that was given before.
-    pub(crate) fn insert(&mut self, (id, place): Place, record: LogIndex, length: u64) {
+    pub(crate) fn insert(&mut self, at: Place, record: LogIndex, length: u64) {
+        let (id, place) = at;
         let inbox = self.inbox_mut(id);
         inbox.images += 1;
         inbox.bytes += length;
@@ -261,7 +264,8 @@ impl InboxTable {
     }
 
     /// Empties a place. `release` gets its record, and returns the image's length.
-    pub(crate) fn remove(&mut self, (id, place): Place, release: impl FnOnce(LogIndex) -> u64) {
+    pub(crate) fn remove(&mut self, at: Place, release: impl FnOnce(LogIndex) -> u64) {
+        let (id, place) = at;
         let [.., record] = self.places.remove([id.0, place.0]).expect("the caller found an image");
         let inbox = self.inbox_mut(id);
         inbox.images -= 1;
@@ -269,16 +273,16 @@ impl InboxTable {
     }
 
     /// Counts and remembers an image that is not received.
-    pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: DeletionReason, log_ms: u64) {
-        let extra = self.extra_mut(id, log_ms);
+    pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: DeletionReason, now: LogTime) {
+        let extra = self.extra_mut(id, now);
         extra.expired += u64::from(why == DeletionReason::Expired);
         extra.dropped += u64::from(why == DeletionReason::Dropped);
         self.remember_deleted(id, record);
     }
 
     /// An image that waits was erased.
-    pub(crate) fn add_erased(&mut self, id: InboxId, length: u64, log_ms: u64) {
-        let extra = self.extra_mut(id, log_ms);
+    pub(crate) fn add_erased(&mut self, id: InboxId, length: u64, now: LogTime) {
+        let extra = self.extra_mut(id, now);
         extra.erased_images += 1;
         extra.erased_bytes += length;
     }
@@ -346,7 +350,9 @@ impl InboxTable {
     pub(crate) fn restore(&mut self, mut item: InboxItem) -> Option<()> {
         let id = item.inbox;
         let postponed = item.extra.as_mut().and_then(|extra| extra.postponed.take());
-        self.names.insert(item.name.clone(), id).is_none().then_some(())?;
+        if self.names.insert(item.name.clone(), id).is_some() {
+            return None;
+        }
         self.all.insert(id, StoredInbox::from_item(item));
         self.index_rules(id);
         self.index_seal(id);
@@ -366,9 +372,9 @@ impl InboxTable {
             let inbox = self.all.get_mut(id)?;
             inbox.images += rows.len() as u64;
             let mut places = rows.iter().map(|row| InboxSeq(row[1]));
-            places
-                .all(|place| place <= inbox.last && (place > inbox.acked || is_dispatched((id, place))))
-                .then_some(())?;
+            if !places.all(|place| place <= inbox.last && (place > inbox.acked || is_dispatched((id, place)))) {
+                return None;
+            }
         }
         Some((stamp, rows))
     }
@@ -383,7 +389,8 @@ impl InboxTable {
         self.all.get_mut(id).expect("the caller found it")
     }
 
-    fn extra_mut(&mut self, id: InboxId, since_ms: u64) -> &mut InboxExtras {
+    fn extra_mut(&mut self, id: InboxId, now: LogTime) -> &mut InboxExtras {
+        let since_ms = now.as_millis();
         self.inbox_mut(id).extra.get_or_insert_with(|| Box::new(InboxExtras { since_ms, ..InboxExtras::default() }))
     }
 
@@ -400,9 +407,10 @@ impl InboxTable {
         if inbox.is_pool() && !self.pools.contains(&inbox.name) {
             Arc::make_mut(&mut self.pools).insert(inbox.name.clone());
         }
-        match inbox.rules().deletes() {
-            true => self.deleting.insert(id),
-            false => self.deleting.remove(&id),
+        if inbox.rules().deletes() {
+            self.deleting.insert(id)
+        } else {
+            self.deleting.remove(&id)
         };
     }
 }

@@ -3,10 +3,13 @@
 //! An inbox has at most one postponed change, and so has the cluster. The newest word on each limit counts, so a change
 //! that acts at once takes the limits that it names out of the postponed one.
 
+use std::time::Duration;
+
 use proto::grants::Grant;
 use proto::ids::InboxId;
 use proto::postponed_limits::{ALL_INBOXES, POSTPONED_PAGE, PostponedChange, PostponedPage, Postponement};
 use proto::rules::Rules;
+use proto::time::LogTime;
 
 use super::InboxTable;
 use crate::io::mutant::Mutant;
@@ -14,17 +17,17 @@ use crate::io::mutant::Mutant;
 impl InboxTable {
     /// When the next postponed change begins, by log time.
     pub fn first_postponed_ms(&self) -> Option<u64> {
-        self.postponed_times.first().map(|&(due_ms, _)| due_ms)
+        self.postponed_times.first().map(|(due, _)| due.as_millis())
     }
 
     /// The postponed changes from an inbox on, at this log time.
-    pub fn postponed_from(&self, first: InboxId, grant: Option<&Grant>, now_ms: u64) -> PostponedPage {
+    pub fn postponed_from(&self, first: InboxId, grant: Option<&Grant>, now: LogTime) -> PostponedPage {
         let mut inboxes = self.postponing.range(first..).copied();
         let may_see =
             |&inbox: &InboxId| grant.zip(self.name_of(inbox)).is_none_or(|(grant, name)| grant.may_read(name));
         let seen = inboxes.by_ref().take(POSTPONED_PAGE).filter(may_see);
         let changes = seen.filter_map(|inbox| self.postponed_of(inbox)).collect();
-        PostponedPage { now_ms, changes, next: inboxes.next().unwrap_or_default() }
+        PostponedPage { now_ms: now.as_millis(), changes, next: inboxes.next().unwrap_or_default() }
     }
 
     pub(crate) fn postponed_of(&self, inbox: InboxId) -> Option<PostponedChange> {
@@ -38,24 +41,24 @@ impl InboxTable {
         self.postponed_of(inbox).map_or_else(Rules::default, |postponed| postponed.change)
     }
 
-    pub(crate) fn postpone(&mut self, record: &Postponement, log_ms: u64) {
+    pub(crate) fn postpone(&mut self, record: &Postponement, now: LogTime) {
         let inbox = record.inbox;
         let change = self.postponed_change(inbox).followed_by(record.change);
         if change == self.postponed_change(inbox) {
             return;
         }
-        let due_ms = log_ms.saturating_add(record.delay_ms);
+        let due_ms = (now + Duration::from_millis(record.delay_ms)).as_millis();
         // What was postponed before keeps all of its time.
         let due_ms = self.postponed_of(inbox).map_or(due_ms, |former| former.due_ms.max(due_ms));
         if inbox != ALL_INBOXES {
-            self.extra_mut(inbox, log_ms);
+            self.extra_mut(inbox, now);
         }
         self.set_postponed(inbox, Some(PostponedChange { inbox, change, due_ms }));
     }
 
     /// Removes a change that is due, for the caller to make.
-    pub(crate) fn take_due(&mut self, now_ms: u64) -> Option<(InboxId, Rules)> {
-        let &(_, inbox) = self.postponed_times.first().filter(|(due_ms, _)| *due_ms <= now_ms)?;
+    pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(InboxId, Rules)> {
+        let &(_, inbox) = self.postponed_times.first().filter(|(due, _)| *due <= now)?;
         let change = self.postponed_change(inbox);
         self.set_postponed(inbox, None);
         Some((inbox, change))
@@ -63,9 +66,13 @@ impl InboxTable {
 
     /// `change` has acted at once.
     pub(crate) fn correct_postponed(&mut self, inbox: InboxId, change: Rules) {
-        let Some(former) = self.postponed_of(inbox).filter(|_| !Mutant::CorrectionIgnored.is_planted()) else { return };
+        if Mutant::CorrectionIgnored.is_planted() {
+            return;
+        }
+        let Some(former) = self.postponed_of(inbox) else { return };
         let rest = former.change.limits_without(change);
-        self.set_postponed(inbox, (rest != Rules::default()).then_some(PostponedChange { change: rest, ..former }));
+        let postponed = if rest == Rules::default() { None } else { Some(PostponedChange { change: rest, ..former }) };
+        self.set_postponed(inbox, postponed);
     }
 
     /// An inbox that gets one must have its `extra`.
@@ -75,11 +82,11 @@ impl InboxTable {
             return;
         }
         if let Some(former) = former {
-            self.postponed_times.remove(&(former.due_ms, inbox));
+            self.postponed_times.remove(&(LogTime::from_millis(former.due_ms), inbox));
             self.postponing.remove(&inbox);
         }
         if let Some(new) = postponed {
-            self.postponed_times.insert((new.due_ms, inbox));
+            self.postponed_times.insert((LogTime::from_millis(new.due_ms), inbox));
             self.postponing.insert(inbox);
         }
         match inbox {

@@ -127,7 +127,7 @@ fn key_sees_only_the_postponed_changes_of_the_cluster_and_of_its_inboxes() {
     feed.postpone_for_cluster(at_most(7));
     let seen = |name: &str| {
         let grant = Grant { receive: vec![name.to_owned()], ..Grant::revoked(proto::grants::KeyId([1; 32])) };
-        feed.state.inboxes().postponed_from(ALL_INBOXES, Some(&grant), 0).changes.len()
+        feed.state.inboxes().postponed_from(ALL_INBOXES, Some(&grant), LogTime::from_millis(0)).changes.len()
     };
     assert_eq!([seen("a"), seen("b")], [2, 1]);
 }

@@ -15,6 +15,7 @@ use proto::grants::{Grant, GrantPage, KeyId};
 use proto::key_restrictions::KeyRestrictions;
 use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
 use proto::reasons::Reason;
+use proto::time::WallTime;
 
 use super::shared::ApplyOutcome;
 use crate::io::mutant::grants_max;
@@ -77,39 +78,43 @@ impl KeyTable {
             );
         }
         let is_full = self.is_full_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
-        is_full.then(|| format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
+        if is_full {
+            Some(format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
+        } else {
+            None
+        }
     }
 
     /// Applies `RecordBody::Grant`.
-    pub(crate) fn grant(&mut self, grant: &Grant, wall_ms: u64) -> ApplyOutcome {
+    pub(crate) fn grant(&mut self, grant: &Grant, now: WallTime) -> ApplyOutcome {
         if self.is_full_for(grant.key) {
             return ApplyOutcome::Ignored;
         }
         let former = Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
         if former.as_deref() != Some(grant) {
-            self.revoke_derived(grant.key, wall_ms);
+            self.revoke_derived(grant.key, now);
         }
         ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Restrict`.
-    pub(crate) fn restrict(&mut self, grant: &Grant, wall_ms: u64) -> ApplyOutcome {
+    pub(crate) fn restrict(&mut self, grant: &Grant, now: WallTime) -> ApplyOutcome {
         let key = grant.key;
-        let outcome = self.grant(grant, wall_ms);
+        let outcome = self.grant(grant, now);
         let former = self.terms.get(&key).copied().unwrap_or_default();
         if outcome == ApplyOutcome::Changed && !former.is_restricted {
             Arc::make_mut(&mut self.terms).insert(key, KeyRestrictions { key, is_restricted: true, ..former });
-            self.revoke_derived(key, wall_ms);
+            self.revoke_derived(key, now);
         }
         outcome
     }
 
     /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
-    pub(crate) fn revoke(&mut self, key: KeyId, wall_ms: u64) -> ApplyOutcome {
+    pub(crate) fn revoke(&mut self, key: KeyId, now: WallTime) -> ApplyOutcome {
         if self.grants.contains_key(&key) {
             Arc::make_mut(&mut self.grants).remove(&key);
             Arc::make_mut(&mut self.terms).remove(&key);
-            self.revoke_derived(key, wall_ms);
+            self.revoke_derived(key, now);
         }
         ApplyOutcome::Changed
     }
@@ -117,26 +122,34 @@ impl KeyTable {
     /// Adds a grant of a snapshot. `None` unless it follows the others.
     pub(crate) fn restore_grant(&mut self, grant: Arc<Grant>) -> Option<()> {
         let is_next = self.grants.last_key_value().is_none_or(|(last, _)| *last < grant.key);
-        is_next.then(|| _ = Arc::make_mut(&mut self.grants).insert(grant.key, grant))
+        if !is_next {
+            return None;
+        }
+        Arc::make_mut(&mut self.grants).insert(grant.key, grant);
+        Some(())
     }
 
     /// The same for the terms of a key that has a grant, and no terms yet.
     pub(crate) fn restore_terms(&mut self, terms: KeyRestrictions) -> Option<()> {
         let is_new = self.grants.contains_key(&terms.key) && !self.terms.contains_key(&terms.key);
-        is_new.then(|| _ = Arc::make_mut(&mut self.terms).insert(terms.key, terms))
+        if !is_new {
+            return None;
+        }
+        Arc::make_mut(&mut self.terms).insert(terms.key, terms);
+        Some(())
     }
 
     /// Revokes the keys that are derived from this one.
-    fn revoke_derived(&mut self, parent: KeyId, wall_ms: u64) {
-        self.revoke_matching(wall_ms, |terms| terms.parent == Some(parent));
+    fn revoke_derived(&mut self, parent: KeyId, now: WallTime) {
+        self.revoke_matching(now, |terms| terms.parent == Some(parent));
     }
 
     /// Returns how many are meant, revoked before or not.
-    fn revoke_matching(&mut self, wall_ms: u64, matches: impl Fn(&KeyRestrictions) -> bool) -> usize {
+    fn revoke_matching(&mut self, now: WallTime, matches: impl Fn(&KeyRestrictions) -> bool) -> usize {
         let keys: Vec<KeyId> = self.terms.values().filter(|terms| matches(terms)).map(|terms| terms.key).collect();
         for &key in &keys {
             if !self.grants[&key].is_revoked() {
-                let revoked = self.revocation(key, wall_ms);
+                let revoked = self.revocation(key, now.as_millis());
                 Arc::make_mut(&mut self.grants).insert(key, Arc::new(revoked));
             }
         }

@@ -4,10 +4,12 @@
 //! Steps are judged only here, in the order of the log. So of two that redeem one link, one wins, whoever leads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::grants::{Grant, KeyId};
 use proto::key_restrictions::{DERIVED_MAX, KeyRestrictions, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep};
 use proto::refusal::Refusal;
+use proto::time::WallTime;
 
 use super::KeyTable;
 use crate::group::state::shared::ApplyOutcome;
@@ -16,16 +18,16 @@ const ENDED: ApplyOutcome = ApplyOutcome::Denied(Refusal::NotPermitted, "this ke
 
 impl KeyTable {
     /// Applies `RecordBody::SignIn`.
-    pub(crate) fn sign_in(&mut self, record: &SignIn, wall_ms: u64) -> ApplyOutcome {
+    pub(crate) fn sign_in(&mut self, record: &SignIn, now: WallTime) -> ApplyOutcome {
         match record.step {
-            SignInStep::Link => self.derive(record, Some(record.key), wall_ms),
-            SignInStep::Token => self.derive(record, None, wall_ms),
-            SignInStep::Redeem => self.redeem(record.by, record.key, wall_ms),
-            SignInStep::End => self.sign_out(record.by, record.key, wall_ms),
+            SignInStep::Link => self.derive(record, Some(record.key), now),
+            SignInStep::Token => self.derive(record, None, now),
+            SignInStep::Redeem => self.redeem(record.by, record.key, now),
+            SignInStep::End => self.sign_out(record.by, record.key, now),
         }
     }
 
-    fn derive(&mut self, record: &SignIn, link: Option<KeyId>, wall_ms: u64) -> ApplyOutcome {
+    fn derive(&mut self, record: &SignIn, link: Option<KeyId>, now: WallTime) -> ApplyOutcome {
         let &SignIn { key, by, is_by_certificate, .. } = record;
         let inherited = self.terms.get(&by).copied().unwrap_or_default();
         if inherited.parent.is_some() {
@@ -35,43 +37,43 @@ impl KeyTable {
             );
         }
         let parent = match self.grants.get(&by) {
-            Some(grant) if is_valid(grant, wall_ms) => Grant::clone(grant),
+            Some(grant) if is_valid(grant, now) => Grant::clone(grant),
             None if is_by_certificate => Grant { name: SIGN_IN_NAME.to_owned(), administer: true, ..Grant::default() },
             _ => return ENDED,
         };
         let latest_ms = if parent.until_ms == 0 { u64::MAX } else { parent.until_ms };
-        let until_ms = wall_ms.saturating_add(SIGN_IN_MS).min(latest_ms);
+        let until_ms = (now + Duration::from_millis(SIGN_IN_MS)).as_millis().min(latest_ms);
         let terms = KeyRestrictions { key, parent: Some(by), link, ..inherited };
-        self.add_derived(Grant { key, until_ms, ..parent }, terms, wall_ms)
+        self.add_derived(Grant { key, until_ms, ..parent }, terms, now)
     }
 
-    fn redeem(&mut self, link: KeyId, key: KeyId, wall_ms: u64) -> ApplyOutcome {
+    fn redeem(&mut self, link: KeyId, key: KeyId, now: WallTime) -> ApplyOutcome {
         let Some(&link_terms) = self.terms.get(&link).filter(|terms| terms.is_link() && key != link) else {
             return ApplyOutcome::Denied(Refusal::NotPermitted, "this is no sign-in link: `helio console` prints one");
         };
         let terms = KeyRestrictions { key, ..link_terms };
         let grant = Grant { key, ..Grant::clone(&self.grants[&link]) };
         let is_repeated = self.terms.get(&key) == Some(&terms);
-        if !is_repeated && !is_valid(&grant, wall_ms) {
+        if !is_repeated && !is_valid(&grant, now) {
             return ENDED;
         }
-        let outcome = self.add_derived(grant, terms, wall_ms);
+        let outcome = self.add_derived(grant, terms, now);
         if outcome == ApplyOutcome::Changed {
-            self.revoke_matching(wall_ms, |terms| terms.key == link);
+            self.revoke_matching(now, |terms| terms.key == link);
         }
         outcome
     }
 
-    fn sign_out(&mut self, by: KeyId, key: KeyId, wall_ms: u64) -> ApplyOutcome {
+    fn sign_out(&mut self, by: KeyId, key: KeyId, now: WallTime) -> ApplyOutcome {
         let is_named = |terms: &KeyRestrictions| terms.key == key || terms.link == Some(key);
         let is_own = |terms: &KeyRestrictions| terms.parent.is_some_and(|parent| by == parent || by == terms.key);
-        match self.revoke_matching(wall_ms, |terms| is_named(terms) && is_own(terms)) {
+        match self.revoke_matching(now, |terms| is_named(terms) && is_own(terms)) {
             0 => ApplyOutcome::Denied(Refusal::BadRequest, "this key has no such sign-in"),
             _ => ApplyOutcome::Changed,
         }
     }
 
-    fn add_derived(&mut self, grant: Grant, terms: KeyRestrictions, wall_ms: u64) -> ApplyOutcome {
+    fn add_derived(&mut self, grant: Grant, terms: KeyRestrictions, now: WallTime) -> ApplyOutcome {
         // A repeated record must not revive a key that has ended since.
         if self.terms.get(&grant.key) == Some(&terms) {
             return ApplyOutcome::Nothing;
@@ -80,7 +82,7 @@ impl KeyTable {
             return ApplyOutcome::Denied(Refusal::BadRequest, "this token is taken: draw another one");
         }
         if let Some(key) = self.key_to_evict(&terms) {
-            self.revoke(key, wall_ms);
+            self.revoke(key, now);
         }
         if self.is_full_for(grant.key) {
             let text = "the cluster knows too many keys: revoke some with `helio keys revoke`";
@@ -90,8 +92,8 @@ impl KeyTable {
         Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant));
         // Lists leave out revoked tokens, and a full table forgets them.
         let grants = Arc::clone(&self.grants);
-        self.revoke_matching(wall_ms, |terms| {
-            terms.parent.is_some() && (1..=wall_ms).contains(&grants[&terms.key].until_ms)
+        self.revoke_matching(now, |terms| {
+            terms.parent.is_some() && (1..=now.as_millis()).contains(&grants[&terms.key].until_ms)
         });
         ApplyOutcome::Changed
     }
@@ -102,12 +104,12 @@ impl KeyTable {
         if siblings().count() >= DERIVED_MAX {
             return siblings().min_by_key(|key| (!self.grants[key].is_revoked(), self.grants[key].until_ms));
         }
-        self.is_full_for(new.key).then(|| self.oldest_revoked_token(|_| true))?
+        if self.is_full_for(new.key) { self.oldest_revoked_token(|_| true) } else { None }
     }
 }
 
-fn is_valid(grant: &Grant, wall_ms: u64) -> bool {
-    !grant.is_revoked() && (grant.until_ms == 0 || wall_ms < grant.until_ms)
+fn is_valid(grant: &Grant, now: WallTime) -> bool {
+    !grant.is_revoked() && (grant.until_ms == 0 || now < WallTime::from_millis(grant.until_ms))
 }
 
 #[cfg(test)]

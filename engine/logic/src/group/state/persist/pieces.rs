@@ -5,6 +5,7 @@ use proto::codec::{Encoder, encode_piece};
 use proto::ids::{InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponed_limits::ALL_INBOXES;
 use proto::snapshot::{SnapshotHead, SnapshotPiece};
+use proto::time::millis;
 
 use super::frozen::{FrozenState, FrozenTables, SnapshotCursor};
 use crate::group::state::State;
@@ -44,7 +45,7 @@ impl State {
         let is_paged = ApplyRule::PagedSnapshots.applies_in(self.enabled());
         let frozen = self.frozen.as_mut().expect("it was frozen a line above");
         frozen.head.is_paged = is_paged;
-        frozen.head.wall_ms = if is_paged { self.wall_ms } else { 0 };
+        frozen.head.wall_ms = if is_paged { self.wall_time.as_millis() } else { 0 };
         if is_paged { std::mem::take(&mut frozen.tables) } else { FrozenTables::default() }
     }
 
@@ -145,7 +146,7 @@ impl State {
             cluster: self.cluster.id(),
             copies,
             image_bytes_max,
-            log_time_ms: self.log_time_ms,
+            log_time_ms: self.log_time.as_millis(),
             ring: self.ring().clone(),
             rejoined: self.members().rejoined(),
             links: self.links.all().to_vec(),
@@ -164,7 +165,7 @@ impl State {
             restored: self.timelines.restored(),
             is_paged: false,
             routes_revision: self.routes.revision(),
-            retain_ms: self.history.default_ms(),
+            retain_ms: millis(self.history.default_retention()),
             archives: self.history.archives().to_vec(),
             wall_ms: 0,
             is_new,
@@ -220,9 +221,11 @@ impl State {
 
     fn take_inboxes(&mut self, frozen: &mut FrozenState, piece: &mut SnapshotPiece) {
         piece.inboxes = self.inboxes.take_frozen(frozen.upto);
-        for item in piece.inboxes.iter_mut().filter(|_| !frozen.head.is_paged) {
-            item.last = InboxSeq(0);
-            item.bytes = 0;
+        if !frozen.head.is_paged {
+            for item in &mut piece.inboxes {
+                item.last = InboxSeq(0);
+                item.bytes = 0;
+            }
         }
         if piece.inboxes.is_empty() {
             frozen.cursor = SnapshotCursor::Sessions(SessionId(0));

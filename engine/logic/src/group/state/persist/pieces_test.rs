@@ -60,7 +60,7 @@ impl RecordGenerator {
     }
 
     fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        (!from.is_empty()).then(|| from[self.noise.below(from.len() as u64) as usize])
+        if from.is_empty() { None } else { Some(from[self.noise.below(from.len() as u64) as usize]) }
     }
 
     pub fn step(&mut self) {
@@ -75,7 +75,8 @@ impl RecordGenerator {
             }
             1 => {
                 let key = self.noise.below(500);
-                let (sender, key) = (format!("sender-{}", key % 9), key.into());
+                let sender = format!("sender-{}", key % 9);
+                let key = key.into();
                 let ApplyOutcome::SessionOpened(session, ..) = self.apply(RecordBody::OpenSession { sender, key })
                 else {
                     unreachable!()
@@ -96,9 +97,11 @@ impl RecordGenerator {
     }
 
     fn begin_incarnation(&mut self) {
-        let (node, rejoin) = (NodeId(1), Some(u128::from(self.noise.below(u64::MAX))));
+        let node = NodeId(1);
+        let rejoin = Some(u128::from(self.noise.below(u64::MAX)));
         let incarnation = self.state.ring().member(node).map(|member| Incarnation(member.incarnation.0 + 1)).unwrap();
-        let (client_address, peer_address) = (String::new(), String::new());
+        let client_address = String::new();
+        let peer_address = String::new();
         let up = self.noise.below(2) == 0;
         self.apply(RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin });
     }
@@ -114,15 +117,17 @@ impl RecordGenerator {
         key.0[..8].copy_from_slice(&self.noise.below(600).to_be_bytes());
         let name = format!("client-{}", self.noise.below(9));
         let is_over = self.noise.below(3) == 0;
-        self.apply(match is_over {
-            true => RecordBody::Revoke { key },
-            false => RecordBody::Grant(Grant { key, name, ..Grant::default() }),
+        self.apply(if is_over {
+            RecordBody::Revoke { key }
+        } else {
+            RecordBody::Grant(Grant { key, name, ..Grant::default() })
         });
     }
 
     fn drop_images(&mut self) {
         let Some(inbox) = self.pick(&self.inboxes.clone()) else { return };
-        let (upto, unregister) = (InboxSeq(self.noise.below(300)), self.noise.below(2) == 0);
+        let upto = InboxSeq(self.noise.below(300));
+        let unregister = self.noise.below(2) == 0;
         self.apply(RecordBody::Dropped { inbox, upto, unregister });
     }
 
@@ -156,9 +161,10 @@ impl RecordGenerator {
             output: None,
         }));
         if self.noise.below(30) == 0 {
-            let (image, fingerprint) =
-                (ImageId { session, sequence }, Fingerprint { length: 10, checksum: sequence.0 });
-            let (refusal, text) = (Refusal::Withdrawn, String::new());
+            let image = ImageId { session, sequence };
+            let fingerprint = Fingerprint { length: 10, checksum: sequence.0 };
+            let refusal = Refusal::Withdrawn;
+            let text = String::new();
             self.apply(RecordBody::Refused { image, low_water, fingerprint, refusal, text });
         }
         assert!(matches!(outcome, ApplyOutcome::Ready(_) | ApplyOutcome::Ignored), "{outcome:?}");
@@ -207,7 +213,9 @@ fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
 #[test]
 fn a_snapshot_given_up_leaves_nothing_behind() {
     let mut generator = RecordGenerator::new(5);
-    (0..500).for_each(|_| generator.step());
+    for _ in 0..500 {
+        generator.step();
+    }
     generator.state.freeze();
     assert!(generator.state.take_piece().is_some());
     generator.state.thaw();
@@ -219,7 +227,9 @@ fn a_snapshot_given_up_leaves_nothing_behind() {
 #[test]
 fn invalid_pieces_are_refused() {
     let mut generator = RecordGenerator::new(9);
-    (0..3000).for_each(|_| generator.step());
+    for _ in 0..3000 {
+        generator.step();
+    }
     let upto = generator.state.applied();
     generator.state.freeze();
     let pieces: Vec<SnapshotPiece> = std::iter::from_fn(|| generator.state.take_piece()).collect();
@@ -244,10 +254,18 @@ fn invalid_pieces_are_refused() {
     for at in 0..pieces.len() {
         let mut changed = pieces.clone();
         let piece = &mut changed[at];
-        piece.inboxes.iter_mut().for_each(|item| item.acked_record = LogIndex(u64::MAX));
-        piece.sessions.iter_mut().for_each(|item| item.low_water = Sequence(u64::MAX));
-        piece.images.iter_mut().for_each(|item| item.image.sequence = Sequence(u64::MAX));
-        piece.undelivered.iter_mut().for_each(|item| item.index = LogIndex(u64::MAX));
+        for item in &mut piece.inboxes {
+            item.acked_record = LogIndex(u64::MAX);
+        }
+        for item in &mut piece.sessions {
+            item.low_water = Sequence(u64::MAX);
+        }
+        for item in &mut piece.images {
+            item.image.sequence = Sequence(u64::MAX);
+        }
+        for item in &mut piece.undelivered {
+            item.index = LogIndex(u64::MAX);
+        }
         let _ = rebuild(upto, changed);
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::audit::AuditEvent;
 use proto::grants::Grant;
@@ -13,6 +14,7 @@ use proto::snapshot::{
     AttemptedItem, ImageItem, InboxItem, OutputItem, SessionItem, SnapshotHead, SnapshotPiece, SpentLeaseItem,
     UndeliveredItem,
 };
+use proto::time::{LogTime, WallTime};
 
 use super::frozen::PageId;
 use super::rebuild_pages::PagedBuilder;
@@ -101,7 +103,9 @@ impl StateBuilder {
         if let Some(paged) = &self.paged {
             paged.add(&mut self.state, &mut piece).ok_or(BadSnapshot::Pages)?;
         }
-        piece.route.into_iter().for_each(|route| self.state.routes.insert(route));
+        if let Some(route) = piece.route {
+            self.state.routes.insert(route);
+        }
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
         piece.restrictions.into_iter().try_for_each(|terms| self.add_terms(terms))?;
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
@@ -110,9 +114,13 @@ impl StateBuilder {
         piece.attempted.into_iter().try_for_each(|item| self.add_dispatched(item))?;
         piece.outputs.into_iter().try_for_each(|item| self.add_output(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
-        piece.dedup_records.into_iter().for_each(|item| self.state.deduplication.insert(item));
+        for item in piece.dedup_records {
+            self.state.deduplication.insert(item);
+        }
         piece.events.into_iter().try_for_each(|event| self.add_event(event))?;
-        piece.finishers.into_iter().for_each(|item| self.state.history.set_finisher(item));
+        for item in piece.finishers {
+            self.state.history.set_finisher(item);
+        }
         piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
     }
 
@@ -168,7 +176,9 @@ impl StateBuilder {
             highest_deleted,
         } = head;
         let own = self.own.take();
-        self.paged = is_paged.then(|| PagedBuilder::new(&mut self.state, self.upto, own));
+        if is_paged {
+            self.paged = Some(PagedBuilder::new(&mut self.state, self.upto, own));
+        }
         // Older programs did not store these.
         let config = ClusterConfig {
             copies,
@@ -184,7 +194,8 @@ impl StateBuilder {
             has_own_bytes_max,
             repair_rate_min,
         };
-        let members = MemberTable::restore(ring, down, removed, rejoined, log_time_ms);
+        let log_time = LogTime::from_millis(log_time_ms);
+        let members = MemberTable::restore(ring, down, removed, rejoined, log_time);
         let state = &mut self.state;
         state.cluster =
             ClusterState::restore(cluster, config, members, Versions::restore(enabled, reports), capacities);
@@ -192,9 +203,9 @@ impl StateBuilder {
         state.checksum_chain = ChecksumChain::restore(self.upto, chain, checkpoints);
         state.timelines = TimelineList::restore(timelines, directory, restored);
         state.audit_trail = AuditTrail::restore(forgotten, forgotten_ms);
-        state.log_time_ms = log_time_ms;
-        state.wall_ms = wall_ms;
-        state.history.set_default_ms(retain_ms);
+        state.log_time = log_time;
+        state.wall_time = WallTime::from_millis(wall_ms);
+        state.history.set_default_retention(Duration::from_millis(retain_ms));
         *state.history.archives_mut() = Archives::restore(archives);
         state.routes.revise(routes_revision);
         state.inboxes.set_postponed(ALL_INBOXES, postponed);
@@ -220,7 +231,10 @@ impl StateBuilder {
         // Without pages, these follow from the images that are still to come.
         item.last = if self.paged.is_some() { item.last.max(item.acked) } else { item.acked };
         item.bytes = if self.paged.is_some() { item.bytes } else { 0 };
-        is_valid.then(|| self.state.inboxes.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "inbox", found })
+        if !is_valid || self.state.inboxes.restore(item).is_none() {
+            return Err(BadSnapshot::Value { list: "inbox", found });
+        }
+        Ok(())
     }
 
     fn add_dispatched(&mut self, item: AttemptedItem) -> Result<(), BadSnapshot> {
@@ -233,7 +247,10 @@ impl StateBuilder {
         let is_valid = (1..=pool.last.0).contains(&found)
             && (item.record <= pool.acked_record) == (item.place <= pool.acked)
             && self.dispatched.insert((item.record, item.inbox), item.place).is_none();
-        is_valid.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
+        if !is_valid || self.state.leases.restore(item).is_none() {
+            return Err(BadSnapshot::Value { list: "place", found });
+        }
+        Ok(())
     }
 
     fn add_output(&mut self, item: OutputItem) -> Result<(), BadSnapshot> {
@@ -299,7 +316,7 @@ impl StateBuilder {
             receivers: ReceiverInboxes::new(&item.receivers),
             waiting_count,
             accepted_s: item.accepted_s,
-            log_ms: item.log_ms,
+            accepted_at: LogTime::from_millis(item.log_ms),
             owner: index,
             ..ImageEntry::default()
         };
@@ -326,7 +343,7 @@ pub(crate) fn debug_dump(state: &State) -> String {
         routes,
         links,
         audit_trail,
-        log_time_ms,
+        log_time,
         applied,
         ..
     } = state;
@@ -339,9 +356,9 @@ pub(crate) fn debug_dump(state: &State) -> String {
     let images =
         (rows, images.bytes(), images.interned_count(), images.first_erasing(), images.damaged(), state.counts());
     let inboxes = inboxes.without_deleted();
-    let wall_ms = (history.default_ms() > 0).then_some(state.wall_ms);
+    let wall_time = if history.default_retention().is_zero() { None } else { Some(state.wall_time) };
     format!(
         "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {history:?} {routes:?} {links:?} \
-         {audit_trail:?} {log_time_ms} {wall_ms:?} {applied:?}"
+         {audit_trail:?} {log_time:?} {wall_time:?} {applied:?}"
     )
 }

@@ -107,7 +107,7 @@ impl PagedBuilder {
 }
 
 fn require(holds: bool) -> Option<()> {
-    holds.then_some(())
+    if holds { Some(()) } else { None }
 }
 
 /// Not linear, so that two wrong records do not cancel out.

@@ -4,11 +4,14 @@
 //! the cause. So none is charged, and each gets a reason, which makes its next lease a single one. That also holds for
 //! a batch of one: its worker may have others.
 
+use std::time::Duration;
+
 use proto::ids::{InboxId, InboxSeq};
 use proto::lease_batches::REASON_BATCH_FAILED;
 use proto::pools::{GiveBackKind, PLACES_MAX, PoolStage, REASON_LEASE_EXPIRED, truncate_reason};
 use proto::rules::Rules;
 use proto::snapshot::AttemptedItem;
+use proto::time::LogTime;
 use proto::workers::{RetryPolicy, WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 use super::{LeaseKey, LeaseTable};
@@ -20,8 +23,8 @@ use crate::io::mutant::Mutant;
 #[derive(Clone, Copy)]
 pub(crate) struct LeaseRequest<'a> {
     pub number: u64,
-    /// 0 leaves it to the pool's rules.
-    pub duration_ms: u64,
+    /// `None` leaves it to the pool's rules.
+    pub duration: Option<Duration>,
     pub worker: Option<&'a WorkerInfo>,
     /// Who asks, if it names its place. That is a person, whose lease runs out because a tab was closed.
     pub reviewer: Option<&'a str>,
@@ -33,25 +36,32 @@ impl LeaseTable {
         &self,
         inbox: InboxId,
         rules: Rules,
-        now_ms: u64,
+        now: LogTime,
         worker: Option<&WorkerInfo>,
     ) -> impl Iterator<Item = InboxSeq> {
         let waits = self.pools.get(&inbox).into_iter().flat_map(|pool| &pool.waits);
-        let due = waits.take(PLACES_MAX).take_while(move |(until_ms, _)| *until_ms <= now_ms);
+        let due = waits.take(PLACES_MAX).take_while(move |(until, _)| *until <= now);
         due.map(|&(_, place)| place)
-            .filter(move |&place| worker.is_none_or(|worker| may_take(worker, self.at((inbox, place)), &rules, now_ms)))
+            .filter(move |&place| worker.is_none_or(|worker| may_take(worker, self.at((inbox, place)), &rules, now)))
     }
 
     /// Leases an image that is out, alone or as the first of a batch.
-    pub(crate) fn grant(&mut self, place: Place, lease: LeaseRequest<'_>, is_shared: bool, rules: &Rules, now_ms: u64) {
+    pub(crate) fn grant(
+        &mut self,
+        place: Place,
+        lease: LeaseRequest<'_>,
+        is_shared: bool,
+        rules: &Rules,
+        now: LogTime,
+    ) {
         let mut out = self.at(place).clone();
         out.is_shared = is_shared;
         out.was_failed = out.work.stage == PoolStage::Failed;
         out.work.attempts += u32::from(!out.was_failed);
         out.work.stage = PoolStage::Leased;
         out.lease = lease.number;
-        out.since_ms = now_ms;
-        out.until_ms = lease_deadline(rules, now_ms, now_ms, lease.duration_ms);
+        out.since_ms = now.as_millis();
+        out.until_ms = lease_deadline(rules, now, now, lease.duration).as_millis();
         match lease.reviewer {
             Some(name) => name[..name.floor_char_boundary(WORKER_NAME_BYTES_MAX)].clone_into(&mut out.reviewer),
             None => out.worker = lease.worker.map(|worker| worker.name.clone()).unwrap_or_default(),
@@ -66,14 +76,21 @@ impl LeaseTable {
     }
 
     /// Returns when the lease is over now, if it has an image. The attempt of a worker that `is_waiting` has not begun.
-    pub(crate) fn renew(&mut self, inbox: InboxId, lease: LeaseRequest<'_>, rules: &Rules, now_ms: u64) -> Option<u64> {
+    pub(crate) fn renew(
+        &mut self,
+        inbox: InboxId,
+        lease: LeaseRequest<'_>,
+        rules: &Rules,
+        now: LogTime,
+    ) -> Option<LogTime> {
         let mut out = self.leased_by((inbox, lease.number))?.clone();
         if lease.worker.is_some_and(|worker| worker.is_waiting) {
-            out.since_ms = now_ms;
+            out.since_ms = now.as_millis();
         }
-        let until_ms = out.until_ms.max(lease_deadline(rules, out.since_ms, now_ms, lease.duration_ms));
-        self.set(AttemptedItem { until_ms, ..out });
-        Some(until_ms)
+        let renewed = lease_deadline(rules, LogTime::from_millis(out.since_ms), now, lease.duration);
+        let deadline = LogTime::from_millis(out.until_ms).max(renewed);
+        self.set(AttemptedItem { until_ms: deadline.as_millis(), ..out });
+        Some(deadline)
     }
 
     /// An image that is not leased gets no further attempt. Without a `reason` it keeps its last one.
@@ -81,7 +98,9 @@ impl LeaseTable {
         let mut out = self.at(place).clone();
         out.work.stage = PoolStage::Failed;
         out.until_ms = 0;
-        reason.into_iter().for_each(|reason| reason.clone_into(&mut out.work.reason));
+        if let Some(reason) = reason {
+            reason.clone_into(&mut out.work.reason);
+        }
         self.set(out);
     }
 
@@ -118,7 +137,8 @@ impl LeaseTable {
             _ if out.was_failed => (PoolStage::Failed, 0),
             GiveBackKind::Untouched => (PoolStage::Waiting, 0),
             GiveBackKind::Retry if !is_last => {
-                (PoolStage::Waiting, now.log_ms.saturating_add(rules.delay_ms(out.work.attempts)))
+                let retry_at = now.log_time + Duration::from_millis(rules.delay_ms(out.work.attempts));
+                (PoolStage::Waiting, retry_at.as_millis())
             }
             GiveBackKind::Retry | GiveBackKind::Reject => (PoolStage::Failed, 0),
         };
@@ -131,7 +151,7 @@ impl LeaseTable {
                 out.lapsed = 0;
             }
         }
-        let since_ms = if ApplyRule::ReturnTimes.applies_in(now.enabled) { now.log_ms } else { 0 };
+        let since_ms = if ApplyRule::ReturnTimes.applies_in(now.enabled) { now.log_time.as_millis() } else { 0 };
         self.set(AttemptedItem { lease: 0, since_ms, was_failed: false, is_shared: false, ..out });
     }
 
@@ -154,9 +174,12 @@ impl LeaseTable {
     /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has
     /// prevented that.
     pub(crate) fn end_overdue(&mut self, rules_of: impl Fn(InboxId) -> Rules, now: ApplyContext) {
-        let now_ms = now.log_ms.saturating_add(if Mutant::EndOvertakesRenewal.is_planted() { 1000 } else { 0 });
+        let mut cutoff = now.log_time;
+        if Mutant::EndOvertakesRenewal.is_planted() {
+            cutoff += Duration::from_secs(1);
+        }
         for _ in 0..PLACES_MAX {
-            let Some(&(_, place)) = self.deadlines.first().filter(|(until_ms, _)| *until_ms <= now_ms) else { return };
+            let Some(&(_, place)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= cutoff) else { return };
             let rules = rules_of(place.0);
             let out = self.at(place);
             if out.is_shared {
@@ -207,21 +230,21 @@ impl LeaseTable {
     }
 }
 
-/// When a lease that began at `since_ms` is over if it is given `lease_ms` now.
-fn lease_deadline(rules: &Rules, since_ms: u64, now_ms: u64, lease_ms: u64) -> u64 {
-    let lease_ms = if lease_ms == 0 { rules.lease_ms() } else { lease_ms };
-    now_ms.saturating_add(lease_ms).min(since_ms.saturating_add(rules.attempt_ms()))
+/// The deadline of a lease that is given `duration` now, in an attempt that started at `began`.
+fn lease_deadline(rules: &Rules, began: LogTime, now: LogTime, duration: Option<Duration>) -> LogTime {
+    let duration = duration.unwrap_or_else(|| Duration::from_millis(rules.lease_ms()));
+    (now + duration).min(began + Duration::from_millis(rules.attempt_ms()))
 }
 
 /// The better worker may be busy or hang, so an image is kept for it only as long as a lease lasts. Its last attempt is
 /// worth waiting for a whole job.
-fn may_take(worker: &WorkerInfo, out: &AttemptedItem, rules: &Rules, now_ms: u64) -> bool {
+fn may_take(worker: &WorkerInfo, out: &AttemptedItem, rules: &Rules, now: LogTime) -> bool {
     if worker.avoids_suspects && out.work.is_suspect() {
         return false;
     }
     let is_last = out.work.attempts + 1 >= rules.attempts();
-    let kept_ms = if is_last { rules.attempt_ms() } else { rules.lease_ms() };
-    let is_kept = out.until_ms > 0 && now_ms < out.until_ms.saturating_add(kept_ms);
+    let kept_for = Duration::from_millis(if is_last { rules.attempt_ms() } else { rules.lease_ms() });
+    let is_kept = out.until_ms > 0 && now < LogTime::from_millis(out.until_ms) + kept_for;
     !is_kept
         || worker.retries == RetryPolicy::All
         || worker.retries == RetryPolicy::OfOthers && worker.name != out.worker

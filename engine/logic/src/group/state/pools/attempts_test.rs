@@ -93,7 +93,9 @@ fn refund_counts_once_and_neither_ends_a_later_lease_nor_undoes_a_rejection() {
         if is_rejected {
             feed.back(2, GiveBackKind::Reject);
         }
-        (0..2).for_each(|_| back(&mut feed, 1, GiveBackKind::Untouched));
+        for _ in 0..2 {
+            back(&mut feed, 1, GiveBackKind::Untouched);
+        }
         assert_eq!((work(&feed).stage, work(&feed).attempts), expected);
     }
 }
@@ -123,7 +125,9 @@ fn only_a_waiting_worker_keeps_its_lease_beyond_the_time_for_an_attempt() {
 #[test]
 fn worker_that_avoids_suspect_images_gets_those_behind_them() {
     let mut feed = leased(5).with(1);
-    (0..2).for_each(|_| feed.tidy_after(LEASE_MS));
+    for _ in 0..2 {
+        feed.tidy_after(LEASE_MS);
+    }
     let mut worker = WorkerInfo::new("b", 0);
     worker.avoids_suspects = true;
     let body = InboxAction::Lease { lease: 2, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };

@@ -28,6 +28,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::lease_batches::lease_ids;
 use proto::pools::{PLACES_MAX, PoolStage, PoolStatus, WorkStatus};
 use proto::snapshot::{AttemptedItem, SpentLeaseItem};
+use proto::time::LogTime;
 
 pub(crate) use self::attempts::LeaseRequest;
 use super::shared::{CowMap, Place};
@@ -46,15 +47,15 @@ pub struct LeaseTable {
     pools: BTreeMap<InboxId, PoolIndex>, // that have images out
     held: BTreeMap<LeaseKey, InboxSeq>,
     lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
-    deadlines: BTreeSet<(u64, Place)>, // of the leased ones
-    spent_times: BTreeSet<(u64, LeaseKey)>,
+    deadlines: BTreeSet<(LogTime, Place)>, // of the leased ones
+    spent_times: BTreeSet<(LogTime, LeaseKey)>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct PoolIndex {
     counts: PoolStatus,
-    rejected: u64,                    // of the failed ones
-    waits: BTreeSet<(u64, InboxSeq)>, // by their end
+    rejected: u64,                        // of the failed ones
+    waits: BTreeSet<(LogTime, InboxSeq)>, // by their end
 }
 
 impl PoolIndex {
@@ -101,7 +102,7 @@ impl LeaseTable {
 
     /// The pool whose lease ends first, and when.
     pub fn first_deadline(&self) -> Option<(InboxId, u64)> {
-        self.deadlines.first().map(|&(until_ms, (inbox, _))| (inbox, until_ms))
+        self.deadlines.first().map(|&(deadline, (inbox, _))| (inbox, deadline.as_millis()))
     }
 
     /// The images that so many leases from `first` on still have.
@@ -171,7 +172,8 @@ impl LeaseTable {
     }
 
     /// A fresh image of a pool is out, without an attempt.
-    pub(crate) fn add(&mut self, (inbox, place): Place, record: LogIndex) {
+    pub(crate) fn add(&mut self, at: Place, record: LogIndex) {
+        let (inbox, place) = at;
         self.set(AttemptedItem {
             inbox,
             place,
@@ -201,9 +203,9 @@ impl LeaseTable {
     }
 
     /// Forgets spent leases whose time is over. Other records do that on their way, so it costs none.
-    pub(crate) fn forget_spent(&mut self, log_ms: u64) {
+    pub(crate) fn forget_spent(&mut self, now: LogTime) {
         for _ in 0..PLACES_MAX {
-            let Some(&(_, lease)) = self.spent_times.first().filter(|(until_ms, _)| *until_ms <= log_ms) else {
+            let Some(&(_, lease)) = self.spent_times.first().filter(|(until, _)| *until <= now) else {
                 return;
             };
             self.set_spent(lease, None);
@@ -227,7 +229,9 @@ impl LeaseTable {
         let mut dispatched: Vec<AttemptedItem> =
             self.dispatched.take_frozen()?.into_iter().map(|(_, out)| out).collect();
         if Mutant::SnapshotForgetsAttempts.is_planted() {
-            dispatched.iter_mut().for_each(|out| out.work.attempts = 0);
+            for out in &mut dispatched {
+                out.work.attempts = 0;
+            }
         }
         Some(dispatched)
     }
@@ -239,13 +243,21 @@ impl LeaseTable {
     /// Adds an image of a snapshot. `None` if its lease is impossible.
     pub(crate) fn restore(&mut self, out: AttemptedItem) -> Option<()> {
         let is_valid = (out.work.stage == PoolStage::Leased) == (out.lease != 0) && !self.knows(out.inbox, out.lease);
-        is_valid.then(|| self.set(out))
+        if !is_valid {
+            return None;
+        }
+        self.set(out);
+        Some(())
     }
 
     /// The same for a spent lease.
     pub(crate) fn restore_spent(&mut self, spent: SpentLeaseItem) -> Option<()> {
         let is_valid = spent.lease != 0 && !self.knows(spent.inbox, spent.lease);
-        is_valid.then(|| self.set_spent((spent.inbox, spent.lease), Some(spent)))
+        if !is_valid {
+            return None;
+        }
+        self.set_spent((spent.inbox, spent.lease), Some(spent));
+        Some(())
     }
 
     #[cfg(test)]
@@ -262,15 +274,16 @@ impl LeaseTable {
     fn set(&mut self, new: AttemptedItem) {
         assert_eq!(new.work.stage == PoolStage::Leased, new.lease != 0, "{new:?}");
         let AttemptedItem { inbox, place, lease, until_ms, .. } = new;
+        let until = LogTime::from_millis(until_ms);
         self.unindex((inbox, place), lease);
         let pool = self.pools.entry(inbox).or_default();
         *pool.count_of(new.work.stage) += 1;
         pool.rejected += u64::from(new.is_rejected && new.work.stage == PoolStage::Failed);
         if new.work.stage == PoolStage::Waiting {
-            pool.waits.insert((until_ms, place));
+            pool.waits.insert((until, place));
         } else if new.work.stage == PoolStage::Leased {
             assert!(self.held.insert((inbox, lease), place).is_none(), "a lease holds one image: {new:?}");
-            self.deadlines.insert((until_ms, (inbox, place)));
+            self.deadlines.insert((until, (inbox, place)));
         }
         if new.lapsed != 0 {
             self.lapsed.insert(((inbox, new.lapsed), place));
@@ -282,13 +295,14 @@ impl LeaseTable {
     fn unindex(&mut self, place: Place, next_lease: u64) -> Option<AttemptedItem> {
         let old = self.dispatched.remove(place)?;
         let AttemptedItem { inbox, lease, until_ms, .. } = old;
+        let until = LogTime::from_millis(until_ms);
         let pool = self.pools.get_mut(&inbox).expect("it counts this image");
         *pool.count_of(old.work.stage) -= 1;
         pool.rejected -= u64::from(old.is_rejected && old.work.stage == PoolStage::Failed);
-        pool.waits.remove(&(until_ms, place.1));
+        pool.waits.remove(&(until, place.1));
         self.held.remove(&(inbox, lease));
         self.lapsed.remove(&((inbox, old.lapsed), place.1));
-        self.deadlines.remove(&(until_ms, place));
+        self.deadlines.remove(&(until, place));
         if lease != 0 && lease != next_lease {
             self.set_spent((inbox, lease), Some(SpentLeaseItem { inbox, lease, until_ms }));
         }
@@ -297,10 +311,10 @@ impl LeaseTable {
 
     fn set_spent(&mut self, lease: LeaseKey, new: Option<SpentLeaseItem>) {
         if let Some(old) = self.spent.remove(lease) {
-            self.spent_times.remove(&(old.until_ms, lease));
+            self.spent_times.remove(&(LogTime::from_millis(old.until_ms), lease));
         }
         if let Some(new) = new {
-            self.spent_times.insert((new.until_ms, lease));
+            self.spent_times.insert((LogTime::from_millis(new.until_ms), lease));
             self.spent.insert(lease, new);
         }
     }

@@ -59,7 +59,7 @@ impl LinkFixture {
     /// As the leader would record it.
     fn send(&mut self, session: SessionId, sequence: u64, names: &[&str], origin: Option<Origin>) -> ApplyOutcome {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        let receivers = self.state.inboxes_for(session, &names, (10, None), 0).unwrap();
+        let receivers = self.state.inboxes_for(session, &names, 10, None, 0).unwrap();
         let address = proto::ids::CoreAddress { node: NodeId(1), core: proto::ids::CoreId(0) };
         self.apply(RecordBody::Ready(Ready {
             image: ImageId { session, sequence: Sequence(sequence) },
@@ -109,7 +109,7 @@ fn what_the_other_cluster_can_never_accept_is_refused_with_the_remedy() {
     let mut feed = LinkFixture::new();
     let session = feed.session("camera");
     let refusal = |feed: &LinkFixture, name: &str, length| {
-        feed.state.inboxes_for(session, &[name.to_owned()], (length, None), 0).map_err(|(refusal, text)| {
+        feed.state.inboxes_for(session, &[name.to_owned()], length, None, 0).map_err(|(refusal, text)| {
             assert!(!text.is_empty());
             refusal
         })
@@ -146,7 +146,8 @@ fn each_cluster_has_one_link_and_none_to_itself() {
 fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() {
     let mut feed = LinkFixture::new().with_link();
     let gallery = feed.register("gallery");
-    let (other, session) = (feed.session("camera"), feed.session(&links::session_sender(EAST)));
+    let other = feed.session("camera");
+    let session = feed.session(&links::session_sender(EAST));
     let origin =
         |sequence| Origin { sender: "camera".to_owned(), image: ImageId { session, sequence: Sequence(sequence) } };
     assert!(matches!(feed.send(session, 1, &["gallery"], Some(origin(5))), ApplyOutcome::Ready(_)));
@@ -158,10 +159,8 @@ fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() 
     assert_eq!(&*feed.state.reader().entries_after(gallery, InboxSeq(0), 1)[0].sender, "camera@east");
     // The same bytes as another image of the sending cluster, after that was restored from an old copy.
     let names = || ["gallery"].into_iter();
-    let (one, other) = (
-        content_checksum(&Description::named("a.png"), names(), Some(&origin(5))),
-        content_checksum(&Description::named("a.png"), names(), Some(&origin(6))),
-    );
+    let one = content_checksum(&Description::named("a.png"), names(), Some(&origin(5)));
+    let other = content_checksum(&Description::named("a.png"), names(), Some(&origin(6)));
     assert_ne!(one, other);
     feed.change(LinkAction::Forget, "east", EAST);
     assert_eq!(feed.state.sessions().next_of(session), None);
@@ -178,7 +177,7 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
     register(&mut feed, "archive", "");
     let check = |feed: &LinkFixture, session, names: &[&str], seals: &[&str], expected: &str| {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        let judged = feed.state.inboxes_for(session, &names, (1, None), digest(seals.iter().copied()));
+        let judged = feed.state.inboxes_for(session, &names, 1, None, digest(seals.iter().copied()));
         let told = judged.map_or_else(|(refusal, text)| format!("{refusal:?}: {text}"), |_| "accepted".to_owned());
         assert!(told.starts_with(expected), "{told}");
     };
@@ -205,7 +204,8 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
 
 #[test]
 fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
-    let (mut feed, key) = (LinkFixture::new(), proto::tracks::track_secret("camera", 1));
+    let mut feed = LinkFixture::new();
+    let key = proto::tracks::track_secret("camera", 1);
     feed.register("gallery");
     let open = |feed: &mut LinkFixture| match feed.apply(RecordBody::OpenSession { sender: "camera".to_owned(), key }) {
         ApplyOutcome::SessionOpened(session, next, accepted) => (session, next.0, accepted.0),
@@ -219,8 +219,10 @@ fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
     feed.send(session, 1, &["gallery"], None);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!((open(&mut feed), feed.state.sessions().oldest_use_ms(feed.state.enabled())), ((session, 2, 1), None));
-    let (image, refusal) = (ImageId { session, sequence: Sequence(2) }, Refusal::NoSpace);
-    let (low_water, fingerprint) = (Sequence(2), Fingerprint::default());
+    let image = ImageId { session, sequence: Sequence(2) };
+    let refusal = Refusal::NoSpace;
+    let low_water = Sequence(2);
+    let fingerprint = Fingerprint::default();
     feed.apply(RecordBody::Refused { image, low_water, fingerprint, refusal, text: String::new() });
     assert_eq!(open(&mut feed), (session, 3, 0));
 }

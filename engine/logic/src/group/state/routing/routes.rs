@@ -9,6 +9,7 @@ use proto::ids::{InboxId, LogIndex};
 use proto::routes::{
     ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, Route, RoutePage, RouteRule, RouteSender, RouteStatus, Routed,
 };
+use proto::time::WallTime;
 
 use crate::io::mutant::{Mutant, sized};
 use crate::io::view::RouteMap;
@@ -72,7 +73,7 @@ impl RouteTable {
     /// A route that has such a target.
     pub(crate) fn route_to(&self, matches: impl Fn(&str) -> bool) -> Option<&str> {
         let route = self.rules.values().find(|route| route.targets().any(&matches))?;
-        (!Mutant::TargetUnprotected.is_planted()).then_some(&route.name)
+        if Mutant::TargetUnprotected.is_planted() { None } else { Some(&route.name) }
     }
 
     /// What a route would be after the record at `index`, given the inbox of its name. Rules that keep their number
@@ -114,20 +115,24 @@ impl RouteTable {
     }
 
     /// Counts an accepted image.
-    pub(crate) fn count(&mut self, routed: &Routed, sender: &str, wall_ms: u64) {
+    pub(crate) fn count(&mut self, routed: &Routed, sender: &str, now: WallTime) {
         for (position, name) in routed.names.iter().enumerate() {
             let Some(status) = self.all.get_mut(name).map(Arc::make_mut) else { continue };
             status.defaulted += u64::from(routed.rules_of(position).next().is_none());
             for rule in routed.rules_of(position) {
-                status.matched.get_mut(rule).into_iter().for_each(|count| *count += 1);
+                if let Some(count) = status.matched.get_mut(rule) {
+                    *count += 1;
+                }
             }
             for rule in routed.case_misses_of(position) {
                 status.case_misses.resize(status.matched.len(), 0);
-                status.case_misses.get_mut(rule).into_iter().for_each(|count| *count += 1);
+                if let Some(count) = status.case_misses.get_mut(rule) {
+                    *count += 1;
+                }
             }
             let known = entry_of(&mut status.senders, sender);
             known.images += 1;
-            known.last_ms = wall_ms;
+            known.last_ms = now.as_millis();
         }
     }
 }

@@ -23,7 +23,7 @@ pub fn earlier_content_checksum<'a>(
     receivers: impl Iterator<Item = &'a str>,
 ) -> Option<u64> {
     let details = description.details();
-    details.may_be_implied().then(|| checksum_with(details.is_empty(), description, receivers, None))
+    if details.may_be_implied() { Some(checksum_with(details.is_empty(), description, receivers, None)) } else { None }
 }
 
 /// The id of a result also stands for its input.

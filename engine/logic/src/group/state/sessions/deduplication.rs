@@ -7,17 +7,23 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::checksum::session_key;
 use proto::dedup::{DEDUP_RECORDS_MAX, DEDUP_RETENTION_MS, DEDUP_WINDOW_MS, DedupRecord, replaced_under};
 use proto::description::Description;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::snapshot::DedupItem;
+use proto::time::{LogTime, WallTime};
 
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyContext, CowMap, Place};
 use crate::io::mutant::Mutant;
 
+/// How long a record is kept.
+const RETENTION: Duration = Duration::from_millis(DEDUP_RETENTION_MS);
+/// How long an equal upload counts as a repetition.
+const WINDOW: Duration = Duration::from_millis(DEDUP_WINDOW_MS);
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;
 /// The `content` of a slip whose image left without being received.
@@ -27,7 +33,7 @@ const WITHDRAWN: u64 = 0;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deduplication {
     items: CowMap<u128, DedupItem>,
-    times: BTreeSet<(u64, u128)>,
+    times: BTreeSet<(LogTime, u128)>,
     places: BTreeSet<(InboxId, InboxSeq, u128)>,
 }
 
@@ -63,7 +69,7 @@ impl Deduplication {
 
     /// The slip of the last image from `sender` to the name with this id, under that path.
     pub fn last(&self, sender: &str, named: InboxId, path: &str, now: ApplyContext) -> Option<DedupRecord> {
-        let item = self.younger_than(key_of(sender, named, path), DEDUP_RETENTION_MS, now)?;
+        let item = self.younger_than(key_of(sender, named, path), RETENTION, now)?;
         // A route may have put the image into an inbox of another name.
         let place = if item.inbox.0 == 0 || item.inbox == named { item.dedup_record.place } else { InboxSeq(0) };
         Some(DedupRecord { place, ..item.dedup_record.clone() })
@@ -76,7 +82,7 @@ impl Deduplication {
                 && old.dedup_record.fingerprint == new.record.fingerprint
                 && old.dedup_record.etag == new.record.etag
         };
-        let find = |key| self.younger_than(key, DEDUP_WINDOW_MS, now).filter(is_same);
+        let find = |key| self.younger_than(key, WINDOW, now).filter(is_same);
         find(new.key()).or_else(|| find(new.earlier_key(new.record.fingerprint)?))
     }
 
@@ -88,26 +94,32 @@ impl Deduplication {
             Some(first) => DedupItem { key, ..first.clone() },
             None => {
                 let inbox = if ApplyRule::DedupInboxes.applies_in(now.enabled) { new.inbox } else { InboxId(0) };
-                DedupItem { key, content: new.content, log_ms: now.log_ms, dedup_record: new.record.clone(), inbox }
+                DedupItem {
+                    key,
+                    content: new.content,
+                    log_ms: now.log_time.as_millis(),
+                    dedup_record: new.record.clone(),
+                    inbox,
+                }
             }
         };
         let is_kept =
             |old: &&DedupItem| ApplyRule::ReplacedDedupRecordsStay.applies_in(now.enabled) && old.content != WITHDRAWN;
-        if let Some(old) = self.younger_than(key, DEDUP_RETENTION_MS, now).filter(is_kept).cloned() {
-            if let Some(key) = new
-                .earlier_key(old.dedup_record.fingerprint)
-                .filter(|_| old.dedup_record.etag != item.dedup_record.etag)
+        if let Some(old) = self.younger_than(key, RETENTION, now).filter(is_kept).cloned() {
+            if old.dedup_record.etag != item.dedup_record.etag
+                && let Some(key) = new.earlier_key(old.dedup_record.fingerprint)
             {
                 self.insert(DedupItem { key, ..old.clone() });
             }
             let key = key_of(&new.sender, new.named, &replaced_under(new.description.shown()));
-            self.insert(DedupItem { key, log_ms: now.log_ms, ..old });
+            self.insert(DedupItem { key, log_ms: now.log_time.as_millis(), ..old });
         }
         self.insert(item);
     }
 
     /// An image is about to leave without being received. Its slips stay, but no upload equals them any more.
-    pub fn withdraw(&mut self, (inbox, place): Place, fingerprint: Fingerprint) {
+    pub fn withdraw(&mut self, at: Place, fingerprint: Fingerprint) {
+        let (inbox, place) = at;
         // A slip of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at most.
         let at = |inbox| self.places.range((inbox, place, 0)..=(inbox, place, u128::MAX));
         let keys: Vec<u128> = at(inbox).chain(at(InboxId(0))).map(|(.., key)| *key).collect();
@@ -120,11 +132,10 @@ impl Deduplication {
     }
 
     /// Removes some that are too old or too many.
-    pub fn sweep(&mut self, log_ms: u64) {
+    pub fn sweep(&mut self, now: LogTime) {
         for _ in 0..SWEEP_MAX {
-            let is_expired = |(since_ms, _): &&(u64, u128)| {
-                log_ms.saturating_sub(*since_ms) >= DEDUP_RETENTION_MS || self.times.len() >= DEDUP_RECORDS_MAX
-            };
+            let is_expired =
+                |(since, _): &&(LogTime, u128)| now - *since >= RETENTION || self.times.len() >= DEDUP_RECORDS_MAX;
             let Some(&(_, key)) = self.times.first().filter(is_expired) else { return };
             self.remove(key);
         }
@@ -132,7 +143,7 @@ impl Deduplication {
 
     pub fn insert(&mut self, item: DedupItem) {
         self.remove(item.key);
-        self.times.insert((item.log_ms, item.key));
+        self.times.insert((LogTime::from_millis(item.log_ms), item.key));
         self.places.insert((item.inbox, item.dedup_record.place, item.key));
         self.items.insert(item.key, item);
     }
@@ -152,22 +163,25 @@ impl Deduplication {
 
     fn remove(&mut self, key: u128) {
         if let Some(former) = self.items.remove(key) {
-            self.times.remove(&(former.log_ms, key));
+            self.times.remove(&(LogTime::from_millis(former.log_ms), key));
             self.places.remove(&(former.inbox, former.dedup_record.place, key));
         }
     }
 
-    fn younger_than(&self, key: u128, age_ms: u64, now: ApplyContext) -> Option<&DedupItem> {
-        self.items.get(&key).filter(|item| age_of(item, now) < age_ms)
+    fn younger_than(&self, key: u128, age: Duration, now: ApplyContext) -> Option<&DedupItem> {
+        self.items.get(&key).filter(|item| age_of(item, now) < age)
     }
 }
 
 /// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that
 /// ends early costs a duplicate, while one that ends late takes a new picture for a repetition.
-fn age_of(item: &DedupItem, now: ApplyContext) -> u64 {
+fn age_of(item: &DedupItem, now: ApplyContext) -> Duration {
     let has_clock = ApplyRule::DedupAgesByClock.applies_in(now.enabled) && !Mutant::DedupByLogTime.is_planted();
-    let wall_ms = if has_clock { now.wall_ms } else { 0 };
-    now.log_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.dedup_record.accepted_ms))
+    let log_age = now.log_time - LogTime::from_millis(item.log_ms);
+    if !has_clock {
+        return log_age;
+    }
+    log_age.max(now.wall_time - WallTime::from_millis(item.dedup_record.accepted_ms))
 }
 
 fn earlier_under(path: &str, bytes: Fingerprint) -> String {

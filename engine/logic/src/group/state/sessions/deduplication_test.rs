@@ -22,7 +22,8 @@ struct UploadFixture {
 
 impl UploadFixture {
     fn new() -> UploadFixture {
-        let (mut feed, members) = (UploadFixture::default(), vec![Member::new(NodeId(1))]);
+        let mut feed = UploadFixture::default();
+        let members = vec![Member::new(NodeId(1))];
         feed.apply(RecordBody::Genesis {
             cluster: ClusterId(1),
             members,
@@ -147,11 +148,14 @@ fn restart_does_not_stretch_the_time_for_repetitions() {
 fn snapshot_has_the_dedup_records_as_they_were_when_it_began() {
     let mut feed = UploadFixture::new();
     assert!(feed.put("camera", "a", 1) && feed.put("camera", "b", 1));
-    let (digest, mut rebuild) = (feed.state.digest(), StateBuilder::new(feed.state.applied()));
+    let digest = feed.state.digest();
+    let mut rebuild = StateBuilder::new(feed.state.applied());
     feed.state.freeze();
     feed.now_ms = DEDUP_RETENTION_MS;
     assert!(feed.put("camera", "a", 2) && feed.put("camera", "c", 1));
-    std::iter::from_fn(|| feed.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    for piece in std::iter::from_fn(|| feed.state.take_piece()) {
+        rebuild.add(piece).unwrap();
+    }
     let mut restored = UploadFixture { state: rebuild.finish().unwrap(), now_ms: 1, behind_s: 0 };
     assert_eq!(restored.state.digest(), digest);
     assert!(!restored.put("camera", "a", 1) && !restored.put("camera", "b", 1) && restored.put("camera", "c", 1));

@@ -22,6 +22,7 @@ use proto::limits::SESSION_WINDOW;
 use proto::links::{is_link, session_sender};
 use proto::refusal::Refusal;
 use proto::snapshot::{ImageItem, SessionItem};
+use proto::time::LogTime;
 use proto::tracks::{TRACKS_MAX, is_track};
 use proto::versions::Version;
 
@@ -113,7 +114,7 @@ impl SessionTable {
 
     /// The log time at which the session unused for the longest was last used, of those that expire in this version.
     pub fn oldest_use_ms(&self, enabled: Version) -> Option<u64> {
-        self.expiring(enabled).filter_map(|lifetime| Some(self.by_use(lifetime).next()?.0)).min()
+        self.expiring(enabled).filter_map(|lifetime| Some(self.by_use(lifetime).next()?.0.as_millis())).min()
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -202,14 +203,14 @@ impl SessionTable {
     }
 
     /// Applies `RecordBody::OpenSession`.
-    pub(crate) fn open(&mut self, index: LogIndex, sender: &str, key: u128, log_ms: u64) -> ApplyOutcome {
+    pub(crate) fn open(&mut self, index: LogIndex, sender: &str, key: u128, now: LogTime) -> ApplyOutcome {
         if let Some(SessionItem { session, sender: known, low_water, next, .. }) = self.find_by_key(key) {
             if *known != *sender {
                 return ApplyOutcome::Ignored;
             }
             let is_accepted = |decided: &ImageItem| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
             let mut decided = self.decided(ImageId { session, sequence: low_water }, session);
-            let last = decided.rfind(is_accepted).filter(|_| is_track(key));
+            let last = if is_track(key) { decided.rfind(is_accepted) } else { None };
             return ApplyOutcome::SessionOpened(session, next, last.map_or(Sequence(0), |last| last.image.sequence));
         }
         let session = SessionId(id_at(index, Mutant::SessionIdTwice));
@@ -220,18 +221,22 @@ impl SessionTable {
             key,
             low_water: first,
             next: first,
-            used_ms: log_ms,
+            used_ms: now.as_millis(),
         });
         ApplyOutcome::SessionOpened(session, first, Sequence(0))
     }
 
     /// Notes that a record used a session, and returns that if it is open. Only the first record of a run writes.
-    pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, log_ms: u64) -> Option<SessionItem> {
+    pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, now: LogTime) -> Option<SessionItem> {
         let session = self.get(id)?;
-        if session.used_ms == log_ms && session.low_water >= low_water {
+        if session.used_ms == now.as_millis() && session.low_water >= low_water {
             return Some(session);
         }
-        Some(self.update(SessionItem { used_ms: log_ms, low_water: session.low_water.max(low_water), ..session }))
+        Some(self.update(SessionItem {
+            used_ms: now.as_millis(),
+            low_water: session.low_water.max(low_water),
+            ..session
+        }))
     }
 
     /// Decides an image of a session that was just touched.
@@ -247,16 +252,16 @@ impl SessionTable {
     }
 
     /// Accepts a forward. Only the last decision is kept, and its content is the count.
-    pub(crate) fn decide_forward(&mut self, index: LogIndex, image: ImageId, fingerprint: Fingerprint, log_ms: u64) {
+    pub(crate) fn decide_forward(&mut self, index: LogIndex, image: ImageId, fingerprint: Fingerprint, now: LogTime) {
         let session = self.get(image.session).expect("the caller found it");
         let content = self.forwarded_by(session.key).map_or(0, |before| before.images).wrapping_add(1);
         self.insert_decision(&ImageItem { image, fingerprint, content, index, refusal: None });
-        self.update(SessionItem { low_water: image.sequence, used_ms: log_ms, ..session });
+        self.update(SessionItem { low_water: image.sequence, used_ms: now.as_millis(), ..session });
     }
 
     /// Applies `RecordBody::Refused`.
-    pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, log_ms: u64) -> ApplyOutcome {
-        let Some(session) = self.touch(refused.image.session, low_water, log_ms) else { return ApplyOutcome::Ignored };
+    pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, now: LogTime) -> ApplyOutcome {
+        let Some(session) = self.touch(refused.image.session, low_water, now) else { return ApplyOutcome::Ignored };
         if self.accepted_in(&session, refused.image, low_water, refused.fingerprint, None) != Ok(None) {
             return ApplyOutcome::Ignored;
         }
@@ -280,17 +285,19 @@ impl SessionTable {
         let sender = session_sender(cluster);
         let sessions = self.by_use(SessionLifetime::Link).filter_map(|(_, id)| self.get(id));
         let ended: Vec<SessionId> = sessions.filter(|item| *item.sender == *sender).map(|item| item.session).collect();
-        ended.into_iter().for_each(|session| _ = self.end(session));
+        for session in ended {
+            self.end(session);
+        }
     }
 
     /// Ends the least recently used ones first. The leader repeats the record if some are left.
-    pub(crate) fn expire(&mut self, idle_since_ms: u64, enabled: Version) {
+    pub(crate) fn expire(&mut self, idle_since: LogTime, enabled: Version) {
         let mut rows_left =
             if ApplyRule::BoundedExpiry.applies_in(enabled) { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
         for lifetime in self.expiring(enabled) {
             while rows_left > 0 {
                 let oldest = self.by_use(lifetime).next();
-                let Some((_, session)) = oldest.filter(|(used_ms, _)| *used_ms < idle_since_ms) else { break };
+                let Some((_, session)) = oldest.filter(|(used_at, _)| *used_at < idle_since) else { break };
                 rows_left = rows_left.saturating_sub(self.end(session).max(1));
             }
         }
@@ -339,7 +346,11 @@ impl SessionTable {
 
     /// Adds a decision of a snapshot. `None` if its session could not remember it.
     pub(crate) fn restore_decision(&mut self, item: &ImageItem) -> Option<()> {
-        self.is_in_window(item.image).then(|| self.insert_decision(item))
+        if !self.is_in_window(item.image) {
+            return None;
+        }
+        self.insert_decision(item);
+        Some(())
     }
 
     pub(crate) fn restore_sender(&mut self, number: u64, sender: Arc<str>) -> Option<()> {
@@ -353,7 +364,10 @@ impl SessionTable {
             self.senders.hold_number(row[SENDER])?;
             let session = self.decode(row);
             let is_valid = (1..=upto.0).contains(&row[0]) && (Sequence(1)..=session.next).contains(&session.low_water);
-            self.index(&session).filter(|()| is_valid)?;
+            self.index(&session)?;
+            if !is_valid {
+                return None;
+            }
         }
         Some(stamp)
     }
@@ -362,7 +376,7 @@ impl SessionTable {
     pub(crate) fn restore_decisions_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
         let (stamp, rows) = self.decisions.push_page(bytes)?;
         let mut decided = rows.into_iter().map(decision_of);
-        decided.all(|item| item.index <= upto && self.is_in_window(item.image)).then_some(stamp)
+        if decided.all(|item| item.index <= upto && self.is_in_window(item.image)) { Some(stamp) } else { None }
     }
 
     fn find_by_key(&self, key: u128) -> Option<SessionItem> {
@@ -370,9 +384,9 @@ impl SessionTable {
     }
 
     /// The sessions with this retention and the log time of their last use, the least recent first.
-    fn by_use(&self, lifetime: SessionLifetime) -> impl Iterator<Item = (u64, SessionId)> {
+    fn by_use(&self, lifetime: SessionLifetime) -> impl Iterator<Item = (LogTime, SessionId)> {
         let rows = self.by_use.range([lifetime as u64, 0, 0], [lifetime as u64, u64::MAX, u64::MAX]);
-        rows.map(|[_, used_ms, id]| (used_ms, SessionId(id)))
+        rows.map(|[_, used_ms, id]| (LogTime::from_millis(used_ms), SessionId(id)))
     }
 
     /// Which sessions expire.
@@ -380,8 +394,13 @@ impl SessionTable {
         let keeps_tracks = ApplyRule::DurableTracks.applies_in(enabled)
             && self.tracks <= TRACKS_MAX
             && !Mutant::TrackExpires.is_planted();
-        let links = Mutant::LinkSessionExpires.is_planted().then_some(SessionLifetime::Link);
-        [SessionLifetime::Idle].into_iter().chain((!keeps_tracks).then_some(SessionLifetime::Durable)).chain(links)
+        [SessionLifetime::Idle, SessionLifetime::Durable, SessionLifetime::Link].into_iter().filter(move |lifetime| {
+            match lifetime {
+                SessionLifetime::Idle => true,
+                SessionLifetime::Durable => !keeps_tracks,
+                SessionLifetime::Link => Mutant::LinkSessionExpires.is_planted(),
+            }
+        })
     }
 
     fn is_in_window(&self, image: ImageId) -> bool {
@@ -419,12 +438,14 @@ impl SessionTable {
         let [high, low] = halves(session.key);
         self.tracks += usize::from(is_track(session.key));
         self.by_use.insert(last_use_key(session));
-        self.by_key.insert([high, low, session.session.0]).is_none().then_some(())
+        if self.by_key.insert([high, low, session.session.0]).is_none() { Some(()) } else { None }
     }
 
     fn forget_upto(&mut self, id: SessionId, sequence: u64) -> usize {
         let finished: Vec<u64> = self.decisions.range([id.0, 0], [id.0, sequence]).map(|row| row[1]).collect();
-        finished.iter().rev().for_each(|&sequence| _ = self.decisions.remove([id.0, sequence]));
+        for &sequence in finished.iter().rev() {
+            self.decisions.remove([id.0, sequence]);
+        }
         finished.len()
     }
 
@@ -452,7 +473,7 @@ fn decision_of([session, sequence, length, checksum, content, index, code]: [u64
         content,
         index: LogIndex(index),
         // An unknown code must not count as an acceptance.
-        refusal: (code != 0).then(|| Refusal::from_code(code as u16).unwrap_or(Refusal::BadRequest)),
+        refusal: if code != 0 { Some(Refusal::from_code(code as u16).unwrap_or(Refusal::BadRequest)) } else { None },
     }
 }
 

@@ -102,14 +102,18 @@ mod tests {
         let last = 6 * PIECE_ITEMS_MAX;
         let before: Vec<(usize, usize)> = (2..=last).step_by(2).map(|key| (key, 0)).collect();
         let mut map = CowMap::default();
-        before.iter().for_each(|&(key, item)| _ = map.insert(key, item));
+        for &(key, item) in &before {
+            map.insert(key, item);
+        }
         map.freeze();
         let mut found = Vec::new();
         for round in 1.. {
             for key in (round..last).step_by(5) {
                 map.insert(key, round);
                 map.remove(key + 1);
-                map.get_mut(key + 2).into_iter().for_each(|item| *item += 1);
+                if let Some(item) = map.get_mut(key + 2) {
+                    *item += 1;
+                }
             }
             let Some(items) = map.take_frozen() else { break };
             assert!(items.len() <= PIECE_ITEMS_MAX);

@@ -56,7 +56,11 @@ impl<T: Ord + Clone> Interned<T> {
     /// Adds a value of a snapshot, whose rows follow. `None` if it or its number is known.
     pub fn restore(&mut self, number: u64, value: T) -> Option<()> {
         let is_new = number <= POSITION_MAX && !self.values.contains_key(&number) && !self.numbers.contains_key(&value);
-        is_new.then(|| self.insert(number, value))
+        if !is_new {
+            return None;
+        }
+        self.insert(number, value);
+        Some(())
     }
 
     /// Removes the first value of a frozen copy.

@@ -16,6 +16,7 @@ mod outcome;
 
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::refusal::Refusal;
+use proto::time::{LogTime, WallTime};
 use proto::versions::Version;
 
 pub use self::apply_rules::ApplyRule;
@@ -34,20 +35,20 @@ pub(crate) type Rejection = (Refusal, String);
 /// When a record is applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ApplyContext {
-    pub log_ms: u64,
+    pub log_time: LogTime,
     /// By the leader's clock; 0 after a snapshot without pages.
-    pub wall_ms: u64,
+    pub wall_time: WallTime,
     pub enabled: Version,
 }
 
 impl ApplyContext {
     /// What an image that is accepted now counts its age from.
-    pub fn acceptance_ms(self) -> u64 {
-        if ApplyRule::AcceptanceTimes.applies_in(self.enabled) { self.log_ms } else { 0 }
+    pub fn acceptance_time(self) -> LogTime {
+        if ApplyRule::AcceptanceTimes.applies_in(self.enabled) { self.log_time } else { LogTime::ZERO }
     }
 
     pub fn wall_s(self) -> u32 {
-        u32::try_from(self.wall_ms / 1000).unwrap_or(u32::MAX)
+        u32::try_from(self.wall_time.as_millis() / 1000).unwrap_or(u32::MAX)
     }
 }
 

@@ -75,11 +75,13 @@ impl State {
     /// Applies `RecordBody::Ready`. If it does not count, nothing is accepted, and the leader tries again.
     pub(crate) fn apply_ready(&mut self, index: LogIndex, record: &Ready) -> ApplyOutcome {
         let &Ready { image, fingerprint, .. } = record;
-        let Some(session) = self.sessions.touch(image.session, record.low_water, self.log_time_ms) else {
+        let Some(session) = self.sessions.touch(image.session, record.low_water, self.log_time) else {
             return ApplyOutcome::Ignored;
         };
         if !self.is_applicable(record, &session) {
-            if let Some(input) = record.input.filter(|_| Mutant::InputWithoutResult.is_planted()) {
+            if Mutant::InputWithoutResult.is_planted()
+                && let Some(input) = record.input
+            {
                 self.finish(input, &mut Vec::new());
             }
             return ApplyOutcome::Ignored;
@@ -92,7 +94,9 @@ impl State {
         let refusal = self.refusal_of(record, input, upload.as_ref());
         let content = if refusal.is_some() { 0 } else { content };
         self.sessions.decide(&session, &ImageItem { image, fingerprint, content, index, refusal });
-        if let Some(upload) = upload.filter(|_| matches!(refusal, None | Some(Refusal::Repeated))) {
+        if matches!(refusal, None | Some(Refusal::Repeated))
+            && let Some(upload) = upload
+        {
             self.deduplication.record_upload(&upload, now);
         }
         if refusal.is_some() {
@@ -129,14 +133,16 @@ impl State {
             waiting_count: inboxes.len() as u32,
             retained_count: 0,
             accepted_s: self.apply_context().wall_s(),
-            log_ms: self.log_time_ms,
+            accepted_at: self.log_time,
             input: None,
             ancestor: None,
             ..original
         };
-        self.sessions.decide_forward(index, entry.id, entry.fingerprint, self.log_time_ms);
+        self.sessions.decide_forward(index, entry.id, entry.fingerprint, self.log_time);
         self.images.insert_sharing(index, &entry);
-        inboxes.iter().for_each(|&inbox| self.inboxes.push(inbox, index, entry.fingerprint.length));
+        for &inbox in &inboxes {
+            self.inboxes.push(inbox, index, entry.fingerprint.length);
+        }
         ApplyOutcome::Ready(inboxes)
     }
 
@@ -167,7 +173,9 @@ impl State {
         if is_input_gone && !Mutant::SecondResult.is_planted() {
             return Some(Refusal::NotWaiting);
         }
-        if let Some(source) = input.filter(|_| record.reuses_input()) {
+        if record.reuses_input()
+            && let Some(source) = input
+        {
             if self.images.at(source).fingerprint != record.fingerprint {
                 return Some(Refusal::DifferentBytes);
             }
@@ -194,10 +202,19 @@ impl State {
             record.holders.iter().filter(|holder| self.members().member_of(holder).is_some()).copied().collect();
         let has_inputs = ApplyRule::ResultInputs.applies_in(now.enabled);
         let has_families = ApplyRule::Families.applies_in(now.enabled);
-        let of_output = || self.inboxes.record_at(record.output.as_ref().filter(|_| has_families)?.input);
-        let parent = input.filter(|_| has_inputs).or_else(of_output);
-        let ancestor =
-            parent.filter(|_| has_families && !record.reuses_input()).and_then(|at| self.images.ancestor_of(at));
+        let parent = match (input, &record.output) {
+            (Some(input), _) if has_inputs => Some(input),
+            (_, Some(output)) if has_families => self.inboxes.record_at(output.input),
+            _ => None,
+        };
+        let ancestor = match parent {
+            Some(parent) if has_families && !record.reuses_input() => self.images.ancestor_of(parent),
+            _ => None,
+        };
+        let owner = match input {
+            Some(source) if record.reuses_input() => self.images.at(source).owner,
+            _ => index,
+        };
         let image = ImageEntry {
             id: record.image,
             fingerprint: record.fingerprint,
@@ -207,11 +224,11 @@ impl State {
             receivers: ReceiverInboxes::new(&record.receivers),
             waiting_count: queues.len() as u32,
             accepted_s: now.wall_s(),
-            log_ms: now.acceptance_ms(),
+            accepted_at: now.acceptance_time(),
             retained_count: 0,
-            owner: input.filter(|_| record.reuses_input()).map_or(index, |source| self.images.at(source).owner),
+            owner,
             input: parent,
-            ancestor: ancestor.filter(|_| ancestor != parent),
+            ancestor: if ancestor == parent { None } else { ancestor },
             modified: if has_inputs { modified_of(&record.description) } else { 0 },
             is_erased: false,
         };
@@ -220,17 +237,22 @@ impl State {
             self.leases.record_output(output, content);
         }
         if let Some(routed) = &record.routed {
-            self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_ms);
+            self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_time);
         }
         self.images.insert(index, image, &record.description);
-        queues.iter().for_each(|&inbox| self.inboxes.push(inbox, index, record.fingerprint.length));
+        for &inbox in &queues {
+            self.inboxes.push(inbox, index, record.fingerprint.length);
+        }
         queues
     }
 
     /// What recognises a repetition of an image with an ETag, by its first receiver. One from another cluster is
     /// recognised there.
     fn etag_upload<'a>(&self, record: &'a Ready, content: u64) -> Option<EtagUpload<'a>> {
-        let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
+        if record.origin.is_some() {
+            return None;
+        }
+        let etag = record.description.details().etag()?.to_owned();
         let named = self.id_for_senders(self.names_given(record).next()?)?;
         let id = if record.receivers.contains(&named) { named } else { *record.receivers.first()? };
         let inbox = self.inboxes.at(id);
@@ -241,7 +263,12 @@ impl State {
             inbox: id,
             description: &record.description,
             content: self.stable_content(record).unwrap_or(content),
-            record: DedupRecord { place, fingerprint: record.fingerprint, etag, accepted_ms: self.wall_ms },
+            record: DedupRecord {
+                place,
+                fingerprint: record.fingerprint,
+                etag,
+                accepted_ms: self.wall_time.as_millis(),
+            },
         })
     }
 

@@ -86,7 +86,9 @@ fn trail_has_changes_once_counts_steps_and_says_what_it_has_forgotten() {
     (0..3).for_each(|_| _ = cluster.send(&["a"]));
     let limit = |images| Rules { max_images: Some(images), ..Rules::default() };
     cluster.act_as("anna");
-    [9, 9, 8, 9].into_iter().for_each(|images| cluster.configure("b", limit(images)));
+    for images in [9, 9, 8, 9] {
+        cluster.configure("b", limit(images));
+    }
     for (name, place) in [("anna", 1), ("bert", 1), ("anna", 2), ("bert", 9)] {
         cluster.act_as(name);
         cluster.forward(name, "a", place, "b");
@@ -98,7 +100,9 @@ fn trail_has_changes_once_counts_steps_and_says_what_it_has_forgotten() {
     assert_eq!(cluster.events()[..3], limits);
     assert_eq!(cluster.events()[3..], ["anna replay a 2 to b", "bert replay a 1 to b", "bert drop a 2 waiting"]);
 
-    (10..20).for_each(|images| cluster.configure("b", limit(images)));
+    for images in 10..20 {
+        cluster.configure("b", limit(images));
+    }
     let page = cluster.state.audit_trail().page_after(LogIndex(0));
     assert_eq!((page.events.len(), page.forgotten, page.forgotten_ms), (12, 4, cluster.time_ms));
 }

@@ -38,7 +38,7 @@ impl State {
             return Err((Refusal::BadRequest, self.no_inbox_text(name)));
         }
         if !seal.is_empty()
-            && let Some(route) = is_route.then_some(name).or_else(|| self.routes.route_to(|target| target == name))
+            && let Some(route) = (if is_route { Some(name) } else { self.routes.route_to(|target| target == name) })
         {
             let text = format!(
                 "{name:?} cannot have a public key, since the route {route:?} carries plain images: seal for another inbox"
@@ -63,14 +63,16 @@ impl State {
                 "the cluster allows {limit} for each inbox: raise that first with `helio cluster set --inbox-{flag}-max`"
             )
         };
-        let text = match () {
-            () if !will_be_pool && (is_pool || rules.is_for_pool()) => not_a_pool_text(name),
-            () if found.is_none() && is_pool && self.inboxes.pools().len() >= POOLS_MAX => {
-                format!("the cluster has {POOLS_MAX} pools, and cannot have more: unregister one")
-            }
-            () if rules.max_images > Some(limit.images) => above("images", limit.images),
-            () if rules.max_bytes > Some(limit.bytes) => above("bytes", limit.bytes),
-            () => return Ok(()),
+        let text = if !will_be_pool && (is_pool || rules.is_for_pool()) {
+            not_a_pool_text(name)
+        } else if found.is_none() && is_pool && self.inboxes.pools().len() >= POOLS_MAX {
+            format!("the cluster has {POOLS_MAX} pools, and cannot have more: unregister one")
+        } else if rules.max_images > Some(limit.images) {
+            above("images", limit.images)
+        } else if rules.max_bytes > Some(limit.bytes) {
+            above("bytes", limit.bytes)
+        } else {
+            return Ok(());
         };
         Err((Refusal::BadRequest, text))
     }
@@ -84,7 +86,7 @@ impl State {
     }
 
     pub(super) fn configure(&mut self, inbox: InboxId, is_pool: bool, change: Rules) {
-        self.inboxes.configure(inbox, is_pool, change, self.log_time_ms);
+        self.inboxes.configure(inbox, is_pool, change, self.log_time);
         self.schedule_trim(inbox);
     }
 
@@ -104,15 +106,15 @@ impl State {
 
     /// Applies `RecordBody::Postpone`.
     pub(crate) fn postpone(&mut self, record: &Postponement) -> ApplyOutcome {
-        let made = self.check_postponement(record).map(|()| self.inboxes.postpone(record, self.log_time_ms));
+        let made = self.check_postponement(record).map(|()| self.inboxes.postpone(record, self.log_time));
         ApplyOutcome::Inbox(made.map(|()| InboxChanged { inbox: record.inbox, ..InboxChanged::default() }), Vec::new())
     }
 
     /// Makes the changes that are due. Every record does that first.
     pub(crate) fn apply_due_postponed(&mut self) {
-        let now_ms = if Mutant::GraceByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        let now = self.log_time_unless(Mutant::GraceByWallClock);
         for _ in 0..PLACES_MAX {
-            let Some((inbox, change)) = self.inboxes.take_due(now_ms) else { return };
+            let Some((inbox, change)) = self.inboxes.take_due(now) else { return };
             if inbox == ALL_INBOXES {
                 let Rules { max_images, max_bytes, .. } = change;
                 self.set(&ClusterSettings {

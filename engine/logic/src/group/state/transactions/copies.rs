@@ -60,7 +60,7 @@ impl State {
         condition.damaged_retained = self.images.damaged_retained();
         self.cluster.placement().count(self.images.holder_lists(), condition);
         let sets = self.holder_sets();
-        condition.holder_sets = (sets.len() <= HOLDER_SETS_MAX).then_some(sets);
+        condition.holder_sets = if sets.len() <= HOLDER_SETS_MAX { Some(sets) } else { None };
     }
 
     /// Where all images are.
@@ -162,7 +162,10 @@ impl State {
             }
             // A new copy of nothing would keep the image from being called damaged.
             let has_source = entry.holders.complete.iter().any(|holder| !self.members().is_obsolete(holder));
-            let deficit = placement.deficit_after_copies(&entry.holders).filter(|_| has_source);
+            if !has_source {
+                continue;
+            }
+            let deficit = placement.deficit_after_copies(&entry.holders);
             let crowded_zone = match deficit {
                 None => continue,
                 Some(Deficit::Copy | Deficit::FreeSpace) => None,
@@ -226,9 +229,8 @@ impl State {
                 }
             }
         }
-        let record = found.map(|found| match members.is_obsolete(&found.holder) {
-            true => RecordBody::Lost(found),
-            false => RecordBody::Released(found),
+        let record = found.map(|found| {
+            if members.is_obsolete(&found.holder) { RecordBody::Lost(found) } else { RecordBody::Released(found) }
         });
         (record, next)
     }
@@ -378,7 +380,7 @@ impl State {
             retained_count: 0,
             owner: index,
             input: None,
-            log_ms: self.apply_context().acceptance_ms(),
+            accepted_at: self.apply_context().acceptance_time(),
             ..damaged
         };
         if ApplyRule::SharedNotices.applies_in(self.enabled()) {
@@ -398,9 +400,10 @@ impl State {
     pub fn why_cannot_change_cluster(&self, change: &ClusterChange) -> Option<String> {
         let node = match change {
             ClusterChange::Set(ClusterSettings { copies, .. }) => {
-                let (copies, nodes) = (usize::from((*copies)?), self.members().staying_count());
+                let copies = usize::from((*copies)?);
+                let nodes = self.members().staying_count();
                 let text = format!("{copies} copies need as many nodes, and this cluster has {nodes}");
-                return (copies > nodes).then_some(text);
+                return if copies > nodes { Some(text) } else { None };
             }
             ClusterChange::Grant(grant) => return self.keys.why_cannot_grant(grant),
             ClusterChange::Revoke(_) | ClusterChange::Require(_) => return None,

@@ -58,8 +58,10 @@ fn apply(state: &mut State, body: RecordBody) -> ApplyOutcome {
 }
 
 fn ring(state: &mut State, node: u64, up: bool) {
-    let (client_address, peer_address) = (String::new(), String::new());
-    let (node, incarnation) = (NodeId(node), Incarnation(1));
+    let client_address = String::new();
+    let peer_address = String::new();
+    let node = NodeId(node);
+    let incarnation = Incarnation(1);
     apply(
         state,
         RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin: None },

@@ -5,6 +5,7 @@
 //! description.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::archives::KnownArchive;
 use proto::history::{HistoryAction, HistoryChange, OriginalImage};
@@ -69,10 +70,12 @@ impl HistoryTransaction<'_> {
         }
         match change.body {
             HistoryAction::Retain { retention } => {
-                self.state.inboxes.set_retention(inbox, retention, self.state.log_time_ms);
+                self.state.inboxes.set_retention(inbox, retention, self.state.log_time);
                 self.state.schedule_trim(inbox);
             }
-            HistoryAction::RetainByDefault { for_ms } => self.state.history.set_default_ms(for_ms),
+            HistoryAction::RetainByDefault { for_ms } => {
+                self.state.history.set_default_retention(Duration::from_millis(for_ms))
+            }
             HistoryAction::DeleteWaiting { .. } if self.state.inboxes.is_pool(inbox) => {
                 return Err((Refusal::BadRequest, is_a_pool_text(&change.name)));
             }
@@ -161,8 +164,8 @@ impl HistoryTransaction<'_> {
                 owner => family.extend(owner.map(|owner| owner.owner)),
             }
         }
-        let mut newest = Vec::from_iter(family.iter().copied().filter(|_| takes_derived));
-        while !newest.is_empty() {
+        let mut newest = Vec::from_iter(family.iter().copied());
+        while takes_derived && !newest.is_empty() {
             newest = images.derived_from(&newest, 0).filter(|record| family.insert(*record)).collect();
         }
         family.retain(|record| images.at(*record).owner == *record);
@@ -210,18 +213,19 @@ impl HistoryTransaction<'_> {
             if self.state.inboxes.is_waiting(inbox, place)
                 && ApplyRule::ErasedImagesAreFree.applies_in(self.state.enabled())
             {
-                self.state.inboxes.add_erased(inbox, self.state.images.length_of(record), self.state.log_time_ms);
+                self.state.inboxes.add_erased(inbox, self.state.images.length_of(record), self.state.log_time);
             }
             if !self.remove((inbox, place)) {
                 self.state.withdraw((inbox, place), record);
-                self.state.inboxes.count_deleted(inbox, record, self.why, self.state.log_time_ms);
+                self.state.inboxes.count_deleted(inbox, record, self.why, self.state.log_time);
                 self.inboxes.insert(inbox);
             }
         }
     }
 
     /// Removes a waiting or retained image. Returns false if that would leave a gap.
-    fn remove(&mut self, place @ (inbox, seq): Place) -> bool {
+    fn remove(&mut self, place: Place) -> bool {
+        let (inbox, seq) = place;
         if self.state.history.is_retained(inbox, seq) {
             self.state.delete_retained(place, &mut self.freed);
         } else {

@@ -74,7 +74,9 @@ impl TestCluster {
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
         fixture.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new });
         fixture.apply(RecordBody::Enable { version: Version(9), is_new });
-        NAMES.iter().for_each(|name| fixture.configure(name, Rules::default()));
+        for name in NAMES.iter() {
+            fixture.configure(name, Rules::default());
+        }
         fixture
     }
 
@@ -273,7 +275,11 @@ impl TestCluster {
             3 => _ = self.change("", HistoryAction::Trim { bytes: below(2) }),
             4 => _ = self.erase("", record),
             5 => _ = self.erase(name, record),
-            6 => (1..=2).for_each(|node| self.lose(record, node)),
+            6 => {
+                for node in 1..=2 {
+                    self.lose(record, node);
+                }
+            }
             7 => _ = self.change(name, HistoryAction::DeleteWaiting { upto: InboxSeq(place) }),
             8 if below(4) == 0 => {
                 self.unregister(name);
@@ -444,7 +450,9 @@ fn erasing_frees_at_once_and_no_forward_or_result_outruns_it() {
     let other = cluster.send(&["b"]);
     let record = cluster.send(&["a", "b"]);
     cluster.receive("a", 1);
-    (0..5).for_each(|number| assert!(cluster.forward(&format!("ops-{number}"), "a", 1, "pool")));
+    for number in 0..5 {
+        assert!(cluster.forward(&format!("ops-{number}"), "a", 1, "pool"));
+    }
     cluster.lease(5);
     cluster.change("", HistoryAction::Erase { record: other, original: cluster.state.images.at(record).id });
     cluster.erase("", record);
@@ -516,7 +524,9 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
     for seed in 0..8 {
         let mut cluster = TestCluster::new();
         cluster.session("cam");
-        (0..400).for_each(|_| cluster.step(seed));
+        for _ in 0..400 {
+            cluster.step(seed);
+        }
         for name in ["", "a", "pool"] {
             let all = cluster.find(Query::of(name));
             for ((narrow, fits), hits) in filters.iter().zip(&mut hits) {
@@ -542,7 +552,9 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
 fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
     let mut cluster = TestCluster::new();
     cluster.session("cam");
-    (0..200).for_each(|_| cluster.step(1));
+    for _ in 0..200 {
+        cluster.step(1);
+    }
     let count = |cluster: &TestCluster, path: &str| {
         let mut query = Query::everywhere();
         query.path = path.to_owned();
@@ -560,7 +572,9 @@ fn bytes_are_stored_exactly_while_an_inbox_has_them() {
     for seed in 0..20 {
         let mut cluster = TestCluster::new();
         for _ in 0..10 {
-            (0..50).for_each(|_| cluster.step(seed));
+            for _ in 0..50 {
+                cluster.step(seed);
+            }
             cluster.trim_after(0);
             let found = NAMES.map(|name| cluster.find(Query::of(name))).concat();
             let needed = found.iter().filter(|image| !image.is_damaged).map(|image| image.original_record);
@@ -573,7 +587,9 @@ fn bytes_are_stored_exactly_while_an_inbox_has_them() {
                 cluster.state.images().damaged()
             );
         }
-        NAMES.iter().for_each(|name| cluster.unregister(name));
+        for name in NAMES.iter() {
+            cluster.unregister(name);
+        }
         cluster.trim_after(0);
         assert_eq!(
             (cluster.state.images.len(), cluster.state.images.bytes(), cluster.state.descriptions().pages()),

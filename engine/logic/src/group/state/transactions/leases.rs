@@ -1,6 +1,8 @@
 //! What the records about pools mean: which image a worker gets, and when one is finished. `pools` has the stages of an
 //! image.
 
+use std::time::Duration;
+
 use proto::audit::Author;
 use proto::dedup::WITHDRAWAL_LEASE;
 use proto::description::Description;
@@ -9,11 +11,12 @@ use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, lease_ids};
 use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PLACES_MAX, PoolStage};
 use proto::refusal::Refusal;
 use proto::snapshot::FinisherItem;
+use proto::time::{LogTime, millis};
 use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 use super::configuration::not_a_pool_text;
 use crate::group::state::inboxes::DeletionReason;
-use crate::group::state::pools::{LeaseKey, LeaseRequest};
+use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
 use crate::group::state::{State, mutants};
@@ -31,7 +34,7 @@ impl State {
     pub fn available(&self, inbox: InboxId, now_ms: u64, limit: usize, worker: Option<&WorkerInfo>) -> usize {
         let has_fresh = self.inboxes.is_pool(inbox) && self.may_lease_fresh();
         let fresh = if has_fresh { limit.min(self.fresh(inbox) as usize) } else { 0 };
-        fresh + self.due_for(inbox, now_ms, worker).take(limit - fresh).count()
+        fresh + self.due_for(inbox, LogTime::from_millis(now_ms), worker).take(limit - fresh).count()
     }
 
     /// Why this change cannot be made; `None` if it can.
@@ -44,7 +47,13 @@ impl State {
             }
             _ if let Err(rejection) = self.check_inbox(name, change.inbox) => Some(rejection),
             InboxAction::EnforceLimits { .. } => None,
-            _ => (!self.inboxes.is_pool(change.inbox)).then(|| (Refusal::BadRequest, not_a_pool_text(name))),
+            _ => {
+                if self.inboxes.is_pool(change.inbox) {
+                    None
+                } else {
+                    Some((Refusal::BadRequest, not_a_pool_text(name)))
+                }
+            }
         }
     }
 
@@ -59,7 +68,7 @@ impl State {
         if let Some(rejection) = self.why_cannot_change_inbox(change) {
             return ApplyOutcome::Inbox(Err(rejection), Vec::new());
         }
-        self.leases.forget_spent(self.log_time_ms);
+        self.leases.forget_spent(self.log_time);
         let inbox = change.inbox;
         let mut freed = Vec::new();
         let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
@@ -70,28 +79,31 @@ impl State {
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
                 changed.images = self.finish_worked((inbox, done), None, &mut freed).into();
-                let reviewer = by.filter(|_| place.0 > 0).map(|by| reviewer_name(by, worker));
+                let reviewer = if place.0 > 0 { by.map(|by| reviewer_name(by, worker)) } else { None };
                 self.lease(
                     &mut changed,
-                    LeaseRequest { number: lease, duration_ms: lease_ms, worker, reviewer },
+                    LeaseRequest { number: lease, duration: requested_duration(lease_ms), worker, reviewer },
                     place,
                 );
             }
             InboxAction::Renew { lease, lease_ms } => {
-                self.renew(&mut changed, LeaseRequest { number: lease, duration_ms: lease_ms, worker, reviewer: None });
+                self.renew(
+                    &mut changed,
+                    LeaseRequest { number: lease, duration: requested_duration(lease_ms), worker, reviewer: None },
+                );
             }
             InboxAction::Done { ref places } => {
                 changed.images =
                     places.iter().filter(|&&place| self.finish_worked((inbox, place), by, &mut freed)).count() as u64;
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
-                changed.images = self.give_back((inbox, lease), how, reason, worker);
+                changed.images = self.give_back(inbox, lease, how, reason, worker);
             }
             InboxAction::Retry { ref places } => {
                 changed.images = places.iter().filter(|&&place| self.leases.revive((inbox, place))).count() as u64;
             }
             InboxAction::Discard { ref places, is_received, lease } => {
-                self.discard(&mut changed, (places, lease), is_received, &mut freed)
+                self.discard(&mut changed, places, lease, is_received, &mut freed)
             }
             InboxAction::EnforceLimits { may_drop } => {
                 self.leases.end_overdue(|inbox| self.inboxes.rules_of(inbox), self.apply_context());
@@ -108,12 +120,15 @@ impl State {
 
     /// The same. If a reviewer had the image, history keeps who has decided, which may be somebody else.
     pub(super) fn finish_by(&mut self, place: Place, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
-        let decider = decider.filter(|_| self.leases.is_reviewed(place));
+        let is_reviewed = self.leases.is_reviewed(place);
         if self.leases.remove(place).is_none() {
             return false;
         }
         self.receive(place, freed);
-        if let Some(name) = decider.filter(|_| self.history.is_retained(place.0, place.1)) {
+        if is_reviewed
+            && self.history.is_retained(place.0, place.1)
+            && let Some(name) = decider
+        {
             let name = name[..name.floor_char_boundary(WORKER_NAME_BYTES_MAX)].to_owned();
             self.history.set_finisher(FinisherItem { inbox: place.0, place: place.1, name });
         }
@@ -135,7 +150,9 @@ impl State {
             let last = places.iter().filter(|place| **place <= self.inboxes.at(inbox).last).max();
             return last.is_none_or(|last| self.dispatch_upto(inbox, last.0));
         }
-        places.iter().for_each(|&place| self.dispatch_fresh((inbox, place)));
+        for &place in places {
+            self.dispatch_fresh((inbox, place));
+        }
         true
     }
 
@@ -166,7 +183,7 @@ impl State {
             changed.is_over = true;
             return;
         };
-        changed.lease_ms = out.until_ms.saturating_sub(self.log_time_ms);
+        changed.lease_ms = millis(LogTime::from_millis(out.until_ms) - self.log_time);
         changed.was_failed = out.was_failed;
         // Whoever answers the worker adds the description.
         let image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
@@ -187,8 +204,8 @@ impl State {
         if batching.is_some_and(|worker| worker.is_waiting) && !is_untried {
             return false;
         }
-        let batching = batching.filter(|_| is_untried);
-        self.leases.grant(place, lease, batching.is_some(), &self.inboxes.rules_of(inbox), self.log_time_ms);
+        let batching = if is_untried { batching } else { None };
+        self.leases.grant(place, lease, batching.is_some(), &self.inboxes.rules_of(inbox), self.log_time);
         if let Some(worker) = batching {
             self.fill_batch(place, worker.batch, &mut near);
         }
@@ -201,9 +218,10 @@ impl State {
         let inbox = first.inbox;
         let mut bytes = self.images.length_of(first.record);
         for lease in lease_ids(first.lease, batch).skip(1) {
-            let Some(place) = self.next_untried(inbox, near).filter(|_| !self.leases.knows(inbox, lease)) else {
+            let Some(place) = self.next_untried(inbox, near) else { return };
+            if self.leases.knows(inbox, lease) {
                 return;
-            };
+            }
             let Some(record) = self.source_at((inbox, place)) else { return };
             bytes += self.images.length_of(record);
             if bytes > LEASE_BATCH_BYTES_MAX {
@@ -222,15 +240,15 @@ impl State {
         near: &mut NearPlaces,
     ) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
-            let place =
-                self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.next_fresh(inbox, near))?;
+            let place = self.due_for(inbox, self.log_time, worker).next().or_else(|| self.next_fresh(inbox, near))?;
             self.dispatch_fresh((inbox, place));
             let out = self.leases.at((inbox, place));
             let is_damaged = self.images.is_damaged(out.record);
             if !is_damaged && out.work.attempts < self.inboxes.rules_of(inbox).attempts() {
                 return Some(place);
             }
-            self.leases.fail((inbox, place), is_damaged.then_some(DAMAGED_REASON));
+            let reason = if is_damaged { Some(DAMAGED_REASON) } else { None };
+            self.leases.fail((inbox, place), reason);
         }
         None
     }
@@ -246,18 +264,22 @@ impl State {
     }
 
     fn next_untried(&self, inbox: InboxId, near: &mut NearPlaces) -> Option<InboxSeq> {
-        let mut due = self.due_for(inbox, self.log_time_ms, None);
+        let mut due = self.due_for(inbox, self.log_time, None);
         due.find(|&place| self.leases.at((inbox, place)).work.is_untried()).or_else(|| self.next_fresh(inbox, near))
     }
 
     fn next_fresh(&self, inbox: InboxId, near: &mut NearPlaces) -> Option<InboxSeq> {
-        near.next().or_else(|| self.first_fresh(inbox)).filter(|_| self.may_lease_fresh())
+        let place = near.next().or_else(|| self.first_fresh(inbox))?;
+        if self.may_lease_fresh() { Some(place) } else { None }
     }
 
     /// Fresh images that the worker's node holds. The search begins at the oldest, so fewer than `PLACES_MAX` ever pass
     /// that.
     fn fresh_near(&self, inbox: InboxId, worker: &WorkerInfo) -> Option<Vec<InboxSeq>> {
-        let oldest = (worker.near.0 != 0).then(|| self.first_fresh(inbox))??;
+        if worker.near.0 == 0 {
+            return None;
+        }
+        let oldest = self.first_fresh(inbox)?;
         let count = worker.batch.max(1) as usize;
         let end = oldest.0 + count.saturating_mul(NEAR_PLACES).min(PLACES_MAX) as u64;
         let places = self.inboxes.places_after(inbox, InboxSeq(oldest.0 - 1)).take_while(|(place, _)| place.0 < end);
@@ -268,8 +290,8 @@ impl State {
         Some(near.map(|(place, _)| place).take(count).collect())
     }
 
-    fn due_for(&self, inbox: InboxId, now_ms: u64, worker: Option<&WorkerInfo>) -> impl Iterator<Item = InboxSeq> {
-        self.leases.due_for(inbox, self.inboxes.rules_of(inbox), now_ms, worker)
+    fn due_for(&self, inbox: InboxId, now: LogTime, worker: Option<&WorkerInfo>) -> impl Iterator<Item = InboxSeq> {
+        self.leases.due_for(inbox, self.inboxes.rules_of(inbox), now, worker)
     }
 
     /// Renews one lease, or all of a batch.
@@ -277,11 +299,11 @@ impl State {
         let rules = self.inboxes.rules_of(changed.inbox);
         changed.is_over = true;
         for number in lease_ids(first.number, first.worker.map_or(0, |worker| worker.batch)) {
-            if let Some(until_ms) =
-                self.leases.renew(changed.inbox, LeaseRequest { number, ..first }, &rules, self.log_time_ms)
+            if let Some(deadline) =
+                self.leases.renew(changed.inbox, LeaseRequest { number, ..first }, &rules, self.log_time)
             {
                 changed.is_over = false;
-                changed.lease_ms = until_ms.saturating_sub(self.log_time_ms);
+                changed.lease_ms = millis(deadline - self.log_time);
             }
         }
     }
@@ -289,7 +311,8 @@ impl State {
     /// Ends one lease, or all of a batch. Returns how many images they had.
     fn give_back(
         &mut self,
-        (inbox, lease): LeaseKey,
+        inbox: InboxId,
+        lease: u64,
         how: GiveBackKind,
         reason: &str,
         worker: Option<&WorkerInfo>,
@@ -298,10 +321,12 @@ impl State {
         let now = self.apply_context();
         if let Some(worker) = worker.filter(|worker| worker.batch > 0) {
             let held: Vec<InboxSeq> = self.leases.held_by(inbox, lease, worker.batch).map(|out| out.place).collect();
-            held.iter().for_each(|&place| self.leases.give_back_from_batch((inbox, place), how, reason, &rules, now));
+            for &place in &held {
+                self.leases.give_back_from_batch((inbox, place), how, reason, &rules, now);
+            }
             return held.len() as u64;
         }
-        let stale = || Mutant::StaleLease.is_planted().then(|| mutants::any_leased(self, inbox))?;
+        let stale = || if Mutant::StaleLease.is_planted() { mutants::any_leased(self, inbox) } else { None };
         let place = self.leases.leased_by((inbox, lease)).map(|out| out.place).or_else(stale);
         if let Some(place) = place {
             self.leases.give_back((inbox, place), how, reason, &rules, now);
@@ -314,7 +339,8 @@ impl State {
     fn discard(
         &mut self,
         changed: &mut InboxChanged,
-        (places, lease): (&[InboxSeq], u64),
+        places: &[InboxSeq],
+        lease: u64,
         is_received: bool,
         freed: &mut Vec<Freed>,
     ) {
@@ -328,14 +354,20 @@ impl State {
                 if is_withdrawal {
                     self.withdraw((inbox, place), out.record);
                 }
-                match is_received {
-                    true => _ = self.finish((inbox, place), freed),
-                    false => self.delete((inbox, place), DeletionReason::Dropped, freed),
+                if is_received {
+                    self.finish((inbox, place), freed);
+                } else {
+                    self.delete((inbox, place), DeletionReason::Dropped, freed);
                 }
                 changed.images += 1;
             }
         }
     }
+}
+
+/// In a record, 0 leaves the duration of a lease to the pool's rules.
+fn requested_duration(lease_ms: u64) -> Option<Duration> {
+    if lease_ms == 0 { None } else { Some(Duration::from_millis(lease_ms)) }
 }
 
 /// Without keys, only the reviewer can say who that is.

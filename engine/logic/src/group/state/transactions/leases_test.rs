@@ -52,7 +52,9 @@ impl PoolFixture {
     }
 
     pub fn with(mut self, images: usize) -> PoolFixture {
-        (0..images).for_each(|_| assert!(self.send(None).accepted().is_some()));
+        for _ in 0..images {
+            assert!(self.send(None).accepted().is_some());
+        }
         self
     }
 
@@ -342,8 +344,8 @@ fn inbox_is_full_while_it_would_refuse_an_image_like_its_others() {
         let feed = PoolFixture::of(true, rules).with(images);
         feed.state.inbox_status(feed.inbox).unwrap().is_full
     };
-    let (few, small) =
-        (Rules { max_images: Some(2), ..Rules::default() }, Rules { max_bytes: Some(25), ..Rules::default() });
+    let few = Rules { max_images: Some(2), ..Rules::default() };
+    let small = Rules { max_bytes: Some(25), ..Rules::default() };
     assert_eq!([0, 1, 2].map(|images| is_full(few, images)), [false, false, true]);
     assert_eq!([0, 1, 2].map(|images| is_full(small, images)), [false, false, true]);
     assert!(!is_full(Rules { drops_oldest: Some(true), ..few }, 2));

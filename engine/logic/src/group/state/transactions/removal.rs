@@ -61,13 +61,15 @@ impl State {
 
     /// Deletes images that are too old or too many, the oldest first. Returns how many.
     pub(super) fn enforce_limits(&mut self, inbox: InboxId, may_drop: bool, freed: &mut Vec<Freed>) -> u64 {
-        let now_ms = if Mutant::AgeByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        let now = self.log_time_unless(Mutant::AgeByWallClock);
         let mut count = 0;
         while count < PLACES_MAX as u64 {
-            let why = match () {
-                () if self.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= now_ms) => DeletionReason::Expired,
-                () if may_drop && self.overflows(inbox) => DeletionReason::Dropped,
-                () => break,
+            let why = if self.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= now.as_millis()) {
+                DeletionReason::Expired
+            } else if may_drop && self.overflows(inbox) {
+                DeletionReason::Dropped
+            } else {
+                break;
             };
             let (place, _) = self.oldest_free(inbox).expect("both need one");
             self.delete((inbox, place), why, freed);
@@ -97,7 +99,7 @@ impl State {
             self.withdraw(place, record);
         }
         self.leave_inbox(place, freed);
-        self.inboxes.count_deleted(place.0, record, why, self.log_time_ms);
+        self.inboxes.count_deleted(place.0, record, why, self.log_time);
     }
 
     /// The image of `record` is about to leave without being received. So no upload is a repetition of it any more.
@@ -118,8 +120,12 @@ impl State {
     }
 
     /// Moves an image of a pool out of the queue, if it is fresh.
-    pub(super) fn dispatch_fresh(&mut self, place @ (inbox, seq): Place) {
-        let Some(record) = self.inboxes.record_at(place).filter(|_| !self.leases.is_dispatched(place)) else { return };
+    pub(super) fn dispatch_fresh(&mut self, place: Place) {
+        let (inbox, seq) = place;
+        let Some(record) = self.inboxes.record_at(place) else { return };
+        if self.leases.is_dispatched(place) {
+            return;
+        }
         assert!(self.inboxes.is_pool(inbox), "{inbox} is no pool");
         if self.first_fresh(inbox) == Some(seq) {
             self.inboxes.dequeue(place);
@@ -139,9 +145,9 @@ impl State {
     pub(super) fn trim(&mut self, bytes: u64, count: u64, freed: &mut Vec<Freed>) -> u64 {
         let mut limits = self.default_limits();
         limits.bytes = limits.bytes.min(self.history.default_usage().bytes.saturating_sub(bytes));
-        let now_ms = if Mutant::TrimByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        let now = self.log_time_unless(Mutant::TrimByWallClock);
         for done in 0..count {
-            let Some(place) = self.next_to_trim(now_ms, limits) else { return done };
+            let Some(place) = self.next_to_trim(now, limits) else { return done };
             self.delete_retained(place, freed);
         }
         count

@@ -403,7 +403,9 @@ fn rule_needs_all_its_labels_and_conditions() {
 #[track_caller]
 fn check_spelling(enabled: Version, rules: &[&str], own: &str, expected: &str) {
     let mut route = route("line", &[("", "a"), ("", "b")][..rules.len()], "rest");
-    route.rules.iter_mut().zip(rules).for_each(|(rule, text)| rule.labels = label(text));
+    for (rule, text) in route.rules.iter_mut().zip(rules) {
+        rule.labels = label(text);
+    }
     let choice = route.choose_in(enabled, "camera", &Description::new("a.png", label(own)).unwrap());
     assert_eq!(format!("{} {:?}", choice.targets.join(" "), choice.case_misses), expected);
 }
@@ -453,7 +455,9 @@ fn rule_keeps_its_count_and_its_number_is_never_given_again() {
 #[test]
 fn cluster_with_the_most_routes_can_still_change_them() {
     let mut cluster = TestCluster::new();
-    (0..ROUTES_MAX).for_each(|number| cluster.set_route(&format!("r{number}"), &[], "a"));
+    for number in 0..ROUTES_MAX {
+        cluster.set_route(&format!("r{number}"), &[], "a");
+    }
     assert_eq!(cluster.change_route(route("line", &[], "a"), false), Some(Refusal::BadRequest));
     cluster.set_route("r0", &[], "b");
     cluster.remove_route("r1");
@@ -466,7 +470,9 @@ fn rules_their_bytes_and_their_matches_are_limited() {
         let mut route = route(name, &[("", "a")], "");
         route.rules[0].path = "*".repeat(path_bytes);
         route.rules = vec![route.rules[0].clone(); rules];
-        route.rules.iter_mut().zip(1..).for_each(|(rule, number)| rule.number = number);
+        for (rule, number) in route.rules.iter_mut().zip(1..) {
+            rule.number = number;
+        }
         route.last_number = rules as u32;
         route
     };
@@ -474,7 +480,9 @@ fn rules_their_bytes_and_their_matches_are_limited() {
     assert_eq!(cluster.change_route(large("line", RULES_MAX + 1, 0), false), Some(Refusal::BadRequest));
     assert_eq!(cluster.change_route(large("line", RULES_MAX, 200), false), Some(Refusal::BadRequest));
     let names: Vec<String> = (0..=RECEIVERS_MAX / RULES_MAX).map(|number| format!("r{number}")).collect();
-    names.iter().for_each(|name| assert_eq!(cluster.change_route(large(name, RULES_MAX, 1), false), None));
+    for name in names.iter() {
+        assert_eq!(cluster.change_route(large(name, RULES_MAX, 1), false), None);
+    }
     assert_eq!(cluster.send_as("cam", &names.join(" ")), "BadRequest");
     assert_eq!(cluster.send_as("cam", &names[1..].join(" ")), "a");
     assert_eq!(cluster.status("r2").matched, [1; RULES_MAX]);
@@ -495,7 +503,9 @@ fn route_forgets_the_sender_that_was_silent_for_the_longest() {
 #[test]
 fn key_sees_the_rules_only_of_routes_that_it_may_read() {
     let mut cluster = TestCluster::new();
-    ["read", "secret", "sent"].iter().for_each(|name| cluster.set_route(name, &[("", "a")], "b"));
+    for name in ["read", "secret", "sent"].iter() {
+        cluster.set_route(name, &[("", "a")], "b");
+    }
     cluster.send_as("cam", "read sent");
     let grant = Grant { send_to: vec!["sen*".into()], receive: vec!["read".into()], ..Grant::default() };
     let mut hidden = RouteStatus::default();
@@ -518,7 +528,9 @@ fn snapshot_has_the_routes_as_they_were_when_it_began() {
     cluster.state.freeze();
     cluster.send_as("other", "line");
     cluster.remove_route("b");
-    std::iter::from_fn(|| cluster.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    for piece in std::iter::from_fn(|| cluster.state.take_piece()) {
+        rebuild.add(piece).unwrap();
+    }
     cluster.state = rebuild.finish().unwrap();
     assert_eq!(cluster.state.routes_from("", None), before);
     assert_eq!(cluster.send_as("other", "b"), "a");
@@ -550,7 +562,9 @@ fn pass_with_another_fingerprint_leaves_its_input() {
 fn damaged_image_is_not_passed_on() {
     let mut cluster = TestCluster::new();
     let record = cluster.send(&["pool"]);
-    [1, 2].into_iter().for_each(|node| cluster.lose(record, node));
+    for node in [1, 2] {
+        cluster.lose(record, node);
+    }
     assert_eq!([cluster.pass_to("a"), cluster.show("a")], ["Damaged", ""]);
 }
 
@@ -667,7 +681,9 @@ fn contents_of_outputs_count_from_version_14_outlast_a_snapshot_and_go_with_thei
 
     let mut rebuild = StateBuilder::new(cluster.state.applied());
     cluster.state.freeze();
-    std::iter::from_fn(|| cluster.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    for piece in std::iter::from_fn(|| cluster.state.take_piece()) {
+        rebuild.add(piece).unwrap();
+    }
     cluster.state = rebuild.finish().unwrap();
     assert_eq!([8, 7].map(|checksum| cluster.send_output(1, checksum, "x", "a")), ["Repeated", "a"]);
     assert_eq!(cluster.pass_to("b"), "b");
@@ -729,5 +745,5 @@ fn target_has_missed_what_the_rules_send_it_and_it_has_not_got() {
     cluster.send_as("cam", "a");
     let missed = cluster.find(Query::of("a").missed_by(&cluster.status("line"), "b"));
     assert_eq!(Vec::from_iter(missed.iter().map(|image| image.place().0)), [1, 4, 5]);
-    assert!(cluster.state.check_missed(("line", "pool"), None).is_err());
+    assert!(cluster.state.check_missed("line", "pool", None).is_err());
 }

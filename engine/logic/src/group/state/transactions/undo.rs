@@ -24,7 +24,8 @@ pub fn returned_image_id(undo: LogIndex, former_place: InboxSeq) -> ImageId {
 }
 
 /// Whether the image of this place is known to have returned. It may have been decided again since.
-pub(super) fn has_returned(state: &State, (pool, place): Place) -> bool {
+pub(super) fn has_returned(state: &State, at: Place) -> bool {
+    let (pool, place) = at;
     if state.history.is_retained(pool, place) {
         return false;
     }
@@ -67,9 +68,9 @@ pub(super) fn untouched_result(
     let images = &state.images;
     let too_late = |why: &str| (Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
     // The time tells it from further outputs, and from the results of other pools that got the same image.
-    let decided_ms = state.history.received_log_ms(place);
+    let decided_at = state.history.received_at(place);
     let results = images.results_of(input).map(|record| (record, images.at(record)));
-    let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.log_ms) == decided_ms);
+    let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.accepted_at) == decided_at);
     let Some((record, result)) = own.max_by_key(|(record, _)| *record) else {
         return named.map_or(Ok(None), |_| Err(too_late("what was sent on has been received or deleted")));
     };
@@ -89,7 +90,8 @@ pub(super) fn untouched_result(
 }
 
 /// Appends the image of `record` to the pool again, as the record that is being applied.
-pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex) {
+pub(super) fn put_back(state: &mut State, at: Place, record: LogIndex) {
+    let (pool, place) = at;
     let index = state.applied;
     let image = ImageEntry {
         id: returned_image_id(index, place),
@@ -97,7 +99,7 @@ pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex
         receivers: ReceiverInboxes::new(&[pool]),
         waiting_count: 1,
         retained_count: 0,
-        log_ms: state.log_time_ms,
+        accepted_at: state.log_time,
         input: None,
         ancestor: None,
         ..state.images.at(record)
@@ -112,6 +114,12 @@ fn why_in_use(state: &State, inbox: InboxId, record: LogIndex) -> Option<String>
     match state.find_place(inbox, record).filter(|place| state.inboxes.is_waiting(inbox, *place)) {
         _ if name.contains('@') => Some("it was sent on to another cluster".to_owned()),
         None => Some(format!("{name:?} has received or dropped it already")),
-        Some(place) => state.leases.is_dispatched((inbox, place)).then(|| format!("work on it has begun in {name:?}")),
+        Some(place) => {
+            if state.leases.is_dispatched((inbox, place)) {
+                Some(format!("work on it has begun in {name:?}"))
+            } else {
+                None
+            }
+        }
     }
 }

@@ -9,6 +9,7 @@ use proto::ids::{InboxId, LogIndex};
 use proto::links::{inbox_for, is_outbox, is_remote};
 use proto::pools::PoolStage;
 use proto::query::{Fate, FoundImage, RELATED_MAX, Whereabouts};
+use proto::time::{LogTime, WallTime};
 
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
@@ -104,7 +105,7 @@ pub(super) fn found_image(
 fn locate(state: &State, inbox: InboxId, record: LogIndex, entry: &ImageEntry) -> Option<Whereabouts> {
     let name = state.inboxes.name_of(inbox).filter(|name| !is_outbox(name))?;
     let mut at = whereabouts(state, (inbox, state.find_place(inbox, record).unwrap_or_default()), entry)?;
-    let outbox = is_remote(name).then(|| state.inboxes.inbox_of(&inbox_for(name, &entry.sender))).flatten();
+    let outbox = if is_remote(name) { state.inboxes.inbox_of(&inbox_for(name, &entry.sender)) } else { None };
     if outbox.is_some_and(|(outbox, _)| state.find_place(outbox, record).is_some()) {
         at.fate = Fate::Waiting;
     } else if at.fate == Fate::Gone && state.inboxes.was_deleted(inbox, record) {
@@ -120,7 +121,7 @@ fn whereabouts(state: &State, place: Place, entry: &ImageEntry) -> Option<Wherea
     at.fate = fate_at(state, place);
     at.since_ms = match at.fate {
         Fate::Waiting => u64::from(entry.accepted_s) * 1000,
-        _ => state.history.received_ms(place).unwrap_or(0),
+        _ => state.history.received_wall_time(place).map_or(0, WallTime::as_millis),
     };
     at.worker = state.history.finisher_of(place).cloned().unwrap_or_default();
     if let Some(out) = state.leases.get(place) {
@@ -128,7 +129,8 @@ fn whereabouts(state: &State, place: Place, entry: &ImageEntry) -> Option<Wherea
         at.worker.clone_from(if out.reviewer.is_empty() { &out.worker } else { &out.reviewer });
         at.reason.clone_from(&out.work.reason);
         if out.since_ms > 0 {
-            at.since_ms = state.wall_ms.saturating_sub(state.log_time_ms.saturating_sub(out.since_ms));
+            let elapsed = state.log_time - LogTime::from_millis(out.since_ms);
+            at.since_ms = (state.wall_time - elapsed).as_millis();
         }
     }
     Some(at)

@@ -4,13 +4,14 @@ use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::postponed_limits::{DeletionPreview, GRACE_MS};
+use proto::time::{LogTime, millis};
 
 use crate::group::state::State;
 use crate::io::limits::SEARCH_IMAGES_MAX;
 use crate::io::mutant::sized;
 
 /// A retained image, and the log time from which its age counts.
-type Aged = (InboxSeq, LogIndex, u64);
+type Aged = (InboxSeq, LogIndex, LogTime);
 
 /// See `State::preview_history`.
 pub(super) fn preview_history(
@@ -25,12 +26,13 @@ pub(super) fn preview_history(
     if let Some(keep_ms) = change.keep_ms {
         let rows = state.history.table().range([inbox.0, counted.upto.0 + 1], [inbox.0, u64::MAX]);
         let images = rows.map(|[_, place, record, ..]| {
-            (InboxSeq(place), LogIndex(record), state.waiting_since_ms(inbox, LogIndex(record)))
+            (InboxSeq(place), LogIndex(record), state.waiting_since(inbox, LogIndex(record)))
         });
         return Some(count_over(state, inbox, Retention::new(Some(keep_ms), None), images, counted));
     }
     let images = state.history.received_after(inbox, counted.upto);
-    let images = images.filter_map(|(log_ms, place)| Some((place, state.history.record_at((inbox, place))?, log_ms)));
+    let images =
+        images.filter_map(|(received_at, place)| Some((place, state.history.record_at((inbox, place))?, received_at)));
     Some(count_over(state, inbox, tightened(state, inbox, change.retention), images, counted))
 }
 
@@ -46,7 +48,7 @@ fn tightened(state: &State, inbox: InboxId, after: Option<Retention>) -> Retenti
             return Retention::OFF; // The default history cannot hold them, so any may go.
         }
     }
-    let default = Retention::new(Some(state.history.default_ms()), None);
+    let default = Retention::new(Some(millis(state.history.default_retention())), None);
     let [before, after] = [before, after].map(|own| own.unwrap_or(default));
     let lower = |new: Option<u64>, old: Option<u64>| new.filter(|new| *new < old.unwrap_or(u64::MAX));
     Retention::new(lower(after.for_ms, before.for_ms), lower(after.bytes, before.bytes))
@@ -65,11 +67,11 @@ fn count_over(
         return DeletionPreview { images: all.images, bytes: all.bytes, ..DeletionPreview::default() };
     }
     let mut tally = DeletionPreview { is_unfinished: false, ..counted };
-    for (examined, (place, record, since_ms)) in images.enumerate() {
+    for (examined, (place, record, since)) in images.enumerate() {
         if examined == sized(SEARCH_IMAGES_MAX, 2) {
             return DeletionPreview { is_unfinished: true, ..tally };
         }
-        let age_ms = state.log_time_ms.saturating_sub(since_ms);
+        let age_ms = millis(state.log_time - since);
         let is_old = limits.for_ms.is_some_and(|for_ms| age_ms.saturating_add(GRACE_MS) >= for_ms);
         let is_over = limits.bytes.is_some_and(|limit| all.bytes.saturating_sub(tally.bytes) > limit);
         if !(is_old || is_over) {

@@ -2,6 +2,8 @@
 //!
 //! Ages are log time, so no clock of a node can make an image expire early.
 
+use std::time::Duration;
+
 use proto::capacity::MemoryUsage;
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -11,6 +13,7 @@ use proto::pools::PoolStage;
 use proto::postponed_limits::{ALL_INBOXES, DeletionPreview, GRACE_MS};
 use proto::refusal::Refusal;
 use proto::rules::Rules;
+use proto::time::{LogTime, millis};
 
 use super::history_preview;
 use crate::group::state::State;
@@ -98,15 +101,17 @@ impl State {
     /// When the oldest image that is not leased expires, by log time.
     pub fn expiry_of(&self, inbox: InboxId) -> Option<u64> {
         let keep_ms = self.inboxes.rules_of(inbox).keep_ms?;
-        Some(self.waiting_since_ms(inbox, self.oldest_free(inbox)?.1).saturating_add(keep_ms))
+        let (_, record) = self.oldest_free(inbox)?;
+        Some((self.waiting_since(inbox, record) + Duration::from_millis(keep_ms)).as_millis())
     }
 
     /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
-    pub(super) fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
-        match self.images.at(record).log_ms {
-            0 => self.inboxes.at(inbox).extra.as_ref().map_or(self.log_time_ms, |extra| extra.since_ms),
-            accepted_ms => accepted_ms,
+    pub(super) fn waiting_since(&self, inbox: InboxId, record: LogIndex) -> LogTime {
+        let accepted_at = self.images.at(record).accepted_at;
+        if accepted_at != LogTime::ZERO {
+            return accepted_at;
         }
+        self.inboxes.at(inbox).extra.as_ref().map_or(self.log_time, |extra| LogTime::from_millis(extra.since_ms))
     }
 
     /// Whether an inbox that drops its oldest images has too many, and one that may go: not a leased one, and not the
@@ -166,7 +171,7 @@ impl State {
             if examined == SEARCH_IMAGES_MAX {
                 return Some(DeletionPreview { is_unfinished: true, ..tally });
             }
-            let age_ms = self.log_time_ms.saturating_sub(self.waiting_since_ms(id, record));
+            let age_ms = millis(self.log_time - self.waiting_since(id, record));
             let is_old = tighter.keep_ms.is_some_and(|keep_ms| age_ms.saturating_add(GRACE_MS) >= keep_ms);
             let images = load.images.saturating_sub(tally.images);
             let is_full = images > images_max || images > 1 && load.bytes.saturating_sub(tally.bytes) > bytes_max;
@@ -188,7 +193,10 @@ impl State {
     }
 
     pub(crate) fn first_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
-        let acked = self.inboxes.acked_of(inbox).filter(|_| self.fresh(inbox) > 0)?;
+        if self.fresh(inbox) == 0 {
+            return None;
+        }
+        let acked = self.inboxes.acked_of(inbox)?;
         self.inboxes
             .places_after(inbox, acked)
             .map(|(place, _)| place)
@@ -212,7 +220,8 @@ impl State {
     /// Whether `HistoryAction::Trim` would change anything at this log time.
     pub fn needs_trimming(&self, log_ms: u64) -> bool {
         self.images.first_erasing().is_some()
-            || self.history.images() > 0 && self.next_to_trim(log_ms, self.default_limits()).is_some()
+            || self.history.images() > 0
+                && self.next_to_trim(LogTime::from_millis(log_ms), self.default_limits()).is_some()
     }
 
     /// Goes on counting the retained images that a change would delete. `None` if there is no such inbox.
@@ -230,7 +239,9 @@ impl State {
         let inbox = self.inboxes.at(id);
         match inbox.retention() {
             Some(retention) => !retention.is_off(),
-            None => self.history.default_ms() > 0 && !is_outbox(&inbox.name) && !self.is_short_of_memory(),
+            None => {
+                !self.history.default_retention().is_zero() && !is_outbox(&inbox.name) && !self.is_short_of_memory()
+            }
         }
     }
 
@@ -243,28 +254,29 @@ impl State {
             Some(retention) => retention.bytes.unwrap_or(u64::MAX),
             None => self.default_limits().bytes.saturating_sub(BLOCK_BYTES as u64),
         };
-        let has_expired = |keep_ms| self.waiting_since_ms(inbox, record).saturating_add(keep_ms) <= self.log_time_ms;
+        let has_expired = |keep_ms| self.waiting_since(inbox, record) + Duration::from_millis(keep_ms) <= self.log_time;
         self.images.length_of(record) > bytes_max || self.inboxes.rules_of(inbox).keep_ms.is_some_and(has_expired)
     }
 
     pub(crate) fn trim_schedule(&self, inbox: InboxId) -> TrimSchedule {
-        let oldest = self.history.oldest(inbox).filter(|_| self.inboxes.retention_of(inbox).is_none());
+        let retains_by_default = self.inboxes.retention_of(inbox).is_none();
+        let oldest = if retains_by_default { self.history.oldest(inbox) } else { None };
         TrimSchedule {
-            due_ms: self.next_due(inbox).map(|(due_ms, _)| due_ms),
-            oldest_ms: oldest.map(|(log_ms, _)| log_ms),
+            due: self.next_due(inbox).map(|(due, _)| due),
+            oldest: oldest.map(|(received_at, _)| received_at),
         }
     }
 
     /// The image that goes first, with these limits for the default history.
-    pub(crate) fn next_to_trim(&self, log_ms: u64, limits: Amount) -> Option<Place> {
-        if let Some((_, inbox)) = self.history.first_due().filter(|(due_ms, _)| *due_ms <= log_ms) {
+    pub(crate) fn next_to_trim(&self, now: LogTime, limits: Amount) -> Option<Place> {
+        if let Some((_, inbox)) = self.history.first_due().filter(|(due, _)| *due <= now) {
             return Some((inbox, self.next_due(inbox)?.1));
         }
-        let (oldest_ms, inbox) = self.history.oldest_default()?;
+        let (oldest, inbox) = self.history.oldest_default()?;
         let used = self.history.default_usage();
         let is_over = used.images > limits.images || used.bytes > limits.bytes || self.is_short_of_memory();
-        let is_old = oldest_ms.saturating_add(self.history.default_ms()) <= log_ms;
-        (is_over || is_old).then_some((inbox, self.history.oldest(inbox)?.1))
+        let is_old = oldest + self.history.default_retention() <= now;
+        if is_over || is_old { Some((inbox, self.history.oldest(inbox)?.1)) } else { None }
     }
 
     /// A tenth of memory and room. When room is short a hundredth of that, so that senders seldom wait for it.
@@ -275,16 +287,17 @@ impl State {
     }
 
     /// The image that an inbox loses next by its own limits, after the log time of that.
-    fn next_due(&self, inbox: InboxId) -> Option<(u64, InboxSeq)> {
+    fn next_due(&self, inbox: InboxId) -> Option<(LogTime, InboxSeq)> {
         let retention = self.inboxes.get(inbox).map_or(Some(Retention::OFF), |inbox| inbox.retention());
         let by_retention = retention.and_then(|retention| {
-            let (log_ms, place) = self.history.oldest(inbox)?;
+            let (received_at, place) = self.history.oldest(inbox)?;
             let is_over = retention.bytes.is_some_and(|bytes| self.history.total_of(inbox).bytes > bytes);
-            Some((if is_over { 0 } else { log_ms.saturating_add(retention.for_ms?) }, place))
+            let due = if is_over { LogTime::ZERO } else { received_at + Duration::from_millis(retention.for_ms?) };
+            Some((due, place))
         });
         let by_rules = self.inboxes.rules_of(inbox).keep_ms.and_then(|keep_ms| {
             let (place, record) = self.history.first(inbox)?;
-            Some((self.waiting_since_ms(inbox, record).saturating_add(keep_ms), place))
+            Some((self.waiting_since(inbox, record) + Duration::from_millis(keep_ms), place))
         });
         by_retention.into_iter().chain(by_rules).min()
     }

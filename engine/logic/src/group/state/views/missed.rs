@@ -13,11 +13,7 @@ use crate::group::state::images::ImageEntry;
 use crate::group::state::shared::Rejection;
 
 /// See `State::check_missed`.
-pub(super) fn check_missed(
-    state: &State,
-    (route, target): (&str, &str),
-    grant: Option<&Grant>,
-) -> Result<(), Rejection> {
+pub(super) fn check_missed(state: &State, route: &str, target: &str, grant: Option<&Grant>) -> Result<(), Rejection> {
     if grant.is_some_and(|grant| !grant.may_read(route)) {
         let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
         return Err((Refusal::NotPermitted, text));
@@ -36,8 +32,10 @@ pub(super) fn check_missed(
 /// takes one of `steps_left`.
 pub(super) fn is_missed(
     state: &State,
-    (route, target): (&str, &str),
-    (source, record): (InboxId, LogIndex),
+    route: &str,
+    target: &str,
+    source: InboxId,
+    record: LogIndex,
     stored: Description,
     steps_left: &mut usize,
 ) -> bool {
@@ -65,7 +63,10 @@ pub(super) fn is_missed(
 /// A route leads no result back into its pool, and an output would fail there. Rows do not name that pool. But its
 /// workers usually send under its name, or else it is the only pool that had the input.
 fn is_result_of(state: &State, image: &ImageEntry, pool: InboxId) -> bool {
-    let Some(input) = image.input.filter(|_| state.inboxes.is_pool(pool)) else { return false };
+    let Some(input) = image.input else { return false };
+    if !state.inboxes.is_pool(pool) {
+        return false;
+    }
     let is_only_pool = |input: ImageEntry| {
         input.receivers.as_slice().iter().filter(|inbox| state.inboxes.is_pool(**inbox)).eq([&pool])
     };

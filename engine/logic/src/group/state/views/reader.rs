@@ -10,6 +10,7 @@ use proto::limits::WAITING_PAGE;
 use proto::links::link_of;
 use proto::pools::InboxChanged;
 use proto::refusal::Refusal;
+use proto::time::{LogTime, millis};
 
 use super::fates::shown_description;
 use crate::group::state::State;
@@ -67,7 +68,7 @@ impl StateReader<'_> {
         with_history: bool,
     ) -> Result<PeekedChunk, Refusal> {
         let (inbox, _) = self.state.inboxes.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
-        let retained = || self.state.history.record_at((inbox, seq)).filter(|_| with_history);
+        let retained = || if with_history { self.state.history.record_at((inbox, seq)) } else { None };
         let index = self.state.inboxes.record_at((inbox, seq)).or_else(retained).ok_or(Refusal::NotWaiting)?;
         let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, index) };
         let entry = self.entry(inbox, seq, index);
@@ -94,7 +95,7 @@ impl StateReader<'_> {
             ..BatchLeases::default()
         };
         for out in state.leases.held_by(changed.inbox, first, LEASE_BATCH_IMAGES_MAX) {
-            leases.lease_ms = out.until_ms.saturating_sub(state.log_time_ms);
+            leases.lease_ms = millis(LogTime::from_millis(out.until_ms) - state.log_time);
             leases
                 .images
                 .extend(self.image_at(out.inbox, out.place).map(|image| LeasedImage { lease: out.lease, image }));
@@ -106,7 +107,9 @@ impl StateReader<'_> {
     pub(super) fn description(&mut self, index: LogIndex, entry: &ImageEntry) -> Option<Description> {
         let record = entry.described;
         let found = self.fetched.get(&record).cloned().or_else(|| self.state.images.descriptions().get(record));
-        self.missing.extend(found.is_none().then_some(record));
+        if found.is_none() {
+            self.missing.push(record);
+        }
         Some(shown_description(self.state, index, entry, found?))
     }
 

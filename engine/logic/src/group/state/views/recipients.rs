@@ -69,16 +69,17 @@ impl State {
             _ => self.resolve(intent)?,
         };
         let input = intent.input.as_deref();
-        let seals = match input.filter(|_| intent.reuses_input) {
-            Some(input) => self.seals_to_share(&input.name, &recipients.names)?,
-            None => intent.seals,
+        let seals = match input {
+            Some(input) if intent.reuses_input => self.seals_to_share(&input.name, &recipients.names)?,
+            _ => intent.seals,
         };
-        let image = (intent.fingerprint.length, intent.finishes());
+        let length = intent.fingerprint.length;
+        let finished = intent.finishes();
         if Mutant::FullTargetSkipped.is_planted() && recipients.routed.is_some() {
-            let fits = |name: &[String]| self.inboxes_for(intent.image.session, name, image, seals).is_ok();
+            let fits = |name: &[String]| self.inboxes_for(intent.image.session, name, length, finished, seals).is_ok();
             mutants::skip_full_target(recipients.names.to_mut(), fits);
         }
-        recipients.inboxes = self.inboxes_for(intent.image.session, &recipients.names, image, seals)?;
+        recipients.inboxes = self.inboxes_for(intent.image.session, &recipients.names, length, finished, seals)?;
         Ok(recipients)
     }
 
@@ -100,18 +101,19 @@ impl State {
                 return Err(rejection);
             }
         }
-        Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
+        Ok((record, self.inboxes_for(session, receivers, length, None, seals)?))
     }
 
     /// Whether a key may ask what this target of that route has missed.
-    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Rejection> {
-        missed::check_missed(self, (route, target), grant)
+    pub fn check_missed(&self, route: &str, target: &str, grant: Option<&Grant>) -> Result<(), Rejection> {
+        missed::check_missed(self, route, target, grant)
     }
 
     /// A replay reads no descriptions. So it may only go where the rules would lead any image of its sender.
     fn check_replay_target(&self, sender: &str, receiver: &str) -> Result<(), Rejection> {
-        let route = self.routes.rules().get(receiver).filter(|_| self.inboxes.id_of(receiver).is_some());
-        if route.is_none_or(|route| route.always_routes_to(sender, receiver)) {
+        let route = self.routes.rules().get(receiver);
+        if self.inboxes.id_of(receiver).is_none() || route.is_none_or(|route| route.always_routes_to(sender, receiver))
+        {
             return Ok(());
         }
         let text = format!(
@@ -152,11 +154,10 @@ impl State {
 
     /// Why no inbox has this name, with the remedy.
     pub fn no_inbox_text(&self, name: &str) -> String {
-        match self.routes.contains(name) {
-            true => format!(
-                "{name:?} is a route, not an inbox: name one of the inboxes that `helio route list {name}` shows"
-            ),
-            false => unknown_receiver_text(name),
+        if self.routes.contains(name) {
+            format!("{name:?} is a route, not an inbox: name one of the inboxes that `helio route list {name}` shows")
+        } else {
+            unknown_receiver_text(name)
         }
     }
 
@@ -171,9 +172,9 @@ impl State {
 
     /// The names that the sender gave, by which its retries are known. The record's inboxes must exist.
     pub(crate) fn names_given<'a>(&'a self, record: &'a Ready) -> impl Iterator<Item = &'a str> {
-        let (names, inboxes) = match record.routed.as_ref().filter(|_| !Mutant::RetryByTargets.is_planted()) {
-            Some(routed) => (&routed.names[..], &[][..]),
-            None => (&[][..], &record.receivers[..]),
+        let (names, inboxes) = match &record.routed {
+            Some(routed) if !Mutant::RetryByTargets.is_planted() => (&routed.names[..], &[][..]),
+            _ => (&[][..], &record.receivers[..]),
         };
         let direct = inboxes.iter().map(|inbox| &*self.inboxes.at(*inbox).name).filter(|name| !is_outbox(name));
         names.iter().map(String::as_str).chain(direct)
@@ -202,9 +203,13 @@ impl State {
             return Some(Refusal::NotWaiting);
         };
         if output.number > out.outputs {
-            return (output.number - out.outputs > 1).then_some(Refusal::Withdrawn);
+            return if output.number - out.outputs > 1 { Some(Refusal::Withdrawn) } else { None };
         }
-        content.is_none_or(|content| self.leases.has_output(output, content)).then_some(Refusal::Repeated)
+        if content.is_none_or(|content| self.leases.has_output(output, content)) {
+            Some(Refusal::Repeated)
+        } else {
+            None
+        }
     }
 
     /// Replaces routes by their targets.
@@ -263,7 +268,8 @@ impl State {
         &self,
         session: SessionId,
         receivers: &[String],
-        (length, input): (u64, Option<Place>),
+        length: u64,
+        input: Option<Place>,
         seals: u64,
     ) -> Result<Vec<InboxId>, Rejection> {
         self.check_memory(input)?;
@@ -311,7 +317,10 @@ impl State {
     }
 
     fn check_capacity(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), Rejection> {
-        self.why_full(inbox, length, input).filter(|_| !self.drops_oldest(inbox)).map_or(Ok(()), Err)
+        match self.why_full(inbox, length, input) {
+            Some(rejection) if !self.drops_oldest(inbox) => Err(rejection),
+            _ => Ok(()),
+        }
     }
 
     /// An image must be sealed for the keys that its receivers have now. Those that come over a link are judged by

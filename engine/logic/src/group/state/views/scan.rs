@@ -214,8 +214,8 @@ impl ImageScan {
 
     /// True unless the query asks for that.
     fn was_missed(&self, state: &State, record: LogIndex, packed: PackedDescription<'_>, budget: &mut usize) -> bool {
-        self.query.missed().zip(self.inbox).is_none_or(|(missed, inbox)| {
-            is_missed(state, missed, (inbox, record), Description::unpack(packed.0).unwrap_or_default(), budget)
+        self.query.missed().zip(self.inbox).is_none_or(|((route, target), inbox)| {
+            is_missed(state, route, target, inbox, record, Description::unpack(packed.0).unwrap_or_default(), budget)
         })
     }
 

@@ -22,9 +22,9 @@ impl StateReader<'_> {
         let mut found = SearchPage { inbox: state.inbox_status(inbox)?, ..SearchPage::default() };
         let images: &mut dyn Iterator<Item = SearchCandidate> = if search.is_backwards {
             let upto = search.past.0.checked_sub(1).unwrap_or(u64::MAX);
-            &mut candidates(state, inbox, search, (0, upto)).rev()
+            &mut candidates(state, inbox, search, 0, upto).rev()
         } else {
-            &mut candidates(state, inbox, search, (search.past.0, u64::MAX))
+            &mut candidates(state, inbox, search, search.past.0, u64::MAX)
         };
         let text = case_folded(&search.text);
         let is_by_description = !text.is_empty() || !search.details.is_empty();
@@ -67,15 +67,21 @@ fn candidates(
     state: &State,
     inbox: InboxId,
     search: &InboxSearch,
-    (after, upto): (u64, u64),
+    after: u64,
+    upto: u64,
 ) -> impl DoubleEndedIterator<Item = SearchCandidate> {
     let wants_dispatched = PoolStage::ALL.into_iter().any(|stage| search.admits(Some(stage)));
     let after = if wants_dispatched { after } else { after.max(state.inboxes.at(inbox).acked.0) };
-    let only_dispatched = (after < upto && !search.admits(None)).then(|| state.leases.within(inbox, after + 1..=upto));
+    let only_dispatched =
+        if after < upto && !search.admits(None) { Some(state.leases.within(inbox, after + 1..=upto)) } else { None };
     let only_dispatched =
         only_dispatched.into_iter().flatten().map(|out| (out.place, out.record, Some(out.work.stage)));
     let places = state.inboxes.places();
-    let all = (after < upto && search.admits(None)).then(|| places.range([inbox.0, after + 1], [inbox.0, upto]));
+    let all = if after < upto && search.admits(None) {
+        Some(places.range([inbox.0, after + 1], [inbox.0, upto]))
+    } else {
+        None
+    };
     only_dispatched.chain(all.into_iter().flatten().map(move |[_, place, record]| {
         (InboxSeq(place), LogIndex(record), state.leases.stage_at((inbox, InboxSeq(place))))
     }))

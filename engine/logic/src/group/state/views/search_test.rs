@@ -30,7 +30,9 @@ fn run(feed: &PoolFixture, mut search: InboxSearch) -> (Vec<u64>, usize) {
 fn search_finds_each_image_once_from_any_place_in_both_directions() {
     // 1 waits, 2 has failed, 3 is gone, 4 is leased, 5 and 6 are fresh.
     let mut feed = PoolFixture::of(true, Rules::default()).with(6);
-    [2, 3, 4].into_iter().for_each(|place| drop(feed.lease_at(place, place)));
+    for place in [2, 3, 4] {
+        feed.lease_at(place, place);
+    }
     feed.back(2, GiveBackKind::Reject);
     feed.done(3);
     let images = [

@@ -14,6 +14,7 @@ use proto::links::OUTBOXES;
 use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::routes::RoutePage;
+use proto::time::{WallTime, millis};
 use proto::timelines::{ImageProof, image_digest};
 use proto::versions::Version;
 
@@ -55,7 +56,7 @@ impl State {
     pub fn versions(&self) -> Vec<(NodeId, Version)> {
         let version_of = |member: &Member| {
             let outdated = self.cluster.versions().outdated(member);
-            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time_ms).running)
+            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time.as_millis()).running)
         };
         self.members().all().map(|member| (member.node, version_of(member))).collect()
     }
@@ -80,7 +81,8 @@ impl State {
     /// cannot end at a name that the key must not see.
     pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
         let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
-        let (mut found, mut steps_left) = (BTreeMap::new(), LIST_SCAN_NAMES_MAX);
+        let mut found = BTreeMap::new();
+        let mut steps_left = LIST_SCAN_NAMES_MAX;
         for pattern in grant.receiving().chain(grant.reading()) {
             let head = pattern.split('*').next().unwrap_or_default();
             let candidates = match (head.starts_with(prefix), prefix.starts_with(head)) {
@@ -124,7 +126,7 @@ impl State {
             expired,
             dropped,
             receivers: 0,
-            pool: state.is_pool().then(|| self.leases.counts(inbox)),
+            pool: if state.is_pool() { Some(self.leases.counts(inbox)) } else { None },
             is_full: self.is_full(inbox),
             erased: state.images - load.images,
             erased_bytes: state.bytes - load.bytes,
@@ -139,15 +141,18 @@ impl State {
         history.retention = self.inboxes.retention_of(inbox);
         history.rejected = self.leases.rejected(inbox);
         Amount { images: history.images, bytes: history.bytes } = self.history.total_of(inbox);
-        history.oldest_ms =
-            self.history.oldest(inbox).and_then(|(_, place)| self.history.received_ms((inbox, place))).unwrap_or(0);
+        history.oldest_ms = self
+            .history
+            .oldest(inbox)
+            .and_then(|(_, place)| self.history.received_wall_time((inbox, place)))
+            .map_or(0, WallTime::as_millis);
         Some(history)
     }
 
     /// What is retained from an inbox on, and the inbox of the next page.
     pub fn histories_from(&self, first: InboxId, grant: Option<&Grant>) -> (Histories, InboxId) {
         let mut histories = Histories::default();
-        histories.default_ms = self.history.default_ms();
+        histories.default_ms = millis(self.history.default_retention());
         Amount { images: histories.default_images_max, bytes: histories.default_bytes_max } = self.default_limits();
         histories.damaged = self.images.damaged_retained();
         if first == proto::archives::ARCHIVES_PAGE {
@@ -237,7 +242,7 @@ impl State {
     /// The record of an image that can be forwarded.
     pub fn source_at(&self, place: Place) -> Option<LogIndex> {
         let record = self.inboxes.record_at(place).or_else(|| self.history.record_at(place))?;
-        (self.inboxes.get(place.0).is_some() && !self.images.is_damaged(record)).then_some(record)
+        if self.inboxes.get(place.0).is_some() && !self.images.is_damaged(record) { Some(record) } else { None }
     }
 
     /// What is known of this image. Looks at all rows.
@@ -282,12 +287,8 @@ impl State {
         waiting.into_iter().chain(bisect(self.history.table(), inbox, record)).min()
     }
 
-    pub(crate) fn waiting_image(
-        &self,
-        (inbox, seq): Place,
-        entry: &ImageEntry,
-        description: &Description,
-    ) -> WaitingImage {
+    pub(crate) fn waiting_image(&self, at: Place, entry: &ImageEntry, description: &Description) -> WaitingImage {
+        let (inbox, seq) = at;
         WaitingImage {
             seq,
             image: entry.id,

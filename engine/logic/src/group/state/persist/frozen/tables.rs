@@ -50,7 +50,7 @@ impl FrozenTables {
                 break;
             }
         }
-        (piece.items() > 0).then_some(piece)
+        if piece.items() > 0 { Some(piece) } else { None }
     }
 
     pub fn take_descriptions(&mut self) -> Option<(LogIndex, DescriptionPage)> {
@@ -80,7 +80,10 @@ fn encoded<const N: usize>(
 ) -> Option<(PageId, Option<Vec<u8>>)> {
     let page = page?;
     let id = (kind, page.stamp);
-    Some((id, is_wanted(id).then(|| [vec![kind], page.encode()].concat())))
+    if !is_wanted(id) {
+        return Some((id, None));
+    }
+    Some((id, Some([vec![kind], page.encode()].concat())))
 }
 
 /// The descriptions in a stored page.
@@ -134,8 +137,12 @@ pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[SnapshotPiece])
     let mut descriptions = BTreeMap::new();
     for page in pages {
         descriptions.extend(decode_descriptions(&page).iter().flat_map(PackedDescriptions::all));
-        rows_in::<1, COLUMNS>(IMAGES, &page).for_each(|row| _ = rows.insert(row));
-        rows_in::<2, 3>(PLACES, &page).for_each(|[inbox, place, record]| _ = waiting.insert([record, inbox, place]));
+        for row in rows_in::<1, COLUMNS>(IMAGES, &page) {
+            rows.insert(row);
+        }
+        for [inbox, place, record] in rows_in::<2, 3>(PLACES, &page) {
+            waiting.insert([record, inbox, place]);
+        }
         for [inbox, place, record, ..] in rows_in::<2, 5>(RETAINED, &page) {
             waiting.remove([record, inbox]);
             retained.insert([record, inbox, place]);
@@ -178,6 +185,6 @@ pub(super) fn undelivered_item(
         holders: entry.holders.complete.clone(),
         incoming: entry.holders.incoming.clone(),
         accepted_s: entry.accepted_s,
-        log_ms: entry.log_ms,
+        log_ms: entry.accepted_at.as_millis(),
     }
 }
