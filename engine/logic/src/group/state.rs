@@ -1,6 +1,6 @@
 //! The replicated state: what every node computes from the same records, in the same order, to the same result.
 //!
-//! It judges each image record again when it is applied, and that judgement is the one that counts (promise P2): the
+//! It checks each image record again when it is applied, and that judgement is the one that counts (promise P2): the
 //! leader's admission only saves work. Nothing here depends on the node it runs on, on time or on chance; log time is
 //! carried by the records.
 //!

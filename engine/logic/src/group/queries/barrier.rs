@@ -1,9 +1,9 @@
-//! The read barrier: some queries need a state with everything that was committed when they came. Otherwise acknowledged
-//! images would come again, a new name or key would be unknown, and images would be missed.
+//! The read barrier: some queries need a state with everything that was committed when they came. Otherwise
+//! acknowledged images would come again, a new name or key would be unknown, and images would be missed.
 //!
-//! So they wait for an empty `Probe` in the log (a read through the log, as in section 6.4 of Ongaro's thesis, without its
-//! shortcuts). Only one barrier is under way at a time. It serves everybody who asked before it was requested; the others
-//! wait for the next one.
+//! So they wait for an empty `Probe` in the log (a read through the log, as in section 6.4 of Ongaro's thesis, without
+//! its shortcuts). Only one barrier is under way at a time. It serves everybody who asked before it was requested; the
+//! others wait for the next one.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,8 @@ pub(super) enum BarrierProgress {
     At(LogIndex),
 }
 
-/// Holds linearizable reads until an empty record has been committed after them. Bounded by the connections of the node.
+/// Holds linearizable reads until an empty record has been committed after them. Bounded by the connections of the
+/// node.
 #[derive(Debug, Default)]
 pub(super) struct ReadBarrier {
     pub next: Waiters, // for the next barrier

@@ -1,4 +1,5 @@
-//! Answers that wait for descriptions on disk. Each keeps those that it has got, so it ends however small the cache is.
+//! Replies that wait until descriptions of images have been read from disk. Each keeps the descriptions that it already
+//! has, so it completes however small the cache is.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,7 @@ use crate::group::state::{FetchedDescriptions, ImageScan, State};
 use crate::io::events::ConnId;
 use crate::io::limits::{DESCRIPTION_QUERIES_MAX, DESCRIPTION_READS_MAX};
 
-/// What is answered. It is asked anew once its descriptions are there, since images and rights may have changed.
+/// A reply that is held back. It is computed again when its descriptions arrive, since the state may have changed.
 #[derive(Debug)]
 pub(super) enum PendingReply {
     Query(Requester, Box<ClientRequest>),
@@ -37,12 +38,13 @@ pub(super) struct DescriptionWait {
 
 impl DescriptionWaits {
     pub fn add(&mut self, reply: PendingReply, fetched: FetchedDescriptions, missing: Vec<LogIndex>) {
-        // One that has had its turn holds memory.
+        // A reply that already has some descriptions holds memory, so it goes first.
         let at = if fetched.is_empty() { self.queue.len() } else { 0 };
         self.queue.insert(at, DescriptionWait { reply, fetched, missing });
     }
 
-    /// A job that misses nothing, or cannot wait. `fetch` has a description read, and returns false if that is impossible now.
+    /// A job that misses nothing, or cannot wait. `fetch` has a description read, and returns false if that is
+    /// impossible now.
     pub fn take(&mut self, state: &State, mut fetch: impl FnMut(LogIndex) -> bool) -> Option<DescriptionWait> {
         if self.queue.len() > DESCRIPTION_QUERIES_MAX {
             return self.queue.pop_back();

@@ -1,4 +1,5 @@
-//! The answers that have descriptions of images, which may have to come from disk.
+//! Answers the queries whose replies contain descriptions of images. A description that is only on disk delays the
+//! reply: see `description_waits`.
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, LogIndex, RequestId};

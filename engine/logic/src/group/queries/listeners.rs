@@ -1,5 +1,5 @@
-//! At which nodes clients wait for new images. The leader tells those of a commit at once; others may hear of it a tick
-//! later.
+//! Tracks the nodes at which clients wait for new images. The leader notifies those nodes of a commit at once; the
+//! others may learn of it a tick later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use crate::group::consensus::group_address;
 use crate::io::context::Context;
 use crate::io::limits::WATCHES_MAX;
 
-/// A node names an inbox about this often.
+/// How often a node announces to the leader that a client waits for an inbox.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
-/// The leader believes it until the last watch that began meanwhile has ended.
+/// An announcement stays valid until the last watch that began before the next one has ended.
 const ANNOUNCEMENT_TTL: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_millis(RECEIVED_WAIT_MS_MAX as u64));
 
 /// The nodes at which clients wait for new images. What exceeds `WATCHES_MAX` is only told later.
@@ -39,7 +39,7 @@ impl RemoteListeners {
         }
     }
 
-    /// Another node says so.
+    /// Another node announces that a client waits there.
     pub fn on_listening(&mut self, inbox: InboxId, node: NodeId, now_us: u64) {
         if self.remote.len() < WATCHES_MAX {
             self.remote.insert((inbox, node), Timestamp::from_micros(now_us) + ANNOUNCEMENT_TTL);
@@ -51,7 +51,7 @@ impl RemoteListeners {
         self.remote.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).map(|((_, node), _)| *node)
     }
 
-    /// Time passes.
+    /// Forgets expired announcements.
     pub(super) fn on_tick(&mut self, now: Timestamp) {
         if now >= self.next_sweep_at {
             self.next_sweep_at = now + ANNOUNCE_INTERVAL;

@@ -59,7 +59,7 @@ pub(super) struct Queries {
     subscriptions: Subscriptions,
     watches: InboxWatches,
     pub listeners: RemoteListeners,
-    unannounced: BTreeSet<InboxId>, // they have new images, which nobody was told yet
+    unannounced: BTreeSet<InboxId>, // with new images that no client knows of yet
     pub idle_workers: Option<BTreeMap<InboxId, u64>>, // of each pool, while this node leads
 }
 
@@ -178,7 +178,7 @@ impl Queries {
         }
         // Cores ask for the grants again by themselves.
         for (conn, BarrierWaiter { requester, inbox_to_open, end, queries }) in self.barrier.end().conns {
-            // A connection whose inbox cannot be opened ends, with its question about the last place.
+            // A connection whose inbox cannot be opened ends, with its query about the last place.
             let end = if inbox_to_open.is_some() { None } else { end };
             for request in queries.iter().filter_map(ClientRequest::request).chain(end) {
                 requester.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");

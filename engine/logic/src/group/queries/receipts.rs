@@ -1,7 +1,5 @@
-//! Tells senders when an image was received.
-//!
-//! A row counts the receivers that have not acknowledged its image. So a client that wants to know when an image was
-//! received waits here until none is left; it need not poll.
+//! Long polls by which a sender learns that an image was received. Each waits until no receiver is left that has not
+//! acknowledged the image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +13,15 @@ use crate::group::state::{Freed, State};
 use crate::io::context::Context;
 use crate::io::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 
-/// Deadline of a question, and its number.
+/// Deadline of a query, and its number.
 type DeadlineKey = (Timestamp, u64);
 
-/// Questions that wait until an image is received.
+/// Queries that wait until an image is received.
 #[derive(Debug, Default)]
 pub(super) struct ReceiptWaits {
     waiting: BTreeMap<DeadlineKey, (LogIndex, ReceiptQuery)>, // each with one of its records that still exists
     by_record: BTreeSet<(LogIndex, DeadlineKey)>,             // the same
-    query_count: u64,                                         // number of questions so far
+    query_count: u64,                                         // number of queries so far
 }
 
 /// Who asks about which records.
@@ -35,7 +33,7 @@ pub(super) struct ReceiptQuery {
 }
 
 impl ReceiptQuery {
-    /// Whether it asks about an image that is none of its business.
+    /// Whether it asks about an image that its key may not see.
     fn is_forbidden(&self, state: &State) -> bool {
         let Some(grant) = &self.requester.grant else { return false };
         self.records.iter().any(|&record| state.is_hidden_from(grant, record))
@@ -94,7 +92,7 @@ impl ReceiptWaits {
         }
     }
 
-    /// Answers questions whose deadline has passed, a bounded number at a time. The clients ask again, here or at
+    /// Answers queries whose deadline has passed, a bounded number at a time. The clients ask again, here or at
     /// another node.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         for _ in 0..RECEIPTS_TICK_MAX {

@@ -1,4 +1,5 @@
-//! Keeps an inbox to one receiver across the cores of a node. Each core does that for its own connections.
+//! Allows one receiver for each inbox across the cores of a node: the newest connection wins. Each core does the same
+//! for its own connections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

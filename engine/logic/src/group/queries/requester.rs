@@ -1,4 +1,4 @@
-//! A client that asks core 0.
+//! The client connection that sent a query to core 0, and the way to reply to it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use proto::refusal::Refusal;
 use crate::io::context::Context;
 use crate::io::events::{ConnId, CoreNote};
 
-/// Who gets the answer.
+/// The connection that gets the reply to a query.
 #[derive(Clone, Debug)]
 pub(super) struct Requester {
     pub core: CoreId,
@@ -23,7 +23,7 @@ impl Requester {
         cx.notify(self.core, CoreNote::ClientQueryReply { conn: self.conn, message, is_notification: false });
     }
 
-    /// Tells of a change that it waited for.
+    /// Replies with a change that a long poll waited for.
     pub fn reply_with_change(&self, cx: &mut Context<'_>, message: ClientReply) {
         cx.notify(self.core, CoreNote::ClientQueryReply { conn: self.conn, message, is_notification: true });
     }

@@ -1,5 +1,5 @@
-//! Status reports of this node's cores, the clients that wait for them, and what the cores need to know of each other: their room,
-//! and the pace of those that lack chunks.
+//! Collects the reports of this node's cores, and answers status queries from them. It also tells the cores each
+//! other's free space, and the rate at which to repair.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::io::stalls::StallDetector;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
-/// The rate of repair is that of so many reports.
+/// The repair rate is averaged over this many samples.
 const RATE_SAMPLES: usize = 60;
 
 /// The last report of each core, and who asked for new ones.
@@ -37,8 +37,9 @@ pub(crate) struct CoreReports {
     core_space: Arc<[CoreSpace]>, // the same
     outboxes: StallDetector<String>,
     next_sample_at: Timestamp,
-    repair_samples: VecDeque<(Timestamp, u64)>, // at recent looks during a repair: the time, and the bytes so far
-    // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
+    repair_samples: VecDeque<(Timestamp, u64)>, // the time, and the bytes repaired so far
+    // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they
+    // count as repairs.
     unchecked: Vec<LogIndex>,
 }
 
@@ -65,7 +66,8 @@ impl CoreReports {
         self.unchecked.retain(|&index| applied < index && index <= last);
     }
 
-    /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard count as a repair.
+    /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard
+    /// count as a repair.
     pub fn on_status_query(
         &mut self,
         cx: &mut Context<'_>,
@@ -102,7 +104,7 @@ impl CoreReports {
         }
         let answered: Vec<StatusQuery> = self.queries.extract_if(.., |asked| asked.missing.is_empty()).collect();
         for StatusQuery { core, conn, request, unchecked, .. } in answered {
-            // First, so that the room which a client is told can be used.
+            // First, so that the space which a client is told can be used.
             self.broadcast_core_space(cx);
             let (status, mut condition) = status();
             let mut status = Box::new(self.with_cores(status));
@@ -154,7 +156,7 @@ impl CoreReports {
             .clear_if(|name, progress| state.inboxes().inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
     }
 
-    /// The bytes that images take on this node and its room for more, once all cores know them.
+    /// The bytes that images take on this node and its space for more, once all cores know them.
     pub fn disk_usage(&self) -> Option<(u64, u64)> {
         let all = self.last.values().map(|report| &report.status);
         let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
@@ -241,7 +243,8 @@ impl CoreReports {
         }
     }
 
-    /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
+    /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may
+    /// have to store it.
     pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
         let accepted_at = accepted_us.map(Timestamp::from_micros);
@@ -257,7 +260,7 @@ impl CoreReports {
 }
 
 fn core_space_of(CoreReport { status, store, .. }: &CoreReport) -> CoreSpace {
-    // Uploads may have been promised some of the room in its files.
+    // Uploads may have been promised some of the space in its files.
     let free_bytes = store.free_bytes.iter().sum::<u64>().min(status.free_bytes);
     CoreSpace { image_bytes: status.image_bytes, free_bytes }
 }
@@ -287,7 +290,8 @@ fn add_faults(condition: &mut NodeCondition, report: &CoreReport) {
     }
 }
 
-/// Names a file for each drive that fails its reads. One that is late or forbidden is a fault even after its images were repaired.
+/// Names a file for each drive that fails its reads. One that is late or forbidden is a fault even after its images
+/// were repaired.
 fn add_failed_reads(condition: &mut NodeCondition, failed_reads: &[FailedDrive]) {
     for read in failed_reads {
         let is_permanent = read.is_late || read.is_forbidden;

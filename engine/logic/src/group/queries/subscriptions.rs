@@ -1,4 +1,5 @@
-//! Which core delivers which inbox, and which entries it was sent (core 0).
+//! The receivers' subscriptions on this node. Core 0 sends an inbox's entries to the core that delivers it, whenever
+//! that core pulls.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
     next_report_at: Timestamp,                  // when the leader is told next
-    pub missing_descriptions: Vec<BlockedPull>, // for `Describing`
+    pub missing_descriptions: Vec<BlockedPull>, // for `DescriptionWaits`
     pub stalled: Vec<ConnId>,                   // it could not help these; tried again with the next tick
 }
 
@@ -142,8 +143,8 @@ fn notify_unregistered(conn: ConnId, subscription: &Subscription, out: &mut Vec<
     out.push(Effect::Notify { core: subscription.core, note });
 }
 
-/// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection what this one was
-/// to deliver, it must learn that.
+/// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection
+/// what this one was to deliver, it must learn that.
 fn serve(
     state: &State,
     fetched: &FetchedDescriptions,

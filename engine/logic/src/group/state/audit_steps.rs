@@ -1,6 +1,7 @@
-//! What the audit trail says about a record. It is asked before the record is applied, so that it sees what changes.
+//! Derives the audit trail's entry for a record. This runs before the record is applied, so that it can compare the old
+//! values with the new ones.
 //!
-//! Nothing here reads a description: the trail must not keep anything of the pictures.
+//! Nothing here reads a description: the audit trail must reveal nothing about the images.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Wrong decisions that take more than a changed condition. Only a planted `Mutant` calls them.
+//! Deliberate bugs for mutation testing that need more than a changed condition. Only a planted `Mutant` calls them.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! The budget for memory. It follows the smallest member, and counts a fixed cost for each item, so every node computes
-//! the same.
+//! Estimates the memory that the state uses, against the budget of the smallest member. Each item has a fixed cost, so
+//! every node computes the same figure.
 //!
 //! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
 

@@ -1,7 +1,7 @@
-//! The checksum that is chained over all applied entries, from the one with which `ApplyRule::ChecksumChain` begins.
+//! Detects divergent logs with a hash chain over all applied entries. It starts where `ApplyRule::Chain` begins.
 //!
 //! Two nodes can only compare it at an entry for which both still know it. So a node remembers it for its latest
-//! entries, and the state keeps checkpoints where histories part: at a term's first entry, and at the next, since first
+//! entries, and the state keeps checkpoints where logs diverge: at a term's first entry, and at the next, since first
 //! entries are all alike.
 
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ pub struct ChecksumChain {
     checkpoints: Vec<Checkpoint>, // ascending; all since the first, so a missing one is a difference, too
 }
 
-/// What comparing two histories shows.
+/// What comparing two logs shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogMatch {
     /// They are the same up to the entry.
@@ -75,7 +75,7 @@ impl ChecksumChain {
         LogComparison { index, checksum, checkpoints, is_query: false, has_entry: false }
     }
 
-    /// Compares this history with what another node has told.
+    /// Compares this log with what another node has reported.
     pub fn compare(&self, remote: &LogComparison) -> LogMatch {
         if let Some((own, other)) = self.at(remote.index).zip(remote.checksum) {
             return if own == other { LogMatch::Same } else { LogMatch::Different };

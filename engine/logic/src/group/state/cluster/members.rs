@@ -1,5 +1,5 @@
-//! The nodes of the cluster: which are up, slow or leaving, and with which incarnation. So also which holders still
-//! count.
+//! The members of the cluster: which are up, slow or leaving, and their incarnations. A holder of an image counts only
+//! while its node has the same incarnation.
 
 use proto::cluster_change::{LeaveMode, SeatChange};
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
@@ -214,7 +214,7 @@ impl MemberTable {
         ApplyOutcome::Changed
     }
 
-    /// Applies `RecordBody::Voters`. It is not judged again: it has counted since it was in the log.
+    /// Applies `RecordBody::Voters`. It is not validated again: it has counted since it was in the log.
     pub(crate) fn change_voters(&mut self, index: LogIndex, nodes: &[NodeId]) -> ApplyOutcome {
         let changed = self.all().filter(|member| member.voter != nodes.contains(&member.node));
         for member in changed.cloned().collect::<Vec<Member>>() {

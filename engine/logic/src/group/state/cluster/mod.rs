@@ -140,7 +140,7 @@ impl ClusterState {
         self.config.is_new
     }
 
-    /// What the members have said about their room. It is another map after each change.
+    /// What the members have said about their space. It is another map after each change.
     pub fn capacities(&self) -> &Arc<Capacities> {
         &self.capacities
     }
@@ -183,7 +183,7 @@ impl ClusterState {
         self.smallest
     }
 
-    /// Judges lists of holders by the members as they are now.
+    /// Checks lists of holders by the members as they are now.
     pub(crate) fn placement(&self) -> CopyPlacement<'_> {
         CopyPlacement::new(&self.members, &self.capacities, self.copies(), self.versions.enabled())
     }

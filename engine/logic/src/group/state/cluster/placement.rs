@@ -1,4 +1,4 @@
-//! Whether the holders of an image are enough, and how a new copy changes them.
+//! Replica placement: whether an image has enough holders, and which of them a new copy replaces.
 //!
 //! ```text
 //! Copying: a core keeps and fetches the bytes -> Copied: it has them, and counts. It takes the place of one that is gone or to be left
@@ -8,7 +8,7 @@
 //! An image whose copies are all in one zone gets one in another zone in the same way, in place of one of the former.
 //! Nodes without a zone count as one more zone, as on the ring.
 //!
-//! Likewise, a copy on a full node moves to one that has much room. A holder that yields (`Replacing`, `Replaced`) also
+//! Likewise, a copy on a full node moves to one that has much space. A holder being replaced (`Replacing`) also
 //! stays until the new copy is whole.
 
 use proto::cluster_change::LeaveMode;
@@ -31,7 +31,7 @@ pub(crate) struct CopyPlacement<'a> {
     capacities: &'a Capacities,
     copies: usize,       // fewer nodes cannot store more
     is_spread: bool,     // they are in at least two zones
-    can_rebalance: bool, // some node is full, and another one has much room
+    can_rebalance: bool, // some node is full, and another one has much space
 }
 
 /// What an image lacks of that.
@@ -175,7 +175,7 @@ impl<'a> CopyPlacement<'a> {
         Some(HolderChange { holders: HolderList { complete: whole.clone(), incoming }, released })
     }
 
-    /// `new` has all bytes, and takes the place of one that is gone, to be left, yielding, or in a crowded zone. So an
+    /// `new` has all bytes, and takes the place of one that is gone, leaving, replaced, or in a crowded zone. So an
     /// image never has fewer than before, and never more than it needs. `None` if it was not getting them.
     pub fn finish_copy(
         &self,

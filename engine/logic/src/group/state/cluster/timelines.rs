@@ -1,4 +1,5 @@
-//! Which leader wrote which entries, by ids that no other past of the cluster has. See `proto::timelines`.
+//! Records which leader wrote which range of the log, under random ids. They let a client notice that the cluster was
+//! restored from a backup. See `proto::timelines`.
 
 use std::collections::VecDeque;
 
@@ -53,7 +54,8 @@ impl TimelineList {
         }
         self.list.push_back(Timeline { id, start, end: LogIndex(0) });
         if directory != 0 && directory != self.directory {
-            (self.restored, self.directory) = (id, directory);
+            self.restored = id;
+            self.directory = directory;
         }
     }
 

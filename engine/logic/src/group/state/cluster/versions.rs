@@ -56,7 +56,7 @@ impl Versions {
     }
 
     pub(super) fn record(&mut self, node: NodeId, span: VersionRange, now: LogTime) {
-        // A report may come late, but a floor never falls.
+        // A report may come late, but the minimum version never falls.
         let min_version = span.min_version.max(self.min_version_of(node));
         self.reports
             .insert(node, ReportedVersion { time_ms: now.as_millis(), versions: VersionRange { min_version, ..span } });

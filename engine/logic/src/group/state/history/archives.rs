@@ -1,4 +1,5 @@
-//! The archives to which pools' images have gone. One stays until an administrator says that it is gone.
+//! The external archives that hold images of pools. An archive stays listed until an administrator says that it is
+//! gone.
 
 use proto::archives::{ARCHIVES_MAX, KnownArchive};
 use proto::refusal::Refusal;

@@ -52,8 +52,16 @@ pub struct ImageTable {
     bytes_by_holders: BTreeMap<u64, u64>, // of owners, by the number of their list
 }
 
-/// Bytes of all owners; rows that wait; damaged ones that wait; damaged ones that are only retained.
-type ImageCounts = [u64; 4];
+/// Running totals over all rows.
+#[derive(Clone, Debug, Default)]
+struct ImageCounts {
+    /// Of all images but forwards.
+    bytes: u64,
+    waiting: u64,
+    damaged_waiting: u64,
+    /// Damaged images that are retained, and wait nowhere.
+    damaged_retained: u64,
+}
 
 impl ImageTable {
     /// The image of a record that somebody waits for.
@@ -74,7 +82,7 @@ impl ImageTable {
 
     /// Undelivered images whose bytes no node has any more.
     pub fn damaged(&self) -> u64 {
-        self.counts[2]
+        self.counts.damaged_waiting
     }
 
     /// The record of an image that is needed, and whose bytes no node has.
@@ -160,17 +168,17 @@ impl ImageTable {
 
     /// Of all images but forwards.
     pub(crate) fn bytes(&self) -> u64 {
-        self.counts[0]
+        self.counts.bytes
     }
 
     /// The images for which some receiver waits.
     pub(crate) fn waiting(&self) -> u64 {
-        self.counts[1]
+        self.counts.waiting
     }
 
     /// Those that are only retained, and whose bytes are lost.
     pub(crate) fn damaged_retained(&self) -> u64 {
-        self.counts[3]
+        self.counts.damaged_retained
     }
 
     /// How many values the numbers in the rows stand for.
@@ -482,7 +490,11 @@ impl ImageTable {
         if is_lost && row[OWNER] == 0 && row[DESCRIBED] == 0 {
             let image = ImageId { session: SessionId(row[SESSION]), sequence: Sequence(row[SEQUENCE]) };
             let pair = (image, LogIndex(row[RECORD]));
-            _ = if is_added { self.lost.insert(pair) } else { self.lost.remove(&pair) };
+            if is_added {
+                self.lost.insert(pair);
+            } else {
+                self.lost.remove(&pair);
+            }
         }
         let waits = row[WAITING_COUNT] > 0;
         let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
@@ -491,14 +503,14 @@ impl ImageTable {
         if *held == 0 {
             self.bytes_by_holders.remove(&row[HOLDERS]);
         }
-        let counts =
-            [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[RETAINED_COUNT] > 0).into()];
-        for (sum, count) in self.counts.iter_mut().zip(counts) {
-            *sum = if is_added { *sum + count } else { *sum - count };
-        }
+        let update = |sum: &mut u64, count: u64| *sum = if is_added { *sum + count } else { *sum - count };
+        update(&mut self.counts.bytes, bytes);
+        update(&mut self.counts.waiting, waits.into());
+        update(&mut self.counts.damaged_waiting, (is_lost && waits).into());
+        update(&mut self.counts.damaged_retained, (is_lost && !waits && row[RETAINED_COUNT] > 0).into());
     }
 
-    /// Keeps the pairs.
+    /// Updates the indexes from an image to its forwards, results and descendants.
     fn update_relations(&mut self, row: &ImageRow, is_added: bool) {
         let borrowed = if row[DESCRIBED] == row[OWNER] { 0 } else { row[DESCRIBED] };
         for (pairs, distance) in [
@@ -509,7 +521,11 @@ impl ImageTable {
         ] {
             let pair = [row[RECORD] - distance, row[RECORD]];
             if distance != 0 {
-                _ = if is_added { pairs.insert(pair) } else { pairs.remove(pair) };
+                if is_added {
+                    pairs.insert(pair);
+                } else {
+                    pairs.remove(pair);
+                }
             }
         }
         if row[OWNER] != 0 && row::is_erased(&self.owner_row(*row)) {
@@ -519,7 +535,11 @@ impl ImageTable {
 
     fn update_erasing(&mut self, owner: LogIndex) {
         let has_forwards = self.forwards_of(owner).next().is_some();
-        _ = if has_forwards { self.erasing.insert(owner) } else { self.erasing.remove(&owner) };
+        if has_forwards {
+            self.erasing.insert(owner);
+        } else {
+            self.erasing.remove(&owner);
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! One image as a row of integers. `encode` has the order of the columns, which is a part of the format.
+//! Encodes an image as a table row of integers. The order of the columns in `encode` is part of the snapshot format.
 
 use std::sync::Arc;
 

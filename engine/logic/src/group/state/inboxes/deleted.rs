@@ -1,4 +1,4 @@
-//! The newest images that were deleted, so that a sender who waits does not take them for received.
+//! Remembers recently deleted images, so that a waiting sender is not told that they were received.
 //!
 //! A snapshot has only the highest record, so nodes may differ in what they remember, and no record is judged by it.
 

@@ -1,4 +1,4 @@
-//! One inbox.
+//! The replicated state of one inbox: its positions, totals and limits.
 
 use std::sync::Arc;
 

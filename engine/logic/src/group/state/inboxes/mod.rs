@@ -360,7 +360,8 @@ impl InboxTable {
         Some(())
     }
 
-    /// Checks and adds a page of places. `is_dispatched` tells those that may lie before the queue. Returns stamp and rows.
+    /// Checks and adds a page of places. `is_dispatched` tells those that may lie before the queue. Returns stamp and
+    /// rows.
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],
@@ -408,9 +409,9 @@ impl InboxTable {
             Arc::make_mut(&mut self.pools).insert(inbox.name.clone());
         }
         if inbox.rules().deletes() {
-            self.deleting.insert(id)
+            self.deleting.insert(id);
         } else {
-            self.deleting.remove(&id)
-        };
+            self.deleting.remove(&id);
+        }
     }
 }

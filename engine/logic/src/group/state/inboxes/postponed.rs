@@ -1,6 +1,6 @@
 //! Changes of limits that begin later: see `proto::postponed_limits`.
 //!
-//! An inbox has at most one postponed change, and so has the cluster. The newest word on each limit counts, so a change
+//! An inbox has at most one postponed change, and so has the cluster. The latest value of each limit wins, so a change
 //! that acts at once takes the limits that it names out of the postponed one.
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What keys allow. A node learns of a change when it applies its record, and then closes connections whose key allows
-//! less.
+//! The access rights of all keys. A node learns of a change when it applies the record, and then closes the
+//! connections whose key has lost a right.
 //!
 //! | file | decides |
 //! |---|---|

@@ -98,7 +98,7 @@ impl KeyTable {
         ApplyOutcome::Changed
     }
 
-    /// The key that is forgotten to make room for a new one, if any must be.
+    /// The key that is forgotten to make space for a new one, if any must be.
     fn key_to_evict(&self, new: &KeyRestrictions) -> Option<KeyId> {
         let siblings = || self.terms.values().filter(|terms| terms.parent == new.parent).map(|terms| terms.key);
         if siblings().count() >= DERIVED_MAX {

@@ -1,4 +1,4 @@
-//! Freezes the state, and hands it out in the pieces of a snapshot.
+//! Serialises the state for a snapshot: freezes it, then hands it out piece by piece while further records are applied.
 
 use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_piece};

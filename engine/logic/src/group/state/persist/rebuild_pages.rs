@@ -1,4 +1,5 @@
-//! Rebuilds the tables from the pages that a root lists.
+//! Rebuilds the large tables from the pages that a snapshot's root file lists, and checks that they agree with each
+//! other.
 
 use proto::ids::{InboxId, LogIndex};
 use proto::pages::{DescriptionPageItem, HoldersItem, PartiesItem};

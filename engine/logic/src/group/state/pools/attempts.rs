@@ -1,8 +1,8 @@
-//! Who gets the next attempt at an image of a pool, and what an attempt costs the image when it ends without success.
+//! The retry policy of pools: which worker gets the next attempt at an image, and how a failed attempt is counted.
 //!
-//! Only images without a trace of an attempt share a batch (`proto::lease_batches`). When it fails, nobody knows which was
-//! the cause. So none is charged, and each gets a reason, which makes its next lease a single one. That also holds for
-//! a batch of one: its worker may have others.
+//! Only images without a trace of an attempt share a batch (`proto::lease_batches`). When it fails, nobody knows which
+//! was the cause. So none is charged, and each gets a reason, which makes its next lease a single one. That also holds
+//! for a batch of one: its worker may have others.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl LeaseTable {
             .filter(move |&place| worker.is_none_or(|worker| may_take(worker, self.at((inbox, place)), &rules, now)))
     }
 
-    /// Leases an image that is out, alone or as the first of a batch.
+    /// Leases an image that is dispatched, alone or as the first of a batch.
     pub(crate) fn grant(
         &mut self,
         place: Place,
@@ -69,7 +69,7 @@ impl LeaseTable {
         self.set(out);
     }
 
-    /// Adds an untried image that is out to the batch that `first` began.
+    /// Adds an untried image that is dispatched to the batch that `first` began.
     pub(crate) fn grant_in_batch(&mut self, first: &AttemptedItem, place: InboxSeq, lease: u64) {
         let &AttemptedItem { record, outputs, lapsed, .. } = self.at((first.inbox, place));
         self.set(AttemptedItem { place, record, lease, outputs, lapsed, ..first.clone() });

@@ -9,8 +9,8 @@
 //!                    v
 //!                 failed --Revive--> waiting
 //! ```
-//! An image that is neither fresh nor gone is *out*, and has an item here. No image up to its pool's `acked` is fresh;
-//! later ones are out only when they were named by their place. An image that is gone may be retained.
+//! An image that is neither fresh nor gone is *dispatched*, and has an item here. No image up to its pool's `acked` is
+//! fresh; later ones are dispatched only when they were named by their place. A gone image may be retained.
 //!
 //! | file | decides |
 //! |---|---|
@@ -44,7 +44,7 @@ pub struct LeaseTable {
     spent: CowMap<LeaseKey, SpentLeaseItem>,
     contents: CowMap<(Place, u32), u64>, // of accepted outputs, by input and number
     // Indexes.
-    pools: BTreeMap<InboxId, PoolIndex>, // that have images out
+    pools: BTreeMap<InboxId, PoolIndex>, // that have images dispatched
     held: BTreeMap<LeaseKey, InboxSeq>,
     lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
     deadlines: BTreeSet<(LogTime, Place)>, // of the leased ones
@@ -130,7 +130,7 @@ impl LeaseTable {
         singles + names.len() as u64
     }
 
-    /// The images that are out, of all pools.
+    /// The images that are dispatched, of all pools.
     pub(crate) fn all(&self) -> &BTreeMap<Place, AttemptedItem> {
         &self.dispatched
     }
@@ -139,7 +139,7 @@ impl LeaseTable {
         self.dispatched.get(&place)
     }
 
-    /// One that is out.
+    /// One that is dispatched.
     pub(crate) fn at(&self, place: Place) -> &AttemptedItem {
         &self.dispatched[&place]
     }
@@ -171,7 +171,7 @@ impl LeaseTable {
         self.pools.get(&inbox).map_or(0, |pool| pool.rejected)
     }
 
-    /// A fresh image of a pool is out, without an attempt.
+    /// A fresh image of a pool is dispatched, without an attempt.
     pub(crate) fn add(&mut self, at: Place, record: LogIndex) {
         let (inbox, place) = at;
         self.set(AttemptedItem {
@@ -192,7 +192,7 @@ impl LeaseTable {
         });
     }
 
-    /// An image is gone. Returns its record, if it was out.
+    /// An image is gone. Returns its record, if it was dispatched.
     pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
         let old = self.unindex(place, 0)?;
         self.forget_outputs(place);

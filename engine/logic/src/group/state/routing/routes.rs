@@ -1,4 +1,4 @@
-//! The routes, and what they have matched.
+//! The routing table: each route's rules, and how many images each rule has matched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};

@@ -1,4 +1,4 @@
-//! The checksum by which a retry of an image is told from another image under the same id.
+//! A checksum over an image's metadata, which distinguishes a retry from a different image under the same id.
 
 use proto::checksum::crc64;
 use proto::description::Description;

@@ -1,9 +1,8 @@
-//! Recognises repeated uploads that have an ETag, by their *slips*: see `proto::dedup`. Only records add and remove
-//! those, so all nodes have the same.
+//! Deduplicates uploads that have an ETag, as S3 clients send them: see `proto::dedup`. Only log records change this
+//! table, so it is the same on all nodes.
 //!
-//! Several devices may send under one name and path. So a slip that another upload
-//! replaces is kept under derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises its
-//! file after other bytes.
+//! Several devices may send under one name and path. So a dedup record that another upload replaces is kept under
+//! derived paths: `replaced_under` shows that this happened, and `earlier_under` recognises its file after other bytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,12 +23,12 @@ use crate::io::mutant::Mutant;
 const RETENTION: Duration = Duration::from_millis(DEDUP_RETENTION_MS);
 /// How long an equal upload counts as a repetition.
 const WINDOW: Duration = Duration::from_millis(DEDUP_WINDOW_MS);
-/// Old slips that one record removes at most.
+/// Old dedup records that one record removes at most.
 const SWEEP_MAX: usize = 256;
-/// The `content` of a slip whose image left without being received.
+/// The `content` of a dedup record whose image left without being received.
 const WITHDRAWN: u64 = 0;
 
-/// The slips, by their keys, their age and their place.
+/// The dedup records, by their keys, their age and their place.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deduplication {
     items: CowMap<u128, DedupItem>,
@@ -37,12 +36,12 @@ pub(crate) struct Deduplication {
     places: BTreeSet<(InboxId, InboxSeq, u128)>,
 }
 
-/// An image that is about to be accepted, and is to get a slip.
+/// An image that is about to be accepted, and is to get a dedup record.
 pub(crate) struct EtagUpload<'a> {
     pub sender: Arc<str>,
     /// The id of the first name that it is sent to.
     pub named: InboxId,
-    /// The inbox of the slip's place.
+    /// The inbox of the dedup record's place.
     pub inbox: InboxId,
     pub description: &'a Description,
     pub content: u64,
@@ -54,8 +53,8 @@ impl EtagUpload<'_> {
         key_of(&self.sender, self.named, self.description.shown())
     }
 
-    /// Where a replaced slip of these bytes is kept. Only a file's time tells its repetition from a scene that has come
-    /// back.
+    /// Where a replaced dedup record of these bytes is kept. Only a file's time tells its repetition from a scene that
+    /// has come back.
     fn earlier_key(&self, bytes: Fingerprint) -> Option<u128> {
         self.description.details().modified_ns()?;
         Some(key_of(&self.sender, self.named, &earlier_under(self.description.shown(), bytes)))
@@ -67,7 +66,7 @@ impl Deduplication {
         self.items.len() as u64
     }
 
-    /// The slip of the last image from `sender` to the name with this id, under that path.
+    /// The dedup record of the last image from `sender` to the name with this id, under that path.
     pub fn last(&self, sender: &str, named: InboxId, path: &str, now: ApplyContext) -> Option<DedupRecord> {
         let item = self.younger_than(key_of(sender, named, path), RETENTION, now)?;
         // A route may have put the image into an inbox of another name.
@@ -75,7 +74,7 @@ impl Deduplication {
         Some(DedupRecord { place, ..item.dedup_record.clone() })
     }
 
-    /// The slip of this very image, if it was accepted a short while ago.
+    /// The dedup record of this very image, if it was accepted a short while ago.
     pub fn first_attempt(&self, new: &EtagUpload<'_>, now: ApplyContext) -> Option<&DedupItem> {
         let is_same = |old: &&DedupItem| {
             old.content == new.content
@@ -117,10 +116,11 @@ impl Deduplication {
         self.insert(item);
     }
 
-    /// An image is about to leave without being received. Its slips stay, but no upload equals them any more.
+    /// An image is about to leave without being received. Its dedup records stay, but no upload equals them any more.
     pub fn withdraw(&mut self, at: Place, fingerprint: Fingerprint) {
         let (inbox, place) = at;
-        // A slip of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at most.
+        // A dedup record of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at
+        // most.
         let at = |inbox| self.places.range((inbox, place, 0)..=(inbox, place, u128::MAX));
         let keys: Vec<u128> = at(inbox).chain(at(InboxId(0))).map(|(.., key)| *key).collect();
         for key in keys {
@@ -173,8 +173,8 @@ impl Deduplication {
     }
 }
 
-/// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that
-/// ends early costs a duplicate, while one that ends late takes a new picture for a repetition.
+/// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A dedup
+/// record that ends early costs a duplicate, while one that ends late takes a new image for a repetition.
 fn age_of(item: &DedupItem, now: ApplyContext) -> Duration {
     let has_clock = ApplyRule::DedupAgesByClock.applies_in(now.enabled) && !Mutant::DedupByLogTime.is_planted();
     let log_age = now.log_time - LogTime::from_millis(item.log_ms);
@@ -188,7 +188,7 @@ fn earlier_under(path: &str, bytes: Fingerprint) -> String {
     format!("/{:x}/{path}", bytes.checksum)
 }
 
-/// What a slip is found by. A name that is registered anew has none.
+/// What a dedup record is found by. A name that is registered anew has none.
 fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
     session_key(sender, &format!("{}/{path}", inbox.0))
 }

@@ -438,7 +438,10 @@ impl SessionTable {
         let [high, low] = halves(session.key);
         self.tracks += usize::from(is_track(session.key));
         self.by_use.insert(last_use_key(session));
-        if self.by_key.insert([high, low, session.session.0]).is_none() { Some(()) } else { None }
+        if self.by_key.insert([high, low, session.session.0]).is_some() {
+            return None;
+        }
+        Some(())
     }
 
     fn forget_upto(&mut self, id: SessionId, sequence: u64) -> usize {

@@ -33,17 +33,17 @@ pub enum ApplyRule {
     ReturnTimes,
     /// A result does not know its input.
     ResultInputs,
-    /// A slip does not know its inbox.
+    /// A dedup record does not know its inbox.
     DedupInboxes,
-    /// A slip is forgotten when another upload replaces it.
+    /// A dedup record is forgotten when another upload replaces it.
     ReplacedDedupRecordsStay,
-    /// Only log time ages a slip.
+    /// Only log time ages a dedup record.
     DedupAgesByClock,
-    /// A slip depends on the labels that tools change by themselves.
+    /// A dedup record depends on the labels that tools change by themselves.
     StableDedupContent,
-    /// A slip outlives an image that its sender withdraws.
+    /// A dedup record outlives an image that its sender withdraws.
     WithdrawalEndsDedup,
-    /// A slip outlives an image that a limit deletes.
+    /// A dedup record outlives an image that a limit deletes.
     DeletionEndsDedup,
     /// An output does not know its input, and no image knows the first of its family.
     Families,

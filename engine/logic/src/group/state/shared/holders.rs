@@ -1,4 +1,4 @@
-//! The cores that are concerned with the bytes of an image.
+//! The list of an image's holders: the cores that have its bytes, and those that are fetching them.
 
 use proto::ids::Holder;
 

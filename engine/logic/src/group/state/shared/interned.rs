@@ -1,4 +1,5 @@
-//! Values that many rows share. A row has the value's number, which may differ between nodes and so decides nothing.
+//! A reference-counted interner for values that many rows share. A row stores the value's number, which may differ
+//! between nodes and must therefore decide nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What every part of the state may name.
+//! The types that all parts of the state may import.
 //!
 //! | file | has |
 //! |---|---|
@@ -32,7 +32,7 @@ pub(crate) type Place = (InboxId, InboxSeq);
 /// Why something is refused, and a text with the remedy.
 pub(crate) type Rejection = (Refusal, String);
 
-/// When a record is applied.
+/// The clocks and the enabled version under which a record is applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ApplyContext {
     pub log_time: LogTime,

@@ -1,4 +1,4 @@
-//! What applying a record did.
+//! The result of applying a record, from which a node derives its replies and frees bytes.
 
 use std::sync::Arc;
 

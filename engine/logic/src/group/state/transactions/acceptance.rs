@@ -1,4 +1,4 @@
-//! Whether an image is accepted, and what follows. `sessions` has the rules of their order.
+//! Applies `Ready` and `Forward` records: accepts an image and puts it into its inboxes. `sessions` keeps their order.
 //!
 //! A *forward* is an image with its own id, sender and receivers, and with the bytes and the description of another
 //! one, its *owner*. Its sequence is the place of its source. So the next sequence of its session tells how far a
@@ -23,7 +23,7 @@ use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyOutcome, HolderList, Place};
 use crate::io::mutant::Mutant;
 
-/// How an image stands.
+/// Whether an image is accepted, refused or still undecided.
 #[derive(Debug, PartialEq, Eq)]
 pub enum AcceptanceStatus {
     /// Nothing is decided.
@@ -40,7 +40,7 @@ pub enum AcceptanceStatus {
 }
 
 impl State {
-    /// How an image stands that a sender asks for. Without `content` only the bytes must be the same.
+    /// The status of an image that a sender submits. Without `content` only the bytes must be the same.
     pub fn acceptance_status(
         &self,
         image: ImageId,

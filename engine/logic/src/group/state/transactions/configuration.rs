@@ -1,4 +1,4 @@
-//! What operators set up: names, their rules, routes, links, and the cluster's settings.
+//! Applies configuration changes: names, their rules, routes, links, and the cluster's settings.
 //!
 //! Every target of a route is registered and has no public key, and its link is open. A record that would change that
 //! is refused.

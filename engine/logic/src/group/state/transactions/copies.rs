@@ -1,4 +1,5 @@
-//! Who has the bytes of waiting and retained images, and who is getting them. `cluster::placement` judges one image.
+//! Re-replication: finds images that need another copy, and applies the records that add or remove holders.
+//! `cluster::placement` has the rules for a single image.
 //!
 //! A member is removed only once no image names it.
 
@@ -187,8 +188,8 @@ impl State {
     }
 
     /// Looks at up to `count` records from `from` on whose receivers have not all acknowledged. Returns a record that
-    /// removes a holder from up to `LOST_RECORDS_MAX` of them, if one is not needed any more; and where to continue, if records
-    /// are left. A node that leaves keeps its last copies, as judged by `reads_all`.
+    /// removes a holder from up to `LOST_RECORDS_MAX` of them, if one is not needed any more; and where to continue, if
+    /// records are left. A node that leaves keeps its last copies, as judged by `reads_all`.
     pub fn next_holder_removal(
         &self,
         from: LogIndex,
@@ -274,7 +275,7 @@ impl State {
     }
 }
 
-/// Records about copies. Each is judged again: the holders may have changed since it was proposed.
+/// Records about copies. Each is validated again: the holders may have changed since it was proposed.
 impl State {
     /// Applies `RecordBody::Copying` or `Replacing`.
     pub(crate) fn begin_copies(&mut self, record: &HolderCopies, replaced: Option<&Holder>) -> ApplyOutcome {

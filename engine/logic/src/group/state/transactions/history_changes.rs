@@ -1,4 +1,4 @@
-//! What `RecordBody::ChangeHistory` means: settings, deleting without retaining, and erasing.
+//! Applies `RecordBody::ChangeHistory`: retention settings, deleting without retaining, and erasing.
 //!
 //! Erasing marks the owner and frees its bytes at once. Its forwards follow, a bounded number in each record. An
 //! ordered inbox has no gaps, so an erased image behind other waiting ones keeps its place there, without bytes or

@@ -630,7 +630,7 @@ fn nothing_is_evicted_for_an_image_that_would_go_at_once() {
     cluster.trim_after(0);
     assert_eq!(cluster.show("pool"), "2r");
 
-    // The default history has a tenth of the room of three nodes for two copies.
+    // The default history has a tenth of the space of three nodes for two copies.
     cluster.report_capacity(1 << 30, 27_400, false);
     cluster.send(&["a"]);
     let ready = cluster.ready(&["a"], None);

@@ -1,5 +1,5 @@
-//! What the records about pools mean: which image a worker gets, and when one is finished. `pools` has the stages of an
-//! image.
+//! Applies the records about pools: leases images to workers, renews leases, and finishes images. `pools` describes the
+//! stages of an image.
 
 use std::time::Duration;
 

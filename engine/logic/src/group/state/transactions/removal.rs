@@ -1,4 +1,4 @@
-//! An image leaves an inbox: it is received and perhaps retained, or it is deleted. Later it leaves the history.
+//! Removes images from inboxes, when they are acknowledged or deleted, and later from the history.
 
 use proto::history::HistoryChange;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -78,7 +78,7 @@ impl State {
         count
     }
 
-    /// A waiting image was received. It has left the queue, and is not out.
+    /// A waiting image was received. It has left the queue, and is not dispatched.
     pub(crate) fn receive(&mut self, place: Place, freed: &mut Vec<Freed>) {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
         if self.images.is_damaged(record) {
@@ -92,7 +92,7 @@ impl State {
         self.leave_inbox(place, freed);
     }
 
-    /// Deletes the first image of the queue, or one of a pool that is out.
+    /// Deletes the first image of the queue, or one of a pool that is dispatched.
     pub(super) fn delete(&mut self, place: Place, why: DeletionReason, freed: &mut Vec<Freed>) {
         let record = self.leases.remove(place).unwrap_or_else(|| self.inboxes.dequeue(place));
         if ApplyRule::DeletionEndsDedup.applies_in(self.enabled()) {

@@ -1,4 +1,4 @@
-//! Whether a reviewer's decision can be taken back, and how its image returns to the pool.
+//! Undoes a reviewer's decision: checks that it is still possible, and returns the image to its pool.
 //!
 //! A result is withdrawn only while it waits untouched in every inbox that got it. Otherwise somebody has acted on the
 //! verdict, and would not learn of the correction.

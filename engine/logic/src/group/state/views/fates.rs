@@ -1,4 +1,4 @@
-//! What has become of an image, for each of its receivers.
+//! The delivery status of an image at each of its receivers.
 
 use std::sync::Arc;
 

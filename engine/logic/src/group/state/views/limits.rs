@@ -1,4 +1,4 @@
-//! When memory, an inbox or the history is full, and which image the cluster deletes next.
+//! Checks the limits of memory, inboxes and history, and chooses the image to evict next.
 //!
 //! Ages are log time, so no clock of a node can make an image expire early.
 
@@ -124,7 +124,7 @@ impl State {
             && self.oldest_free(inbox).is_some_and(may_go)
     }
 
-    /// Why an inbox is too full for an image; `None` if it has room. `input` leaves with that image.
+    /// Why an inbox is too full for an image; `None` if it has space. `input` leaves with that image.
     pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Option<Rejection> {
         let own = input.filter(|input| input.0 == inbox).and_then(|input| self.leases.get(input));
         let (flag, limit) = match own {
@@ -149,7 +149,7 @@ impl State {
         self.exceeded_limit(inbox, 1, state.bytes / state.images.max(1)).is_some() && !self.drops_oldest(inbox)
     }
 
-    /// Whether a full inbox makes room by itself.
+    /// Whether a full inbox makes space by itself.
     pub(crate) fn drops_oldest(&self, inbox: InboxId) -> bool {
         self.inboxes.rules_of(inbox).is_dropping()
     }
@@ -245,7 +245,7 @@ impl State {
         }
     }
 
-    /// Whether an image would go again at once if an inbox retained it. Others must not make room for such a one.
+    /// Whether an image would go again at once if an inbox retained it. Others must not make space for such a one.
     pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
         if !ApplyRule::OversizedImagesSkipHistory.applies_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
             return false;
@@ -279,7 +279,7 @@ impl State {
         if is_over || is_old { Some((inbox, self.history.oldest(inbox)?.1)) } else { None }
     }
 
-    /// A tenth of memory and room. When room is short a hundredth of that, so that senders seldom wait for it.
+    /// A tenth of memory and disk space; a hundredth of the space when it is short, so that senders seldom wait.
     pub(crate) fn default_limits(&self) -> Amount {
         let Some(smallest) = self.cluster.smallest() else { return Amount { images: u64::MAX, bytes: u64::MAX } };
         let parts = if self.cluster.is_short_of_space() { 100 } else { 10 };

@@ -1,4 +1,5 @@
-//! What a target of a route has missed: see `Query::missed_by`.
+//! Finds the images that a route's present rules would send to a target, but that it never got:
+//! see `Query::missed_by`.
 //!
 //! Each image knows the inboxes that it was sent to. So the answer does not depend on how the rules were before.
 

@@ -1,4 +1,5 @@
-//! Answers that have descriptions of images. An answer that lacks one is made again once it was read from disk.
+//! Builds replies that contain descriptions of images, and notes the descriptions that are only on disk. The caller
+//! reads those, and builds the reply again.
 
 use std::collections::BTreeMap;
 

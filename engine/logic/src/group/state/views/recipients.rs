@@ -1,5 +1,5 @@
-//! From the names that a sender gives to the inboxes that get its image. The leader chooses; applying only checks that
-//! no route has changed since.
+//! Resolves the names that a sender gives, through routes and links, to the inboxes that get the image. The leader
+//! resolves them; applying the record only checks that no route has changed since.
 
 use std::borrow::Cow;
 

@@ -1,6 +1,6 @@
-//! Carries out a `Query`, in bounded steps.
+//! Executes a `Query` over waiting and retained images, in bounded steps.
 //!
-//! It walks positions, never times, which need not ascend. Where rows do not fit the times or the id, it leaps over
+//! It walks positions, never times, which need not ascend. Where rows do not fit the times or the id, it skips
 //! whole pages by their ranges. It stops at a description that is on disk, and goes on there once the page was read.
 
 use std::iter::from_fn;
@@ -23,16 +23,16 @@ use crate::group::state::images::row::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQ
 use crate::io::limits::{HISTORY_SCAN_IMAGES_MAX, HISTORY_SCAN_READS_MAX, SEARCH_BYTES_MAX};
 use crate::io::mutant::{Mutant, sized};
 
-/// After so many rows in a row that do not fit, a leap is worth its cost of as many looks.
+/// After this many consecutive rows that do not match, it pays to skip pages by their ranges.
 const SEEK_AFTER_MISSES: usize = 32;
-/// Rows or pages that a leap passes for the cost of one look.
+/// Rows or pages that a seek skips for the cost of examining one row.
 const SEEK_ROWS_PER_STEP: usize = 8;
 
 /// A position, and its record.
 type ScanCandidate = (u64, LogIndex);
 type Candidates<'a> = Box<dyn Iterator<Item = ScanCandidate> + 'a>;
 
-/// One answer in the making.
+/// A search in progress, which produces one page of results.
 #[derive(Debug)]
 pub struct ImageScan {
     query: Query, // what is left of it

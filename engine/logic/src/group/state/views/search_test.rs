@@ -11,7 +11,7 @@ fn all() -> InboxSearch {
     InboxSearch { name: "a".into(), limit: 256, ..InboxSearch::default() }
 }
 
-/// The places that a search finds when it is continued to its end, and the questions that it takes.
+/// The places that a search finds when it is continued to its end, and the queries that it takes.
 fn run(feed: &PoolFixture, mut search: InboxSearch) -> (Vec<u64>, usize) {
     let mut places = Vec::new();
     for questions in 1.. {

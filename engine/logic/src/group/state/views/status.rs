@@ -1,4 +1,4 @@
-//! Lists of inboxes and histories, and where an image is.
+//! Read-only listings for the status: inboxes, histories, and the places of single images.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ impl State {
         if reader.missing.is_empty() { Ok(answer) } else { Err(reader.missing) }
     }
 
-    /// The slip of the last image from `sender` to `name` under that path.
+    /// The dedup record of the last image from `sender` to `name` under that path.
     pub fn dedup_record(&self, sender: &str, name: &str, path: &str) -> Result<Option<DedupRecord>, Refusal> {
         let id = self.id_for_senders(name).ok_or(Refusal::UnknownReceiver)?;
         Ok(self.deduplication.last(sender, id, path, self.apply_context()))

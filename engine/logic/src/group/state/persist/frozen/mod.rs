@@ -2,9 +2,8 @@
 //! commits.
 //!
 //! Freezing copies only the head and the lists of pages; keys, routes and pages are shared until they change. Inboxes,
-//! leases, slips, events and finishers stay with their parts, each in a `CowMap`. So only what changes while the
-//! snapshot is made costs memory.
-//! The large parts leave as pages: see `tables`.
+//! leases, dedup records, events and finishers stay with their parts, each in a `CowMap`. So only what changes while
+//! the snapshot is made costs memory. The large parts leave as pages: see `tables`.
 
 mod tables;
 
