@@ -4,8 +4,8 @@
 //! input  0xff, bytes          a frame as it comes from a socket; then again with correct checksums
 //!        kind, extra, meta    a meta of that kind after a header with correct checksums, as an attacker would send it
 //! ```
-//! Properties: a decoded message keeps the rules and is the same after another round trip; a flipped bit or a missing byte
-//! anywhere in a frame is detected; decoding takes memory in proportion to the input.
+//! Properties: a decoded message keeps the rules and is the same after another round trip; a flipped bit or a missing
+//! byte anywhere in a frame is detected; decoding takes memory in proportion to the input.
 
 use proto::codec::Encoder;
 use proto::frame::{FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameLimits, Kind};

@@ -4,8 +4,8 @@
 //! input  even, bytes    the file as it is; then again with the correct length and checksum
 //!        odd, script    an encoded identity; then with a flipped bit, then cut off
 //! ```
-//! Properties: each identity has only one encoding, and decoding it returns the same identity; a flipped bit or a missing
-//! byte is detected; memory in proportion to the file.
+//! Properties: each identity has only one encoding, and decoding it returns the same identity; a flipped bit or a
+//! missing byte is detected; memory in proportion to the file.
 
 use logic::group::membership::identity::{Identity, IdentityState, MemberIdentity, Membership};
 use proto::ids::{ClusterId, Incarnation, NodeId};
@@ -53,7 +53,8 @@ fn check_bytes(bytes: &[u8]) {
 }
 
 fn check_made(script: &mut Script<'_>) {
-    let (node, cores) = (NodeId(1 + script.number(1 << 40)), 1 + script.below(256) as u16);
+    let node = NodeId(1 + script.number(1 << 40));
+    let cores = 1 + script.below(256) as u16;
     let nonce = u128::from(script.number(u64::MAX)) << 64 | u128::from(script.number(u64::MAX));
     let state = if script.flag() {
         let members: Vec<MemberIdentity> = (1..=script.below(40) as u64)
@@ -64,7 +65,8 @@ fn check_made(script: &mut Script<'_>) {
             })
             .collect();
         let voters = members.iter().map(|member| member.node).filter(|_| script.flag()).collect();
-        let (cluster, incarnation) = (ClusterId(1 + u128::from(script.number(9))), Incarnation(1 + script.word() / 2));
+        let cluster = ClusterId(1 + u128::from(script.number(9)));
+        let incarnation = Incarnation(1 + script.word() / 2);
         IdentityState::Member(Membership { cluster, incarnation, members, voters })
     } else {
         IdentityState::Empty

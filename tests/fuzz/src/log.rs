@@ -4,10 +4,10 @@
 //! flushes at any sector, and the log is read back. Then copies of that disk are damaged (`damage`), without and with
 //! correct checksums.
 //!
-//! Properties (`history`): a power cut is never taken for rot, and never loses flushed entries; every recovered entry was
-//! written, at this place and in this order; entries that an intact later round proves are there, or the log is refused;
-//! damage to segments alone, or to identifiers alone, is detected or harmless; an accepted log can be continued, and is
-//! clean once repaired; memory in proportion to the disk.
+//! Properties (`history`): a power cut is never taken for corruption, and never loses flushed entries; every recovered
+//! entry was written, at this place and in this order; entries that an intact later round proves are there, or the log
+//! is refused; damage to segments alone, or to identifiers alone, is detected or harmless; an accepted log can be
+//! continued, and is clean once repaired; memory in proportion to the disk.
 
 mod damage;
 pub(crate) mod disk;
@@ -71,7 +71,8 @@ impl Life {
 
     fn append(&mut self, script: &mut Script<'_>) {
         let last = self.memory.len() as u64;
-        let (mut first, how) = (last + 1, script.byte());
+        let mut first = last + 1;
+        let how = script.byte();
         if how & 1 == 1 {
             self.term += 1 + u64::from(how >> 6);
             if how & 2 == 2 && last > self.committed {
@@ -139,7 +140,8 @@ impl Life {
         let mut whole = self.disk.clone();
         whole.write(&flush.writes);
         self.disk.write_some(&flush.writes, || script.flag());
-        let (has_identifier, is_intact) = (self.disk.rounds == whole.rounds, self.disk.segments == whole.segments);
+        let has_identifier = self.disk.rounds == whole.rounds;
+        let is_intact = self.disk.segments == whole.segments;
         let steps = history::steps(&self.durable, &whole, &flush);
         match self.disk.recover(self.term) {
             Err(RecoverError::Uncertain(finding)) => {
@@ -226,7 +228,7 @@ impl Life {
                     assert_eq!(content, self.durable, "{:?}: rot in one place was not detected", log.judgement());
                 }
                 let outcome = go_on(rotten, log, content, self.term);
-                // A rotten identifier of an old round may be found only when the ring comes around to its slot.
+                // A corrupt identifier of an old round may be found only when the ring comes around to its slot.
                 let is_late = !same.1 && matches!(outcome, Err(RecoverError::Uncertain(_)));
                 assert!(outcome.is_ok() || is_late, "{outcome:?}");
             }
@@ -258,7 +260,8 @@ impl Life {
     }
 }
 
-/// A log that lost entries is cut off after its intact part, if it can be healed, and has exactly that at the next start.
+/// A log that lost entries is cut off after its intact part, if it can be healed, and has exactly that at the next
+/// start.
 fn heal(mut disk: Disk, term: u64) {
     let Ok((mut log, content)) = disk.recover_as(term, Healing::Rot) else { return };
     log.check_invariants();
@@ -268,7 +271,8 @@ fn heal(mut disk: Disk, term: u64) {
     assert_eq!(found, content);
 }
 
-/// A log that was accepted, however damaged the disk was, is repaired, takes more entries, and has them after the next start.
+/// A log that was accepted, however damaged the disk was, is repaired, takes more entries, and has them after the next
+/// start.
 fn go_on(mut disk: Disk, mut log: Log, mut content: Content, term: u64) -> Result<(), RecoverError> {
     log.check_invariants();
     disk.settle(&mut log);

@@ -1,8 +1,8 @@
 //! The consensus group's message handling: nothing that a peer sends may stop the process.
 //!
-//! An input is a script for one voter of three (and an observer): ticks, messages from the other members as they may come
-//! off the wire, turns, completions of its disk in any order, proposals, crashes. The rules of `consensus::validate` are
-//! tested through `RaftManager::on_message`, like real messages.
+//! An input is a script for one voter of three (and an observer): ticks, messages from the other members as they may
+//! come off the wire, turns, completions of its disk in any order, proposals, crashes. The rules of
+//! `consensus::validate` are tested through `RaftManager::on_message`, like real messages.
 //!
 //! Properties: no panic and no fatal error; no term, vote or acknowledgement is sent before it is durable (Raft paper,
 //! figure 2); at most one vote a term; committed entries come once, in order, without gap.
@@ -274,7 +274,8 @@ impl Node {
 
     fn propose(&mut self, script: &mut Script<'_>) {
         let batch: Vec<Vec<u8>> = (0..=script.below(3)).map(|_| vec![b'p'; 1 + script.below(200)]).collect();
-        let (count, last) = (batch.len() as u64, self.manager.state().last);
+        let count = batch.len() as u64;
+        let last = self.manager.state().last;
         if let Ok(proposed) = self.manager.propose(batch, self.manager.log_space()) {
             assert_eq!((proposed.first.0, self.manager.state().last.0), (last.0 + 1, last.0 + count));
         }
@@ -340,7 +341,8 @@ impl Node {
 
     /// Any message, with positions near those that matter.
     fn hear(&mut self, script: &mut Script<'_>) {
-        let (state, how) = (self.manager.state(), script.byte());
+        let state = self.manager.state();
+        let how = script.byte();
         let kind = if how == 0xff { script.byte() } else { USUAL[usize::from(how) % USUAL.len()] };
         let from = NodeId(2 + u64::from(script.byte() % 8).min(4) % 4);
         let term = Term(near(script, state.term.0));

@@ -5,9 +5,9 @@
 //!        odd, script    records with small numbers, so that they refer to each other
 //!        255, script    records about history and routes: see `history`
 //! ```
-//! Properties: a decoded record keeps the rules and encodes to the same again; two nodes that apply the same records give
-//! the same answers; the state agrees with a small model of it (`Model`): an image is decided once, those of a session are
-//! accepted in its order, an inbox has no gap, bytes are freed once, when the last receiver acknowledged.
+//! Properties: a decoded record keeps the rules and encodes to the same again; two nodes that apply the same records
+//! give the same answers; the state agrees with a small model of it (`Model`): an image is decided once, those of a
+//! session are accepted in its order, an inbox has no gap, bytes are freed once, when the last receiver acknowledged.
 
 mod history;
 
@@ -391,7 +391,8 @@ impl Model {
     }
 }
 
-/// A sample of each record, and a script in which images are sent, repeated, acknowledged and forgotten; and some about history.
+/// A sample of each record, and a script in which images are sent, repeated, acknowledged and forgotten; and some about
+/// history.
 pub fn seeds() -> Vec<Vec<u8>> {
     let raw = samples::records().into_iter().map(|record| [&[0], &encode_record(&record)[..]].concat());
     let walk: &[&[u8]] = &[

@@ -17,13 +17,15 @@ pub fn damage(script: &mut Script<'_>, sector: &mut [u8]) {
         }
         1 => sector.fill(0),
         2 => {
-            let (first, step) = (script.byte(), script.byte() | 1);
+            let first = script.byte();
+            let step = script.byte() | 1;
             (0..)
                 .zip(sector)
                 .for_each(|(at, byte)| *byte = first.wrapping_add(step.wrapping_mul(at as u8)) ^ (at >> 5) as u8);
         }
         _ => {
-            let (from, to) = (script.below(SECTOR_BYTES), script.below(SECTOR_BYTES));
+            let from = script.below(SECTOR_BYTES);
+            let to = script.below(SECTOR_BYTES);
             let count = script.below(SECTOR_BYTES).min(SECTOR_BYTES - from.max(to));
             sector.copy_within(from..from + count, to);
         }

@@ -66,7 +66,9 @@ fn forged(script: &mut Script<'_>) -> Vec<u8> {
 
 fn written(state: &mut State, mark: SnapshotId) -> Vec<u8> {
     let header = SnapshotHeader { mark, cluster: CLUSTER };
-    let (mut file, mut encoder, mut number) = (header.encode().to_vec(), Encoder::new(), 0);
+    let mut file = header.encode().to_vec();
+    let mut encoder = Encoder::new();
+    let mut number = 0;
     state.freeze();
     while let Some(piece) = state.take_piece() {
         put_piece(header.seed(), number, Some(encode_piece(&mut encoder, &piece)), &mut file);
@@ -79,7 +81,8 @@ fn written(state: &mut State, mark: SnapshotId) -> Vec<u8> {
 /// A file of the sample pieces, and the same as payloads.
 pub fn seeds() -> Vec<Vec<u8>> {
     let header = SnapshotHeader { mark: SnapshotId { index: LogIndex(5000), term: Term(3) }, cluster: CLUSTER };
-    let (mut file, mut encoder) = (header.encode().to_vec(), Encoder::new());
+    let mut file = header.encode().to_vec();
+    let mut encoder = Encoder::new();
     for (number, piece) in samples::pieces().iter().enumerate() {
         put_piece(header.seed(), number as u64, Some(encode_piece(&mut encoder, piece)), &mut file);
     }

@@ -3,8 +3,9 @@
 //! ```text
 //! input  script    chunks that are allocated, written and freed, files that are opened and closed, starts, damage
 //! ```
-//! Properties: no block is handed out twice; every durable chunk that was not freed is found again, at its place; none is found
-//! that was never written; slots with another signature count for nothing; damaged tables lose only what was damaged.
+//! Properties: no block is handed out twice; every durable chunk that was not freed is found again, at its place; none
+//! is found that was never written; slots with another signature count for nothing; damaged tables lose only what was
+//! damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +46,8 @@ pub fn check(data: &[u8]) {
     let mut script = Script::new(data);
     let (space, used) = recover(&[]);
     assert_eq!(used, []);
-    let (disk, fronts) = (BTreeMap::new(), BTreeMap::new());
+    let disk = BTreeMap::new();
+    let fronts = BTreeMap::new();
     let mut store = Store { space, disk, fronts, held: Vec::new(), written: Vec::new() };
     while !script.is_done() {
         match script.below(16) {
@@ -213,8 +215,10 @@ impl Store {
             return;
         }
         for _ in 0..1 + script.below(4) {
-            let (source, target) = (script.below(files.len()), script.below(files.len()));
-            let (from, to) = (self.sector_at(script), self.sector_at(script));
+            let source = script.below(files.len());
+            let target = script.below(files.len());
+            let from = self.sector_at(script);
+            let to = self.sector_at(script);
             if script.below(4) == 0 {
                 let copy = files[source].table[from..from + SECTOR_BYTES].to_vec();
                 files[target].table[to..to + SECTOR_BYTES].copy_from_slice(&copy);
@@ -243,8 +247,8 @@ impl Store {
         (block as usize * SLOT_BYTES).next_multiple_of(SECTOR_BYTES).min(TABLE_BYTES - SECTOR_BYTES)
     }
 
-    /// Slots that no store wrote: with another signature they count for nothing; with the right one they are overlapping, of any
-    /// length, anywhere, and everything can be freed.
+    /// Slots that no store wrote: with another signature they count for nothing; with the right one they are
+    /// overlapping, of any length, anywhere, and everything can be freed.
     fn check_forged(&self, script: &mut Script<'_>) {
         let mut files = self.found();
         let Some(first) = files.first_mut() else { return };

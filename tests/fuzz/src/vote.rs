@@ -1,10 +1,10 @@
 //! The vote file: which of two copies counts.
 //!
-//! An input is a script: votes that follow each other, each written to the first copy and then to the second, with power
-//! cuts between these writes; then damage.
+//! An input is a script: votes that follow each other, each written to the first copy and then to the second, with
+//! power cuts between these writes; then damage.
 //!
-//! Properties: the new vote counts once its first copy is written; damage to one copy does no harm; damage to both never
-//! gives an invented vote; every encoded vote is decoded to the same.
+//! Properties: the new vote counts once its first copy is written; damage to one copy does no harm; damage to both
+//! never gives an invented vote; every encoded vote is decoded to the same.
 
 use logic::group::log::vote::Vote;
 use proto::ids::{ClusterId, NodeId, Term};
@@ -45,7 +45,8 @@ pub fn check(data: &[u8]) {
 
 /// Damage without corrected checksums.
 fn check_damage(script: &mut Script<'_>, copies: [[u8; SECTOR_BYTES]; 2], written: &[Vote]) {
-    let (mut damaged, mut is_bad) = (copies, [false; 2]);
+    let mut damaged = copies;
+    let mut is_bad = [false; 2];
     for _ in 0..script.byte() % 4 {
         let copy = script.below(2);
         let before = damaged[copy];

@@ -123,7 +123,8 @@ impl Message {
 
     /// The same with details, or with what it says about them.
     fn with_details(&self) -> Option<Message> {
-        let (mut message, path) = (self.clone(), details().remove(0));
+        let mut message = self.clone();
+        let path = details().remove(0);
         match &mut message {
             Message::Request(ClientRequest::Begin(begin)) => begin.description = described(path),
             Message::Reply(ClientReply::Welcome { enabled, .. }) => *enabled = Version(9),
@@ -601,7 +602,8 @@ fn dedup_record() -> proto::dedup::DedupRecord {
 }
 
 fn inbox_status(name: &str) -> InboxStatus {
-    let (name, acked) = (name.to_owned(), InboxSeq(15));
+    let name = name.to_owned();
+    let acked = InboxSeq(15);
     InboxStatus {
         name,
         inbox: INBOX,
@@ -1174,8 +1176,11 @@ pub fn pieces() -> Vec<SnapshotPiece> {
         seal: SEAL.to_owned(),
     };
     let sender: Arc<str> = "camera-1".into();
-    let (session, low_water) = (IMAGE.session, Sequence(9));
-    let (key, next, used_ms) = (u128::MAX - 3, Sequence(13), 1_763_803_370_000);
+    let session = IMAGE.session;
+    let low_water = Sequence(9);
+    let key = u128::MAX - 3;
+    let next = Sequence(13);
+    let used_ms = 1_763_803_370_000;
     let session = SessionItem { session, sender: sender.clone(), key, low_water, next, used_ms };
     let image = ImageItem {
         image: IMAGE,

@@ -63,7 +63,9 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> SnapshotPiece {
         erased_images: 0,
         erased_bytes: 0,
     });
-    let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
+    let id = inbox.inbox;
+    let place = InboxSeq(14);
+    let record = LogIndex(800);
     SnapshotPiece {
         inboxes: vec![InboxItem { extra, ..inbox }],
         attempted: vec![AttemptedItem {

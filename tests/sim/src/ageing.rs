@@ -1,28 +1,31 @@
 //! Senders that never pause: the scrub and the repairs end all the same.
 
+use std::time::Duration;
+
 use proto::client::ClientRequest;
 use proto::ids::RequestId;
+use proto::time::Timestamp;
 
 use crate::scenario::{Run, RunSummary};
-use crate::setup::SCRUB_PASS_US;
+use crate::setup::SCRUB_PASS;
 
 /// A camera sends an image of so many bytes after each pause. That is more than the scrub's least rate.
 const IMAGE_BYTES: u64 = 1 << 20;
-const PAUSE_US: u64 = 125_000;
+const PAUSE: Duration = Duration::from_millis(125);
 /// It stops when it is so far ahead of the cluster.
 const OPEN_MAX: u64 = 16;
 /// Three periods of the scrub, and time to repair.
-const TIMEOUT_US: u64 = 35_000_000;
+const TIMEOUT: Duration = Duration::from_secs(35);
 
 impl Run {
-    /// Old images rot behind the scrub, and then a node loses its disk.
+    /// Old images get corrupted behind the scrub, and then a node loses its disk.
     pub fn senders_never_pause(&mut self) -> RunSummary {
         self.set_receivers_away(true);
-        self.pass(3_000_000);
+        self.pass(Duration::from_secs(3));
         let bytes_per_second = self.fault_random.within(0, 3) * (20 << 20);
         self.send_to_any_node(ClientRequest::RepairRate { request: RequestId(1), bytes_per_second });
-        let in_a_pass_us = self.world.now_us + self.fault_random.within(8_000_000, 10_000_000);
-        self.send_on_until("time passes", |run| run.world.now_us >= in_a_pass_us);
+        let mid_pass = self.world.now + self.fault_random.duration(Duration::from_secs(8), Duration::from_secs(10));
+        self.send_on_until("time passes", |run| run.world.now >= mid_pass);
 
         let holder = self.world.checks.fullest().0;
         self.world.corrupt_all_chunks(holder);
@@ -45,22 +48,22 @@ impl Run {
     /// A camera starts just before the first pass, and is faster than it. A pass that followed it would be late.
     pub fn sender_outruns_the_scrub(&mut self) {
         self.set_receivers_away(true);
-        self.pass((SCRUB_PASS_US - 1_500_000).saturating_sub(self.world.now_us));
-        self.send_on_until("time passes", |run| run.world.now_us >= 5 * SCRUB_PASS_US / 2);
+        self.pass(Timestamp::ZERO + SCRUB_PASS - Duration::from_millis(1500) - self.world.now);
+        self.send_on_until("time passes", |run| run.world.now >= Timestamp::ZERO + 5 * SCRUB_PASS / 2);
         for (status, _) in self.collect_statuses() {
             assert_eq!(status.scrub_seconds, 0, "a scrub is late");
         }
     }
 
     fn send_on_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + TIMEOUT_US;
+        let deadline = self.world.now + TIMEOUT;
         while !holds(self) {
-            assert!(self.world.now_us < deadline_us, "not in time, beside a sender: {what}");
+            assert!(self.world.now < deadline, "not in time, beside a sender: {what}");
             for _ in 0..4 {
                 if (self.oracle.open() as u64) < OPEN_MAX {
                     self.submit_one(IMAGE_BYTES);
                 }
-                self.pass(PAUSE_US);
+                self.pass(PAUSE);
             }
         }
     }

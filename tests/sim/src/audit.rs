@@ -1,6 +1,7 @@
 //! Health must be true: what it says that the cluster survives is compared with what lies on the disks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use heliograph::health::{Health, HealthState, Observations, StopBlocker};
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
@@ -14,20 +15,20 @@ use crate::scenario::{Run, RunSummary};
 use crate::user::hello;
 use crate::world::ClientEvent;
 
-const SECOND_US: u64 = 1_000_000;
 /// By then passing faults have ended, and a scrub has read everything since.
-const NOTICED_US: u64 = 40 * SECOND_US;
+const NOTICE_TIME: Duration = Duration::from_secs(40);
 /// Verdicts that are checked while the cluster mends itself.
 const VERDICTS_MAX: u64 = 30;
 /// Each of these costs copies.
 const HARM: [Fault; 5] = [Fault::ChunkRot, Fault::BadSectors, Fault::FailedDrive, Fault::Emptied, Fault::GivenUp];
 
 impl Run {
-    /// Images wait while things go wrong. No copy is replaced until the faults are noticed, as on drives that take hours to fill.
+    /// Images wait while things go wrong. No copy is replaced until the faults are noticed, as on drives that take
+    /// hours to fill.
     pub fn audit(&mut self, mask: FaultMask) -> RunSummary {
         self.set_receivers_away(true);
         self.submit(6);
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
         self.world.cut_fetches(true);
         let harm = HARM[self.fault_random.within(0, HARM.len() as u64) as usize];
         // No scrub reads the tables of chunk files, so only a start notices `IndexRot`.
@@ -37,14 +38,14 @@ impl Run {
             1,
         );
         self.world.rates = Default::default();
-        self.pass(NOTICED_US);
+        self.pass(NOTICE_TIME);
         self.check_verdict();
         self.world.cut_fetches(false);
         for verdict in 0..VERDICTS_MAX {
             if self.check_verdict() == HealthState::Healthy {
                 break;
             }
-            self.pass(verdict * 10_000);
+            self.pass(Duration::from_millis(verdict * 10));
         }
         self.set_receivers_away(false);
         self.settle()
@@ -55,14 +56,16 @@ impl Run {
         self.warm_up();
         self.settle();
         self.set_receivers_away(true);
-        (0..6).for_each(|_| self.submit_one(100_000));
-        self.pass(SECOND_US);
+        for _ in 0..6 {
+            self.submit_one(100_000);
+        }
+        self.pass(Duration::from_secs(1));
         let (_, crowded) = self.sound_copies().pop_first().expect("images wait");
         for node in self.world.nodes() {
             let zone = if crowded.contains(&node) { "north" } else { "south" };
             self.change(ClusterChange::Seat(SeatChange { node, weight: None, zone: Some(zone.to_owned()) }));
         }
-        self.pass(10 * SECOND_US);
+        self.pass(Duration::from_secs(10));
         for (record, nodes) in self.sound_copies() {
             assert!(!nodes.is_subset(&crowded) && nodes.len() == crowded.len(), "{record} is on {nodes:?}");
         }
@@ -113,11 +116,11 @@ impl Run {
             let conditions = run.collect_statuses().into_iter().map(|(_, condition)| condition);
             conditions.flat_map(|condition| condition.recent_refusals).collect()
         };
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         self.send_to_any_node(ClientRequest::CountRefusals { refusal: Refusal::NoSpace, times: 7 });
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         assert_eq!(shown(self), [(Refusal::NoSpace, 7)]);
-        self.pass((RECENT_REFUSALS_SECONDS + 15) * SECOND_US);
+        self.pass(Duration::from_secs(RECENT_REFUSALS_SECONDS + 15));
         assert_eq!(shown(self), []);
     }
 
@@ -129,19 +132,21 @@ impl Run {
             self.world.request(conn, ClientRequest::Status { request: RequestId(1) }, None);
             conns.push(conn);
         }
-        let deadline_us = self.world.now_us + 10_000;
+        let deadline = self.world.now + Duration::from_millis(10);
         let mut answers = Vec::new();
-        while answers.len() < conns.len() && self.world.now_us < deadline_us {
-            for client_events in self.step() {
+        while answers.len() < conns.len() && self.world.now < deadline {
+            for event in self.step() {
                 if let ClientEvent::Reply(conn, ClientReply::Status { status, condition: Some(condition), .. }, _) =
-                    client_events
+                    event
                     && conns.contains(&conn)
                 {
                     answers.push((*status, *condition));
                 }
             }
         }
-        conns.into_iter().for_each(|conn| self.world.hang_up(conn));
+        for conn in conns {
+            self.world.hang_up(conn);
+        }
         answers
     }
 }

@@ -1,25 +1,32 @@
 //! Many small images wait at once. They must only queue up, and what is lost of them must come back quickly.
 
+use std::time::Duration;
+
 use proto::ids::Term;
 
 use crate::lines::NetworkPath;
 use crate::scenario::Run;
 use crate::user::SenderUser;
 
-const SECOND_US: u64 = 1_000_000;
 const IMAGE_BYTES: u64 = 4096;
 
 impl Run {
     /// Cameras fill ports of 1 Mbit/s. With a backlog they keep most of their rate, also if they `ignore_queues`.
     pub fn backlog_only_queues(&mut self, ignore_queues: bool) {
         self.set_up_cameras(2);
-        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 125_000));
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 125_000);
+        }
         let before = self.disruptions();
-        self.keep_in_flight(8, 3 * SECOND_US);
-        let usual = self.keep_in_flight(8, 10 * SECOND_US);
-        self.senders.iter_mut().filter(|_| ignore_queues).for_each(SenderUser::ignore_queues);
-        self.keep_in_flight(96, 15 * SECOND_US);
-        let crowded = self.keep_in_flight(96, 20 * SECOND_US) / 2;
+        self.keep_in_flight(8, Duration::from_secs(3));
+        let usual = self.keep_in_flight(8, Duration::from_secs(10));
+        if ignore_queues {
+            for sender in &mut self.senders {
+                sender.ignore_queues();
+            }
+        }
+        self.keep_in_flight(96, Duration::from_secs(15));
+        let crowded = self.keep_in_flight(96, Duration::from_secs(20)) / 2;
         assert!(usual > 200 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a backlog");
         assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
         self.settle();
@@ -29,11 +36,20 @@ impl Run {
     pub fn keys_only_queue(&mut self, ignore_queues: bool) {
         self.set_up_cameras(2);
         self.senders = std::mem::take(&mut self.senders).into_iter().map(SenderUser::with_keys).collect();
-        self.senders.iter_mut().filter(|_| ignore_queues).for_each(SenderUser::ignore_queues);
-        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 125_000));
-        let (before, committed) = (self.disruptions(), self.world.checks.committed());
+        if ignore_queues {
+            for sender in &mut self.senders {
+                sender.ignore_queues();
+            }
+        }
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 125_000);
+        }
+        let before = self.disruptions();
+        let committed = self.world.checks.committed();
         let images = 200 * self.senders.len();
-        (0..images).for_each(|number| self.submit_from(number % self.senders.len(), 0, 100));
+        for number in 0..images {
+            self.submit_from(number % self.senders.len(), 0, 100);
+        }
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         let records = self.world.checks.committed() - committed;
         // Released senders ask again for each session that is not open within 5 s.
@@ -45,11 +61,13 @@ impl Run {
     /// So many cameras fill the ports that images wait for seconds, although each has only a few under way.
     pub fn crowd_only_queues(&mut self) {
         self.set_up_cameras(20);
-        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 250_000));
-        self.keep_in_flight(1, 3 * SECOND_US);
-        let usual = self.keep_in_flight(1, 10 * SECOND_US);
-        self.keep_in_flight(4, 10 * SECOND_US);
-        let crowded = self.keep_in_flight(4, 20 * SECOND_US) / 2;
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 250_000);
+        }
+        self.keep_in_flight(1, Duration::from_secs(3));
+        let usual = self.keep_in_flight(1, Duration::from_secs(10));
+        self.keep_in_flight(4, Duration::from_secs(10));
+        let crowded = self.keep_in_flight(4, Duration::from_secs(20)) / 2;
         assert!(usual > 400 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a crowd");
         self.settle();
     }
@@ -59,20 +77,22 @@ impl Run {
         self.set_up_cameras(1);
         self.senders[0].ignore_queues();
         self.world.rates.loss = 1000;
-        (0..300).for_each(|_| self.submit_one(IMAGE_BYTES));
-        self.pass(200_000);
+        for _ in 0..300 {
+            self.submit_one(IMAGE_BYTES);
+        }
+        self.pass(Duration::from_millis(200));
         self.world.rates.loss = 0;
-        self.pass(4 * SECOND_US);
+        self.pass(Duration::from_secs(4));
         assert_eq!(self.oracle.open(), 0, "images still wait");
         self.settle();
     }
 
     /// Images queue for one holder for much longer than the other one keeps an abandoned upload.
     pub fn queued_images_are_not_abandoned(&mut self) {
-        self.world.plan.upload_idle_us = 6 * SECOND_US;
-        self.cut_all_power(self.world.now_us); // Nodes read their settings when they start.
+        self.world.plan.upload_idle = Duration::from_secs(6);
+        self.cut_all_power(self.world.now); // Nodes read their settings when they start.
         self.set_up_cameras(1);
-        self.world.lines.nodes = NetworkPath { delay_us: 100, bytes_per_second: 100_000 };
+        self.world.lines.nodes = NetworkPath { delay: Duration::from_micros(100), bytes_per_second: 100_000 };
         self.senders[0].ignore_queues();
         for number in 0..40 {
             self.submit_to(number % self.names.len(), 100_000);
@@ -88,16 +108,17 @@ impl Run {
     }
 
     /// Returns how many images were accepted meanwhile.
-    fn keep_in_flight(&mut self, images: usize, us: u64) -> usize {
+    fn keep_in_flight(&mut self, images: usize, duration: Duration) -> usize {
         let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
-        let (before, end_us) = (accepted(self), self.world.now_us + us);
-        while self.world.now_us < end_us {
+        let before = accepted(self);
+        let end = self.world.now + duration;
+        while self.world.now < end {
             for sender in 0..self.senders.len() {
                 while self.senders[sender].unfinished() < images {
                     self.submit_from(sender, self.oracle.wants.len() % self.names.len(), IMAGE_BYTES);
                 }
             }
-            self.pass(20_000);
+            self.pass(Duration::from_millis(20));
         }
         accepted(self) - before
     }

@@ -36,9 +36,12 @@ impl ClusterBackup {
 impl World {
     /// Stops all nodes, copies their disks, and starts them again.
     pub(crate) fn back_up(&mut self) -> ClusterBackup {
-        self.nodes().into_iter().for_each(|node| self.crash(node, Fault::Kill));
+        for node in self.nodes() {
+            self.crash(node, Fault::Kill);
+        }
         let copy = |(&id, node): (&NodeId, &SimNode)| {
-            let (directory_history, durable) = (node.directory_history.clone(), node.durable.clone());
+            let directory_history = node.directory_history.clone();
+            let durable = node.durable.clone();
             (id, NodeBackup { cores: node.cores.clone(), group: node.group.clone(), directory_history, durable })
         };
         let backup = ClusterBackup { nodes: self.nodes.iter().map(copy).collect(), checks: self.checks.clone() };
@@ -48,7 +51,9 @@ impl World {
 
     /// Puts all disks back, and starts the nodes.
     pub(crate) fn restore(&mut self, backup: ClusterBackup) {
-        self.nodes().into_iter().for_each(|node| self.crash(node, Fault::Kill));
+        for node in self.nodes() {
+            self.crash(node, Fault::Kill);
+        }
         self.checks = backup.checks;
         for (id, kept) in backup.nodes {
             let node = self.nodes.get_mut(&id).expect("a known node");

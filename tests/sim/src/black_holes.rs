@@ -2,10 +2,12 @@
 //! drops large packets. One lost packet blocks all that follows it. Timeouts and tests are those of `net/transport`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logic::io::events::{Input, PacketTestResult};
 use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
+use proto::time::Timestamp;
 
 use crate::ports::bytes_of;
 use crate::world::{PeerFrame, World, WorldEvent};
@@ -13,9 +15,9 @@ use crate::world::{PeerFrame, World, WorldEvent};
 /// What a port with a wrong MTU lets through.
 const MTU_BYTES: u64 = 1500;
 /// `transport::limits::STALL_TIMEOUT`, and the time until the next look.
-const TIMEOUT_US: u64 = 3_500_000;
+const TIMEOUT: Duration = Duration::from_millis(3500);
 /// A test of packets takes this long if all pass, and otherwise the second.
-const TEST_US: (u64, u64) = (30_000, 1_600_000);
+const TEST_TIMES: (Duration, Duration) = (Duration::from_millis(30), Duration::from_millis(1600));
 
 /// Source, target and lane.
 pub(crate) type Connection = (CoreAddress, CoreAddress, Lane);
@@ -26,7 +28,7 @@ pub(crate) struct BlackHoles {
     pub(crate) narrow: BTreeSet<NodeId>,    // their ports drop large packets
     small: BTreeSet<(CoreAddress, NodeId)>, // this core sends small packets to that node
     forgotten: BTreeSet<Connection>,
-    blocked: BTreeMap<Connection, (u64, Vec<PeerFrame>)>, // until when; the messages keep their credit
+    blocked: BTreeMap<Connection, (Timestamp, Vec<PeerFrame>)>, // until when; the messages keep their credit
 }
 
 impl World {
@@ -50,13 +52,13 @@ impl World {
         if !is_too_large && !holes.forgotten.contains(&connection) {
             return Some(wire);
         }
-        holes.blocked.insert(connection, (self.now_us + TIMEOUT_US, vec![wire]));
-        self.after(TIMEOUT_US, WorldEvent::Timeout(connection));
+        holes.blocked.insert(connection, (self.now + TIMEOUT, vec![wire]));
+        self.after(TIMEOUT, WorldEvent::Timeout(connection));
         None
     }
 
     pub(crate) fn on_timeout(&mut self, connection: Connection) {
-        if self.black_holes.blocked.get(&connection).is_some_and(|(until_us, _)| *until_us <= self.now_us) {
+        if self.black_holes.blocked.get(&connection).is_some_and(|(until, _)| *until <= self.now) {
             let (from, to, lane) = connection;
             self.replace_connections(from, to.node, |other, other_lane| (other, other_lane) == (to, lane));
         }
@@ -73,7 +75,7 @@ impl World {
         let holes = &mut self.black_holes;
         holes.forgotten.retain(|connection| !is_closed(connection));
         if holes.blocked.extract_if(.., |connection, _| is_closed(connection)).count() > 0 {
-            self.deliver_soon(at, 100, Input::PeerStalled { node });
+            self.deliver_soon(at, Duration::from_micros(100), Input::PeerStalled { node });
         }
     }
 
@@ -90,18 +92,18 @@ impl World {
 
     /// `Effect::TestPackets`.
     pub(crate) fn test_packets(&mut self, at: CoreAddress, node: NodeId) {
-        let (result, wait_us) = if !self.is_up(node) || self.network.is_cut(at.node, node) {
-            (PacketTestResult::None, TEST_US.1)
+        let (result, wait) = if !self.is_up(node) || self.network.is_cut(at.node, node) {
+            (PacketTestResult::None, TEST_TIMES.1)
         } else if self.black_holes.is_narrow(at.node, node) {
-            (PacketTestResult::OnlySmall, TEST_US.1)
+            (PacketTestResult::OnlySmall, TEST_TIMES.1)
         } else {
-            (PacketTestResult::All, TEST_US.0)
+            (PacketTestResult::All, TEST_TIMES.0)
         };
-        self.deliver_soon(at, wait_us, Input::PacketsTested { node, result });
+        self.deliver_soon(at, wait, Input::PacketsTested { node, result });
     }
 
-    fn deliver_soon(&mut self, at: CoreAddress, wait_us: u64, input: Input) {
-        self.after(wait_us, WorldEvent::Told { at, start: self.nodes[&at.node].start, input: Box::new(input) });
+    fn deliver_soon(&mut self, at: CoreAddress, wait: Duration, input: Input) {
+        self.after(wait, WorldEvent::Told { at, start: self.nodes[&at.node].start, input: Box::new(input) });
     }
 }
 

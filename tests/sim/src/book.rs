@@ -1,8 +1,11 @@
-//! What users want delivered and the outcomes; checks the promises as users see them.
+//! The test oracle: records what users have sent, and checks that each accepted image arrives once, in order and
+//! intact.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::user::{InboxUser, SendOutcome};
 
@@ -17,8 +20,8 @@ pub(crate) struct WantedDelivery {
 #[derive(Debug)]
 struct SentImage {
     want: usize,
-    submitted_us: u64,
-    accepted_us: Option<u64>,
+    submitted_at: Timestamp,
+    accepted_at: Option<Timestamp>,
     refused: Option<Refusal>,
     impostor: Option<u64>, // the image whose id it reuses
 }
@@ -29,9 +32,9 @@ pub(crate) struct Oracle {
     pub wants: Vec<WantedDelivery>,
     fulfilled: Vec<bool>,
     images: BTreeMap<u64, SentImage>, // by content
-    retries: Vec<(u64, usize)>,       // when, which want
+    retries: Vec<(Timestamp, usize)>, // when, which want
     // By receiver: images submitted up to this time may have been deleted.
-    deleted_until_us: BTreeMap<usize, u64>,
+    deleted_until: BTreeMap<usize, Timestamp>,
 }
 
 impl Oracle {
@@ -45,37 +48,35 @@ impl Oracle {
     /// Checks that an operator may have deleted this image.
     pub fn check_deleted(&self, content: u64) {
         let image = &self.images[&content];
-        let is_forgiven = |receiver| self.deleted_until_us.get(receiver).is_some_and(|&us| image.submitted_us <= us);
+        let is_forgiven = |receiver| self.deleted_until.get(receiver).is_some_and(|&until| image.submitted_at <= until);
         assert!(self.wants[image.want].receivers.iter().any(is_forgiven), "image {content} counts as deleted");
     }
 
     /// Adds an image that is submitted for a want. Returns the image's content.
-    pub fn submit(&mut self, want: usize, now_us: u64) -> u64 {
+    pub fn submit(&mut self, want: usize, now: Timestamp) -> u64 {
         let content = self.images.len() as u64;
-        self.images.insert(
-            content,
-            SentImage { want, submitted_us: now_us, accepted_us: None, refused: None, impostor: None },
-        );
+        self.images
+            .insert(content, SentImage { want, submitted_at: now, accepted_at: None, refused: None, impostor: None });
         content
     }
 
-    /// Adds an image with other bytes under the id of `of`. At most one of the two may be delivered. Returns its content.
-    pub fn impostor(&mut self, of: u64, now_us: u64) -> u64 {
+    /// Adds an image with other bytes under the id of `of`. At most one of the two may be delivered. Returns its
+    /// content.
+    pub fn impostor(&mut self, of: u64, now: Timestamp) -> u64 {
         let content = self.images.len() as u64;
         let want = self.images[&of].want;
         let impostor = Some(of);
-        self.images
-            .insert(content, SentImage { want, submitted_us: now_us, accepted_us: None, refused: None, impostor });
+        self.images.insert(content, SentImage { want, submitted_at: now, accepted_at: None, refused: None, impostor });
         content
     }
 
     /// Adds an image for the receivers of `like`, from a client that ignores replies. Returns its content.
-    pub fn stray(&mut self, like: u64, now_us: u64) -> u64 {
-        self.submit(self.images[&like].want, now_us)
+    pub fn stray(&mut self, like: u64, now: Timestamp) -> u64 {
+        self.submit(self.images[&like].want, now)
     }
 
-    /// Notes the outcome of an image. If it was not accepted, its want is retried after `pause_us`.
-    pub fn note(&mut self, outcome: &SendOutcome, now_us: u64, pause_us: u64) {
+    /// Notes the outcome of an image. If it was not accepted, its want is retried after `pause`.
+    pub fn note(&mut self, outcome: &SendOutcome, now: Timestamp, pause: Duration) {
         let content = match outcome {
             SendOutcome::Accepted(content) | SendOutcome::Refused(content, _) | SendOutcome::Unknown(content) => {
                 content
@@ -84,40 +85,41 @@ impl Oracle {
         let image = self.images.get_mut(content).expect("it was submitted");
         match outcome {
             SendOutcome::Accepted(_) => {
-                assert!(image.accepted_us.is_none() && image.refused.is_none(), "{content} has two outcomes");
-                image.accepted_us = Some(now_us);
+                assert!(image.accepted_at.is_none() && image.refused.is_none(), "{content} has two outcomes");
+                image.accepted_at = Some(now);
                 self.fulfilled[image.want] = true;
             }
             SendOutcome::Refused(_, refusal) => {
-                assert!(image.accepted_us.is_none() && image.refused.is_none(), "{content} has two outcomes");
+                assert!(image.accepted_at.is_none() && image.refused.is_none(), "{content} has two outcomes");
                 image.refused = Some(*refusal);
-                self.retries.push((now_us + pause_us, image.want));
+                self.retries.push((now + pause, image.want));
             }
-            SendOutcome::Unknown(_) => self.retries.push((now_us + pause_us, image.want)),
+            SendOutcome::Unknown(_) => self.retries.push((now + pause, image.want)),
         }
     }
 
     /// Takes the wants that are due for a retry.
-    pub fn take_retries(&mut self, now_us: u64) -> Vec<usize> {
-        let (due, later) = std::mem::take(&mut self.retries).into_iter().partition(|&(at_us, _)| at_us <= now_us);
+    pub fn take_retries(&mut self, now: Timestamp) -> Vec<usize> {
+        let (due, later): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.retries).into_iter().partition(|&(retry_at, _)| retry_at <= now);
         self.retries = later;
-        let due: Vec<(u64, usize)> = due;
+
         due.into_iter().map(|(_, want)| want).collect()
     }
 
     /// From now on images for `receiver` may be deleted.
     pub fn begin_deletion(&mut self, receiver: usize) {
-        self.end_deletion(receiver, u64::MAX);
+        self.end_deletion(receiver, Timestamp::MAX);
     }
 
-    /// The deletion is over: images submitted after `now_us` must arrive.
-    pub fn end_deletion(&mut self, receiver: usize, now_us: u64) {
-        self.deleted_until_us.insert(receiver, now_us);
+    /// The deletion is over: images submitted after `now` must arrive.
+    pub fn end_deletion(&mut self, receiver: usize, now: Timestamp) {
+        self.deleted_until.insert(receiver, now);
     }
 
     fn is_due(&self, image: &SentImage, receiver: usize) -> bool {
         self.wants[image.want].receivers.contains(&receiver)
-            && self.deleted_until_us.get(&receiver).is_none_or(|&until_us| image.submitted_us > until_us)
+            && self.deleted_until.get(&receiver).is_none_or(|&until| image.submitted_at > until)
     }
 
     /// Checks a reply that all receivers have an image.
@@ -144,7 +146,7 @@ impl Oracle {
 
     /// An accepted image that a receiver lacks. This is asked after every step, so it looks at the newest first.
     pub fn missing(&self, inboxes: &[InboxUser]) -> Option<(u64, usize)> {
-        let accepted = self.images.iter().rev().filter(|(_, image)| image.accepted_us.is_some());
+        let accepted = self.images.iter().rev().filter(|(_, image)| image.accepted_at.is_some());
         accepted
             .flat_map(|(&content, image)| {
                 (0..inboxes.len()).filter(|&inbox| self.is_due(image, inbox)).map(move |inbox| (content, inbox))
@@ -153,15 +155,15 @@ impl Oracle {
     }
 
     /// Checks a reply that no more images wait: the receiver has every image accepted before it asked.
-    pub fn check_caught_up(&self, inbox: usize, user: &InboxUser, asked_us: u64) {
+    pub fn check_caught_up(&self, inbox: usize, user: &InboxUser, asked_at: Timestamp) {
         for (content, image) in &self.images {
             let is_due =
-                self.is_due(image, inbox) && image.accepted_us.is_some_and(|accepted_us| accepted_us <= asked_us);
+                self.is_due(image, inbox) && image.accepted_at.is_some_and(|accepted_at| accepted_at <= asked_at);
             assert!(
                 !is_due || user.stored.contains(content),
-                "receiver {inbox} asked at {asked_us} us and was told that no more images wait, but lacks image {content}, \
-                 accepted at {:?} us",
-                image.accepted_us
+                "receiver {inbox} asked at {asked_at:?}, heard that no more images wait, but lacks image {content}, \
+                 accepted at {:?}",
+                image.accepted_at
             );
         }
     }
@@ -171,10 +173,10 @@ impl Oracle {
         self.fulfilled.iter().filter(|&&is| !is).count()
     }
 
-    /// Checks promise P2 for one receiver: each image arrives once, was meant for it and not refused, and an image accepted
-    /// before another was begun comes first. Returns the number of deliveries checked.
+    /// Checks promise P2 for one receiver: each image arrives once, was meant for it and not refused, and an image
+    /// accepted before another was begun comes first. Returns the number of deliveries checked.
     pub fn check_inbox(&self, inbox: usize, user: &InboxUser) -> u64 {
-        let mut begun_us = 0;
+        let mut began = Timestamp::ZERO;
         let mut seen = std::collections::BTreeSet::new();
         for &content in &user.stored {
             assert!(seen.insert(content), "receiver {inbox} got image {content} twice");
@@ -186,13 +188,13 @@ impl Oracle {
             // A damaged image was accepted before.
             let is_refused = image.refused.is_some_and(|refusal| refusal != Refusal::Damaged);
             assert!(!is_refused, "image {content} was refused ({:?}) and delivered", image.refused);
-            if let Some(accepted_us) = image.accepted_us {
+            if let Some(accepted_at) = image.accepted_at {
                 assert!(
-                    accepted_us >= begun_us,
-                    "receiver {inbox} got image {content}, accepted at {accepted_us} us, after one begun at {begun_us} us"
+                    accepted_at >= began,
+                    "receiver {inbox} got image {content}, accepted at {accepted_at:?}, after one begun at {began:?}"
                 );
             }
-            begun_us = begun_us.max(image.submitted_us);
+            began = began.max(image.submitted_at);
         }
         user.stored.len() as u64
     }

@@ -1,4 +1,4 @@
-//! The client's real `RequestSession` in this world, with one question at a time.
+//! A simulated client that drives the real `RequestSession`, one request at a time.
 
 use heliograph::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
 use heliograph::connecting::actions::{RequestKey, Routing, SessionAction, SessionOptions};
@@ -14,7 +14,7 @@ use crate::world::{ClientEvent, World};
 pub(crate) struct SimCaller {
     session: RequestSession,
     connections: UserConnections,
-    /// Questions so far.
+    /// Queries so far.
     pub asked: u64,
     /// To the last one, until it is taken.
     pub answer: Option<Result<RpcReply, Refusal>>,
@@ -29,7 +29,7 @@ impl SimCaller {
         SimCaller::with_deadline(world, None)
     }
 
-    /// A question that takes longer is answered with `NoLeader`.
+    /// A query that takes longer is answered with `NoLeader`.
     pub fn with_deadline(world: &mut World, deadline_us: Option<u64>) -> SimCaller {
         let session = RequestSession::new(SessionOptions { deadline_us, ..options(world, Routing::Rotate) });
         let mut caller = SimCaller {
@@ -51,22 +51,22 @@ impl SimCaller {
 
     /// Passes on to the session what concerns it, and the time.
     pub fn listen(&mut self, world: &mut World, client_events: &[ClientEvent]) {
-        for client_events in client_events {
-            let Some(input) = self.connections.hear(client_events) else { continue };
-            if let ClientEvent::Reply(_, ClientReply::Peeked { placed, .. }, facts) = client_events {
+        for event in client_events {
+            let Some(input) = self.connections.hear(event) else { continue };
+            if let ClientEvent::Reply(_, ClientReply::Peeked { placed, .. }, facts) = event {
                 self.facts = *facts;
                 self.placed.clone_from(placed);
             }
             self.step(world, RequestInput::Connection(input));
         }
-        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
             self.step(world, RequestInput::Tick);
         }
     }
 
     fn step(&mut self, world: &mut World, input: RequestInput) {
         let mut actions = Vec::new();
-        self.session.step(world.now_us, input, &mut actions);
+        self.session.step(world.now.as_micros(), input, &mut actions);
         for action in actions {
             match action {
                 SessionAction::Connect { connection, address, target, cluster } => {

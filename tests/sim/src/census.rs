@@ -1,4 +1,5 @@
-//! Which kinds of records and requests occur in runs. The kinds are read from the source of `proto`, so a new one counts at once.
+//! Which kinds of records and requests occur in runs. The kinds are read from the source of `proto`, so a new one
+//! counts at once.
 
 use std::any::type_name;
 use std::cell::RefCell;

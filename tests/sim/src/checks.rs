@@ -6,15 +6,16 @@
 //! - A record is on the disks of a majority before the first node applies it.
 //! - No node applies an uncommitted record.
 //! - Every holder that a record names has the bytes when the record is committed.
-//! - A holder with an intact copy gives it up only on an operator's order, or for lack of room while another one has it.
+//! - A holder with an intact copy gives it up only on an operator's order, or for lack of space while another one has
+//!   it.
 //! - A node that restarts has every entry that was on its disk, or refuses to start.
-//! - A node finishes healing only when it has every committed entry that it had lost.
+//! - A node finishes repairing its log only when it has every committed entry that it had lost.
 //! - No node takes a message of the group from a link after one from a newer link.
 //! - A leader reports an image as ready only after it applied the record.
-//! - A core uses each request number for one question only, in all its lives.
+//! - A core uses each request number for one query only, in all its incarnations.
 //! - Votes and acknowledgements of entries are sent only after what they promise is on disk.
 //! - No node gets a message that a correct peer would not send.
-//! - Each life of a node has one data directory.
+//! - Each incarnation of a node has one data directory.
 //! - No record needs a version that is not enabled, and no older program can use the directory of a member once one is.
 //! - Only a node that was paused, or whose disk was slow, is marked as slow.
 //! - All bounds hold.
@@ -79,7 +80,7 @@ pub struct Checks {
     pub made: u64,
     /// Copies that records declare lost.
     pub lost: u64,
-    /// Records that replace a holder without room.
+    /// Records that replace a holder without space.
     pub replaced: u64,
     /// What is checked about pools.
     pub pools: PoolChecks,
@@ -96,14 +97,14 @@ pub struct Checks {
     /// By index of a committed record: the image, and the holders that must have its bytes.
     pub(crate) holders: BTreeMap<u64, (ImageId, Fingerprint, Vec<CoreAddress>)>,
     requests: BTreeMap<(CoreAddress, RequestId), (u64, IsAnswer)>, // checksum of what was asked, and what may answer it
-    began: BTreeMap<NodeId, Incarnation>,                          // the present life of each node that rejoined
-    void: BTreeSet<LogIndex>, // records that must not count: too few of their holders are in their present life
+    began: BTreeMap<NodeId, Incarnation>,                          // the present incarnation of each node that rejoined
+    void: BTreeSet<LogIndex>, // records that must not count: too few of their holders are in their present incarnation
     directories: BTreeMap<(NodeId, Incarnation), u64>, // which directory
     founders: u64,
     state: State, // what the committed records make of the cluster
 }
 
-/// Whether a leader's answer is one to a question of some kind.
+/// Whether a leader's answer is one to a query of some kind.
 type IsAnswer = fn(&LeaderReply) -> bool;
 
 fn answer_to(query: &LeaderRequest) -> IsAnswer {
@@ -290,17 +291,18 @@ impl Checks {
             *seen = (process, 0);
         }
         // Only applied entries: of a later committed one, raft may still hold the entry and the log an older version.
-        let (from, upto) = (seen.1 + 1, raft_status.applied.0);
+        let from = seen.1 + 1;
+        let upto = raft_status.applied.0;
         seen.1 = seen.1.max(upto);
         for index in from..=upto {
             // An entry that is no longer in memory was checked before.
             let Some((term, payload)) = consensus.entry(LogIndex(index)) else { continue };
             self.made += 1;
-            self.check_entry(node, index, (term.0, payload), disks);
+            self.check_entry(node, index, term.0, payload, disks);
         }
     }
 
-    fn check_entry(&mut self, node: NodeId, index: u64, (term, payload): (u64, &[u8]), disks: &Disks<'_>) {
+    fn check_entry(&mut self, node: NodeId, index: u64, term: u64, payload: &[u8], disks: &Disks<'_>) {
         let found = (term, crc32(payload));
         let known = self.chosen.len() as u64;
         if index <= known {
@@ -423,7 +425,7 @@ impl Checks {
         }
     }
 
-    /// No directory with which a member takes part, or is about to, has a floor below the enabled version.
+    /// No directory with which a member takes part, or is about to, has a minimum version below the enabled version.
     fn check_min_versions(&mut self, index: u64, disks: &Disks<'_>) {
         let enabled = self.state.enabled();
         for member in self.state.ring().members() {
@@ -457,8 +459,8 @@ impl Checks {
         }
     }
 
-    /// Every holder that a record names has the bytes on disk when the record is first known to be committed: no receiver
-    /// can have the image yet, so no holder may have freed them.
+    /// Every holder that a record names has the bytes on disk when the record is first known to be committed: no
+    /// receiver can have the image yet, so no holder may have freed them.
     fn check_ready(&mut self, index: u64, ready: &Ready, disks: &Disks<'_>) {
         let Ready { image, fingerprint, .. } = *ready;
         let known = self.ready.entry(image).or_default();
@@ -484,7 +486,8 @@ impl Checks {
         }
     }
 
-    /// Checks the log of a node that has just started: every entry that it had on disk, and may have acknowledged, is there.
+    /// Checks the log of a node that has just started: every entry that it had on disk, and may have acknowledged, is
+    /// there.
     pub fn started(&mut self, node: NodeId, before: &BTreeMap<u64, u64>, after: &BTreeMap<u64, u64>) {
         self.made += 1;
         // The round under way may have replaced some entries by those of a newer leader.
@@ -494,7 +497,8 @@ impl Checks {
         assert!(gone.is_none(), "{node} starts but lacks an entry that it had (index, term): {gone:?}");
     }
 
-    /// Checks a node that finished healing: of the entries that its log had lost, the committed ones are on its disk.
+    /// Checks a node that finished repairing its log: of the entries that its log had lost, the committed ones are on
+    /// its disk.
     pub fn check_repaired_log(&mut self, node: NodeId, owed: &BTreeMap<u64, u64>, durable: &BTreeMap<u64, u64>) {
         self.made += 1;
         let is_committed =
@@ -506,8 +510,9 @@ impl Checks {
         );
     }
 
-    /// Checks a message of the group that was given to raft: its `connection` must not be older than that of an earlier one.
-    pub fn check_message_order(&mut self, (node, process): (NodeId, u64), from: NodeId, connection: u64) {
+    /// Checks a message of the group that was given to raft: its `connection` must not be older than that of an earlier
+    /// one.
+    pub fn check_message_order(&mut self, node: NodeId, process: u64, from: NodeId, connection: u64) {
         self.made += 1;
         let newest = self.newest_connections.entry((node, process, from)).or_insert(connection);
         assert!(
@@ -533,7 +538,7 @@ impl Checks {
         );
     }
 
-    /// Checks a request to the leader: the core must not have used its number for another question, in any life.
+    /// Checks a request to the leader: the core must not have used its number for another query, in any incarnation.
     pub fn asked(&mut self, core: CoreAddress, request: RequestId, body: &LeaderRequest) {
         self.made += 1;
         census::note(body);
@@ -557,8 +562,8 @@ impl Checks {
         );
     }
 
-    /// Checks a message of the group as it is sent (Raft paper, figure 2: durable before the answer). `vote` is the one on
-    /// the sender's disk, if readable; `durable` are the entries there.
+    /// Checks a message of the group as it is sent (Raft paper, figure 2: durable before the answer). `vote` is the one
+    /// on the sender's disk, if readable; `durable` are the entries there.
     pub fn check_promise(&mut self, message: &RaftMessage, vote: Option<Vote>, durable: &BTreeMap<u64, u64>) {
         if message.reject {
             return;
@@ -578,7 +583,7 @@ impl Checks {
         }
     }
 
-    /// Checks a node that takes part: each of its lives has one data directory.
+    /// Checks a node that takes part: each of its incarnations has one data directory.
     pub fn check_incarnation(&mut self, node: NodeId, incarnation: Incarnation, directory: u64) {
         self.made += 1;
         let known = *self.directories.entry((node, incarnation)).or_insert(directory);

@@ -1,14 +1,16 @@
-//! An operator who deletes waiting images, unregisters receivers while others send to them, and asks whether images were
-//! received.
+//! An operator who deletes waiting images, unregisters receivers while others send to them, and asks whether images
+//! were received.
 //!
 //! `Oracle` accepts that his deletions make images disappear if they were submitted before he was done.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use heliograph::administering::session::{Rpc, RpcReply};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::{InboxDrop, InboxDropped};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::caller::SimCaller;
 use crate::scenario::Run;
@@ -17,13 +19,13 @@ use crate::world::{ClientEvent, World};
 /// How long a node may wait for an image to be received before it answers.
 const WAIT_MS: u32 = 2_000;
 
-/// A task of the clerk. `receiver` is an index into the receivers of the run.
+/// A task of the operator. `receiver` is an index into the receivers of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperatorTask {
     /// Delete some waiting images, or unregister the receiver. `found`: the inbox, and the last place to delete.
     Delete { receiver: usize, unregister: bool, found: Option<(InboxId, InboxSeq)> },
-    /// Register the name again, at `from_us` or later.
-    Register { receiver: usize, from_us: u64 },
+    /// Register the name again, at `not_before` or later.
+    Register { receiver: usize, not_before: Timestamp },
     /// Ask whether the image accepted last was received.
     Receipt { content: Option<u64> },
 }
@@ -67,7 +69,7 @@ impl Operator {
 }
 
 impl Run {
-    /// Gives the clerk something to do. `false` if he is busy.
+    /// Gives the operator something to do. `false` if he is busy.
     pub(crate) fn assign_tasks(&mut self, tasks: impl IntoIterator<Item = OperatorTask>) -> bool {
         let operator = self.operator.get_or_insert_with(|| Operator::new(&mut self.world));
         let is_idle = operator.is_idle();
@@ -77,7 +79,7 @@ impl Run {
         is_idle
     }
 
-    /// Passes replies to the clerk, if there is one, and lets him continue.
+    /// Passes replies to the operator, if there is one, and lets him continue.
     pub(crate) fn step_operator(&mut self, client_events: &[ClientEvent]) {
         let Some(mut operator) = self.operator.take() else { return };
         operator.caller.listen(&mut self.world, client_events);
@@ -102,7 +104,7 @@ impl Run {
                 let (inbox, upto) = found.unwrap_or_default();
                 Rpc::Drop(InboxDrop { name, inbox, upto, unregister: *unregister && found.is_some() })
             }
-            OperatorTask::Register { from_us, .. } if self.world.now_us < *from_us => return,
+            OperatorTask::Register { not_before, .. } if self.world.now < *not_before => return,
             OperatorTask::Register { receiver, .. } => Rpc::Register(self.names[*receiver].clone(), String::new()),
             OperatorTask::Receipt { content } => {
                 let Some((accepted, records)) = self.accepted.take() else {
@@ -119,7 +121,7 @@ impl Run {
 
     /// Returns the follow-up task, if there is one.
     fn on_answer(&mut self, task: OperatorTask, answer: RpcReply) -> Option<OperatorTask> {
-        let now_us = self.world.now_us;
+        let now = self.world.now;
         match (task, answer) {
             (
                 OperatorTask::Delete { receiver, unregister, found: None },
@@ -146,15 +148,15 @@ impl Run {
                 if unregister {
                     return Some(OperatorTask::Register {
                         receiver,
-                        from_us: now_us + self.fault_random.within(0, 1_500_000),
+                        not_before: now + self.fault_random.duration(Duration::ZERO, Duration::from_millis(1500)),
                     });
                 }
-                self.oracle.end_deletion(receiver, now_us);
+                self.oracle.end_deletion(receiver, now);
                 None
             }
             (OperatorTask::Register { receiver, .. }, RpcReply::Registered(inbox)) => {
                 self.inboxes[receiver].on_registered_again(&mut self.world, inbox);
-                self.oracle.end_deletion(receiver, now_us);
+                self.oracle.end_deletion(receiver, now);
                 None
             }
             (OperatorTask::Receipt { content: Some(content) }, RpcReply::Received(missing)) => {

@@ -1,7 +1,8 @@
-//! Credit: bytes that came over a connection count against it while they are in transit, as in `engine/node/src/core/buffers.rs`.
+//! Credit: bytes that came over a connection count against it while they are in transit, as in
+//! `engine/node/src/core/buffers.rs`.
 //!
-//! Everything that keeps bytes in transit has a clone of their `SimCreditGuard`: logic until it releases or caches them, a write, and a chunk
-//! on its way to a holder. A lane without credit lets its messages wait, in order.
+//! Everything that keeps bytes in transit has a clone of their `SimCreditGuard`: logic until it releases or caches
+//! them, a write, and a chunk on its way to a holder. A lane without credit lets its messages wait, in order.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,7 +15,8 @@ use proto::peer::Lane;
 
 use crate::world::{PeerFrame, World};
 
-/// The credit of a lane: as in a real node, or less than a cache holds here, so that whatever keeps it soon stops the lane.
+/// The credit of a lane: as in a real node, or less than a cache holds here, so that whatever keeps it soon stops the
+/// lane.
 const WINDOWS_BYTES: [u64; 2] = [LANE_CREDIT_BYTES, 2 * CHUNK_BYTES_MAX as u64];
 
 /// Source, target and lane, and the process of the target.
@@ -70,10 +72,10 @@ impl World {
         Some(Rc::new(CreditInUse { owner, bytes, freed: self.credit.freed.clone() }))
     }
 
-    /// A message has crossed its line. It is taken as soon as its lane has credit.
+    /// A message has crossed the network. It is taken as soon as its lane has credit.
     pub(crate) fn on_arrival(&mut self, to: CoreAddress, start: u64, wire: PeerFrame) {
         if wire.from.node != to.node {
-            self.nodes.get_mut(&to.node).expect("it runs").arrival_times.on_arrival(self.now_us);
+            self.nodes.get_mut(&to.node).expect("it runs").arrival_times.on_arrival(self.now);
         }
         if wire.lane == Lane::Control {
             return self.take_wire(to, wire, None);
@@ -88,7 +90,7 @@ impl World {
         let window = WINDOWS_BYTES[(self.plan.seed / 2 % 2) as usize];
         let bytes_of = |wire: &PeerFrame| wire.facts.map_or(0, |facts| u64::from(facts.length));
         while self.is_running(to.node, start)
-            && self.nodes[&to.node].stopped_until_us <= self.now_us
+            && self.nodes[&to.node].stopped_until <= self.now
             && let Some(lane) = self.credit.lanes.get_mut(&key)
             && let Some(wire) = lane.waiting.pop_front_if(|wire| lane.bytes + bytes_of(wire) <= window)
         {
@@ -106,7 +108,9 @@ impl World {
             match owner {
                 CreditOwner::Client(conn) => self.grant(conn, bytes),
                 CreditOwner::Lane(key) => {
-                    self.credit.lanes.get_mut(&key).into_iter().for_each(|lane| lane.bytes -= bytes);
+                    if let Some(lane) = self.credit.lanes.get_mut(&key) {
+                        lane.bytes -= bytes;
+                    }
                     self.take_waiting(key);
                 }
             }
@@ -124,7 +128,9 @@ impl World {
     /// Drops the messages that wait for credit on the lanes from one core to another for which `is_closed` holds.
     pub(crate) fn drop_waiting(&mut self, is_closed: impl Fn(CoreAddress, CoreAddress) -> bool) {
         let closed = self.credit.lanes.iter_mut().filter(|((from, to, ..), _)| is_closed(*from, *to));
-        closed.for_each(|(_, lane)| lane.waiting.clear());
+        for (_, lane) in closed {
+            lane.waiting.clear();
+        }
     }
 
     /// Lanes whose credit is in use: source, target, lane and bytes.

@@ -1,7 +1,7 @@
 //! Two pools in a row, a sender that feeds the first, and a real worker for each. Beside them, rogues overstay their
 //! leases, vanish, repeat old requests and play the operator.
 //!
-//! `PoolChecks` judges the records, and `ledger` the workers. Here: no input has two accepted results, and the real
+//! `PoolChecks` checks the records, and `ledger` the workers. Here: no input has two accepted results, and the real
 //! workers drain the pools.
 
 mod isolation;
@@ -9,6 +9,7 @@ mod ledger;
 pub(crate) mod worker;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use heliograph::administering::session::{Rpc, RpcReply};
 use heliograph::connecting::actions::Routing;
@@ -21,6 +22,7 @@ use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PoolPla
 use proto::postponed_limits::{ALL_INBOXES, DeletionPreview, Postponement};
 use proto::refusal::Refusal;
 use proto::rules::Rules;
+use proto::time::Timestamp;
 use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
@@ -42,7 +44,7 @@ const CONTENT_FIRST: u64 = 1 << 20;
 /// A simulated pipeline of two pools, with correct and misbehaving workers.
 pub(crate) struct Pipeline {
     feeder: SenderUser,
-    feed_us: u64,
+    next_feed_at: Timestamp,
     workers: [SimWorker; 2],
     rogues: Vec<RogueWorker>,
     common: PipelineShared,
@@ -73,10 +75,10 @@ struct RogueWorker {
 
 #[derive(Debug)]
 enum RogueStage {
-    Resting { until_us: u64 },
+    Resting { until: Timestamp },
     Registering,
     Leasing,
-    Working { place: InboxSeq, until_us: u64 },
+    Working { place: InboxSeq, until: Timestamp },
     Renewing(InboxSeq),
     Sending(InboxSeq),
     SendingOutput(InboxSeq),
@@ -91,14 +93,15 @@ impl Pipeline {
             attempt_ms: Some(ATTEMPT_MS),
             attempts: Some(random.within(1, 4) as u32),
             delay_ms: Some(random.within(1, 200)),
-            keep_ms: random.chance(40).then(|| random.within(1000, 5000)),
-            max_images: random.chance(40).then(|| random.within(1, 6)),
+            keep_ms: if random.chance(40) { Some(random.within(1000, 5000)) } else { None },
+            max_images: if random.chance(40) { Some(random.within(1, 6)) } else { None },
             drops_oldest: Some(random.chance(50)),
             max_bytes: None,
         });
         let workers = [0, 1].map(|pool| SimWorker::new(world, pool));
         let rogues = (0..ROGUES).map(|number| RogueWorker::new(world, number, &mut random)).collect();
-        let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
+        let pools = [InboxId(0); 2];
+        let finished = BTreeSet::new();
         let common = PipelineShared {
             random,
             pools,
@@ -109,7 +112,13 @@ impl Pipeline {
             finished,
             is_ending: false,
         };
-        Pipeline { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, rogues, common }
+        Pipeline {
+            feeder: SenderUser::new(world, FEEDER, Routing::Any),
+            next_feed_at: Timestamp::ZERO,
+            workers,
+            rogues,
+            common,
+        }
     }
 
     /// From now on the pools must drain.
@@ -133,11 +142,14 @@ impl Pipeline {
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         let common = &mut self.common;
-        client_events.iter().for_each(|client_events| self.feeder.hear(world, client_events));
+        for event in client_events.iter() {
+            self.feeder.hear(world, event);
+        }
         self.feeder.tick(world);
         self.feeder.outcomes.clear();
-        if !common.is_ending && common.pools[0].0 > 0 && world.now_us >= self.feed_us {
-            self.feed_us = world.now_us + common.random.within(1_000, 700_000);
+        if !common.is_ending && common.pools[0].0 > 0 && world.now >= self.next_feed_at {
+            self.next_feed_at =
+                world.now + common.random.duration(Duration::from_millis(1), Duration::from_millis(700));
             if self.feeder.is_idle() && common.random.chance(60) {
                 let receiver = common.route_or(POOLS[0], world);
                 self.feeder.upload(world, CONTENT_FIRST, receiver, common.random.within(1, 5) * 1000);
@@ -152,7 +164,9 @@ impl Pipeline {
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
         }
-        self.workers.iter_mut().for_each(|worker| worker.step_with(world, common, client_events));
+        for worker in &mut self.workers {
+            worker.step_with(world, common, client_events);
+        }
         for rogue in &mut self.rogues {
             rogue.listen(world, client_events);
             rogue.step_with(world, common);
@@ -160,7 +174,7 @@ impl Pipeline {
     }
 }
 
-/// Asks for the slip of the feeder's uploads.
+/// Asks for the dedup record of the feeder's uploads.
 pub(crate) fn dedup_query(request: RequestId) -> ClientRequest {
     let path = format!("card/0{CONTENT_FIRST}.img");
     ClientRequest::DedupRecord { request, sender: FEEDER.to_owned(), name: POOLS[0].to_owned(), path }
@@ -200,10 +214,10 @@ impl RogueWorker {
     fn new(world: &mut World, number: usize, random: &mut Random) -> RogueWorker {
         RogueWorker {
             pool: usize::from(number == 0),
-            who: (number != 1).then(|| WorkerInfo::new(&format!("rogue-{number}"), 0)),
+            who: if number != 1 { Some(WorkerInfo::new(&format!("rogue-{number}"), 0)) } else { None },
             caller: SimCaller::new(world),
             sender: SenderUser::new(world, "worker", Routing::Any),
-            stage: RogueStage::Resting { until_us: 0 },
+            stage: RogueStage::Resting { until: Timestamp::ZERO },
             lease: random.draw() | 1,
             former: random.draw() | 1,
             rest: Vec::new(),
@@ -211,20 +225,23 @@ impl RogueWorker {
     }
 
     fn listen(&mut self, world: &mut World, client_events: &[ClientEvent]) {
-        client_events.iter().for_each(|client_events| self.sender.hear(world, client_events));
+        for event in client_events.iter() {
+            self.sender.hear(world, event);
+        }
         self.sender.tick(world);
         self.caller.listen(world, client_events);
     }
 
     fn step_with(&mut self, world: &mut World, common: &mut PipelineShared) {
-        let now_us = world.now_us;
-        let rest =
-            |common: &mut PipelineShared| RogueStage::Resting { until_us: now_us + common.random.within(1, 100_000) };
+        let now = world.now;
+        let rest = |common: &mut PipelineShared| RogueStage::Resting {
+            until: now + common.random.duration(Duration::from_micros(1), Duration::from_millis(100)),
+        };
         self.stage = match (&self.stage, self.caller.answer.take()) {
-            (RogueStage::Resting { until_us }, _) if now_us >= *until_us => {
+            (RogueStage::Resting { until }, _) if now >= *until => {
                 self.begin(world, common).unwrap_or_else(|| rest(common))
             }
-            (&RogueStage::Working { place, until_us }, _) if now_us >= until_us => {
+            (&RogueStage::Working { place, until }, _) if now >= until => {
                 self.finish(world, common, place).unwrap_or_else(|| rest(common))
             }
             (RogueStage::Sending(place), _) => {
@@ -233,7 +250,7 @@ impl RogueWorker {
                 rest(common)
             }
             (&RogueStage::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
-                RogueStage::Working { place, until_us: now_us }
+                RogueStage::Working { place, until: now }
             }
             (_, None) => return,
             (RogueStage::Registering, Some(Ok(RpcReply::InboxChanged(changed)))) => {
@@ -244,16 +261,16 @@ impl RogueWorker {
                 if is_over || leased.is_some() {
                     self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
                 }
-                if let Some(image) = leased { RogueWorker::work(image.seq, now_us, common) } else { rest(common) }
+                if let Some(image) = leased { RogueWorker::work(image.seq, now, common) } else { rest(common) }
             }
             (RogueStage::Leasing, Some(Ok(RpcReply::Leased(leases)))) => {
                 if leases.is_over || !leases.images.is_empty() {
                     self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
                 }
                 self.rest = leases.images.into_iter().rev().collect();
-                RogueStage::Resting { until_us: now_us }
+                RogueStage::Resting { until: now }
             }
-            (&RogueStage::Renewing(place), Some(_)) => RogueWorker::work(place, now_us, common),
+            (&RogueStage::Renewing(place), Some(_)) => RogueWorker::work(place, now, common),
             (RogueStage::Telling, Some(Ok(_))) => rest(common),
             (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
             (stage, Some(answer)) => panic!("a rogue that is {stage:?} was told {answer:?}"),
@@ -261,15 +278,19 @@ impl RogueWorker {
     }
 
     /// Now and then for longer than a lease lasts.
-    fn work(place: InboxSeq, now_us: u64, common: &mut PipelineShared) -> RogueStage {
-        let most_us = if !common.is_ending && common.random.chance(25) { 3_500_000 } else { 300_000 };
-        RogueStage::Working { place, until_us: now_us + common.random.within(1, most_us) }
+    fn work(place: InboxSeq, now: Timestamp, common: &mut PipelineShared) -> RogueStage {
+        let longest = if !common.is_ending && common.random.chance(25) {
+            Duration::from_millis(3500)
+        } else {
+            Duration::from_millis(300)
+        };
+        RogueStage::Working { place, until: now + common.random.duration(Duration::from_micros(1), longest) }
     }
 
     fn begin(&mut self, world: &mut World, common: &mut PipelineShared) -> Option<RogueStage> {
         if let Some(LeasedImage { lease, image }) = self.rest.pop() {
             self.former = lease;
-            return Some(RogueWorker::work(image.seq, world.now_us, common));
+            return Some(RogueWorker::work(image.seq, world.now, common));
         }
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
@@ -302,8 +323,8 @@ impl RogueWorker {
             99 => return None,
             0 => (InboxAction::Retry { places: vec![some] }, RogueStage::Telling),
             1 => {
-                let (is_received, lease) =
-                    (some.0.is_multiple_of(2), if some.0.is_multiple_of(3) { self.former } else { 0 });
+                let is_received = some.0.is_multiple_of(2);
+                let lease = if some.0.is_multiple_of(3) { self.former } else { 0 };
                 (InboxAction::Discard { places: vec![some], is_received, lease }, RogueStage::Telling)
             }
             2 => (InboxAction::Done { places: vec![some] }, RogueStage::Telling),
@@ -336,9 +357,9 @@ impl RogueWorker {
     fn change_limits(&mut self, world: &mut World, common: &mut PipelineShared) {
         let random = &mut common.random;
         let change = Rules {
-            keep_ms: random.chance(60).then(|| random.within(0, 8) * 1000),
-            max_images: random.chance(40).then(|| random.within(0, 8)),
-            drops_oldest: random.chance(30).then(|| random.chance(50)),
+            keep_ms: if random.chance(60) { Some(random.within(0, 8) * 1000) } else { None },
+            max_images: if random.chance(40) { Some(random.within(0, 8)) } else { None },
+            drops_oldest: if random.chance(30) { Some(random.chance(50)) } else { None },
             ..Rules::default()
         };
         let name = POOLS[self.pool].to_owned();

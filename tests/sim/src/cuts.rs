@@ -1,14 +1,17 @@
-//! Cuts between nodes that last. The cluster must settle, stay settled, and then be about as quick as before at every node.
+//! Cuts between nodes that last. The cluster must settle, stay settled, and then be about as quick as before at every
+//! node.
+
+use std::time::Duration;
 
 use heliograph::connecting::actions::Routing;
 use proto::ids::NodeId;
+use proto::time::micros;
 
 use crate::book::WantedDelivery;
 use crate::scenario::{Run, RunSummary};
 use crate::user::{SendOutcome, SenderUser};
 
-const SECOND_US: u64 = 1_000_000;
-const SETTLED_US: u64 = 5 * SECOND_US;
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Images from which the usual time at a node is taken.
 const SAMPLES: usize = 3;
 
@@ -59,9 +62,11 @@ impl Run {
             NetworkCut::DeafFollower => (to(follower), Some(follower)),
             NetworkCut::DeafLeader => (to(leader), Some(leader)),
         };
-        pairs.iter().for_each(|&(from, to)| self.world.cut(from, to, true));
+        for &(from, to) in pairs.iter() {
+            self.world.cut(from, to, true);
+        }
         self.submit_round(1000);
-        self.pass(SETTLED_US);
+        self.pass(SETTLE_TIME);
 
         let raft_status = |run: &Run| (run.world.leader(), run.world.checks.marked_down);
         let settled = raft_status(self);
@@ -76,7 +81,7 @@ impl Run {
                     "round {round}, cut {pairs:?}: {took_us} us at {node}, usually {usual_us}"
                 );
             }
-            self.pass(3 * SECOND_US);
+            self.pass(Duration::from_secs(3));
             assert!(self.is_settled(), "not delivered across the cut {pairs:?}: {}", self.report());
             assert_eq!(raft_status(self), settled, "the cluster flaps after the cut {pairs:?}");
         }
@@ -85,22 +90,24 @@ impl Run {
 
     /// The mean time in which a new sender that knows only this node has an image accepted, over all receivers.
     fn time_sends_at(&mut self, node: NodeId) -> u64 {
-        let begun_us = self.world.now_us;
+        let began = self.world.now;
         let count = SAMPLES * self.names.len();
         for sample in 0..count {
             let receiver = sample % self.names.len();
             let mut sender = SenderUser::at(&mut self.world, "visitor", Routing::Any, node);
             let want = self.oracle.want(WantedDelivery { sender: 0, receivers: vec![receiver], length: 1000 });
-            let content = self.oracle.submit(want, self.world.now_us);
+            let content = self.oracle.submit(want, self.world.now);
             sender.submit(&mut self.world, content, &self.names[receiver..=receiver], 1000);
             while sender.outcomes.is_empty() {
-                assert!(self.world.now_us < begun_us + 60 * SECOND_US, "nothing is accepted at {node}");
-                self.step().iter().for_each(|client_events| sender.hear(&mut self.world, client_events));
+                assert!(self.world.now < began + Duration::from_secs(60), "nothing is accepted at {node}");
+                for event in self.step().iter() {
+                    sender.hear(&mut self.world, event);
+                }
                 sender.tick(&mut self.world);
             }
             assert!(matches!(sender.outcomes[..], [SendOutcome::Accepted(_)]), "an image was not accepted at {node}");
-            self.oracle.note(&sender.outcomes[0], self.world.now_us, 0);
+            self.oracle.note(&sender.outcomes[0], self.world.now, Duration::ZERO);
         }
-        (self.world.now_us - begun_us) / count as u64
+        micros(self.world.now - began) / count as u64
     }
 }

@@ -1,8 +1,8 @@
 //! The disk of one simulated node: real bytes for files that logic encodes, only facts for the payload of images.
 //!
-//! Crash model: the unit is the sector, of 512 or 4096 bytes. After a power cut, any subset of the sectors
-//! that were written but not synced may be on disk. A killed process loses less: what its way of flushing had already
-//! given to the kernel survives (`Tear`). Rot is garbage in a sector; a large sector of the log is lost as a whole.
+//! Crash model: the unit is the sector, of 512 or 4096 bytes. After a power cut, any subset of the sectors that were
+//! written but not synced may be on disk. A killed process loses less: what its way of flushing had already given to
+//! the kernel survives (`Tear`). Corruption is garbage in a sector; a large sector of the log is lost as a whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use logic::io::events::{Extent, FileId, LogFile, LogWrite, SegmentId};
 use logic::io::start::{ChunkFileIndex, GroupOnDisk};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::ids::{ClusterId, Fingerprint, ImageId, ObjectId};
+use proto::time::Timestamp;
 
 use crate::random::Random;
 use crate::snapshots::SnapshotDisk;
@@ -68,7 +69,7 @@ pub struct CoreDisk {
     /// The chunks that cannot be read until they are overwritten, by their first blocks.
     pub bad_sectors: BTreeSet<(FileId, u32)>,
     /// If a schedule wants to know: which chunks were read, and when.
-    pub reads: Option<Vec<(u64, Slot)>>,
+    pub reads: Option<Vec<(Timestamp, Slot)>>,
     fronts: BTreeMap<(FileId, u32), Slot>, // the slots in front of chunks, also of those that are gone
     copies: BTreeMap<(ObjectId, u32), Vec<Slot>>, // the same, by image and chunk
     extents: BTreeMap<(FileId, u32), (u32, ChunkFacts)>,
@@ -205,7 +206,11 @@ impl CoreDisk {
     pub fn read(&self, extent: Extent) -> Option<ChunkFacts> {
         let place = (extent.file, extent.block);
         let overwritten = ChunkFacts { length: 1, crc32: 0, crc64: 0 };
-        (!self.bad_sectors.contains(&place)).then(|| self.extents.get(&place).map_or(overwritten, |&(_, facts)| facts))
+        if self.bad_sectors.contains(&place) {
+            None
+        } else {
+            Some(self.extents.get(&place).map_or(overwritten, |&(_, facts)| facts))
+        }
     }
 
     /// Whether the chunk of this slot was written again since.
@@ -214,9 +219,9 @@ impl CoreDisk {
     }
 
     /// A read of `extent` begins.
-    pub fn note_read(&mut self, now_us: u64, extent: Extent) {
+    pub fn note_read(&mut self, now: Timestamp, extent: Extent) {
         if let Some(reads) = &mut self.reads {
-            reads.extend(self.fronts.get(&(extent.file, extent.block)).map(|slot| (now_us, *slot)));
+            reads.extend(self.fronts.get(&(extent.file, extent.block)).map(|slot| (now, *slot)));
         }
     }
 
@@ -252,7 +257,9 @@ impl CoreDisk {
             }
         }
         let gone: Vec<(FileId, u32)> = self.fronts.keys().copied().filter(|_| random.chance(10)).collect();
-        gone.iter().for_each(|place| self.forget_front(*place));
+        for place in &gone {
+            self.forget_front(*place);
+        }
         count + gone.len() as u64
     }
 
@@ -271,10 +278,14 @@ impl CoreDisk {
             .filter(|((_, other), (length, _))| other + length > block)
             .map(|(&place, _)| place)
             .collect();
-        gone.iter().for_each(|place| _ = self.extents.remove(place));
+        for place in &gone {
+            self.extents.remove(place);
+        }
         let fronts: Vec<_> =
             self.fronts.range((file, block)..(file, block + blocks)).map(|(&place, _)| place).collect();
-        fronts.into_iter().for_each(|place| self.forget_front(place));
+        for place in fronts {
+            self.forget_front(place);
+        }
     }
 
     fn forget_front(&mut self, place: (FileId, u32)) {
@@ -293,7 +304,7 @@ pub struct GroupDisk {
     pub identity: Option<Vec<u8>>,
     /// Both copies of term and vote.
     pub vote: Option<[Box<[u8; 512]>; 2]>,
-    /// The cluster that the last vote named; known also when both copies rot while the process runs.
+    /// The cluster that the last vote named; known also when both copies get corrupted while the process runs.
     pub cluster: ClusterId,
     /// The segments.
     pub segments: BTreeMap<SegmentId, Vec<u8>>,
@@ -351,14 +362,16 @@ impl GroupDisk {
         drop_from.map_or(1, |first| 2 + self.segments.range(first..).count() as u64)
     }
 
-    /// The process ends during a flush, whose steps are those of `LogDevice::flush_and_drop`. Cut 0 tears the writes. At cut
-    /// n + 1 they are durable, and the last n segments are removed.
+    /// The process ends during a flush, whose steps are those of `LogDevice::flush_and_drop`. Cut 0 tears the writes.
+    /// At cut n + 1 they are durable, and the last n segments are removed.
     pub fn cut_flush(&mut self, writes: &[LogWrite], cut: u64, tear: Tear, random: &mut Random) {
         if cut == 0 {
             return self.tear(writes, tear, random);
         }
         self.write(writes, |_| true);
-        (1..cut).for_each(|_| _ = self.segments.pop_last());
+        for _ in 1..cut {
+            self.segments.pop_last();
+        }
     }
 
     fn tear(&mut self, writes: &[LogWrite], tear: Tear, random: &mut Random) {
@@ -397,7 +410,8 @@ impl GroupDisk {
 
     /// Corrupts a sector that holds entries, often one of the last. `false` if there is none.
     pub fn corrupt_log(&mut self, random: &mut Random) -> bool {
-        let (pick, is_late) = (random.draw() as usize, random.chance(50));
+        let pick = random.draw() as usize;
+        let is_late = random.chance(50);
         let used: Vec<(SegmentId, usize)> = self
             .segments
             .iter()
@@ -506,10 +520,12 @@ impl GroupDisk {
                     &mut self.rounds
                 }
             };
-            let (start, end) = (write.offset as usize, write.offset as usize + write.bytes.len());
+            let start = write.offset as usize;
+            let end = write.offset as usize + write.bytes.len();
             for sector in start / size..end.div_ceil(size) {
                 if is_kept((segment, sector)) {
-                    let (from, to) = (start.max(sector * size), end.min((sector + 1) * size));
+                    let from = start.max(sector * size);
+                    let to = end.min((sector + 1) * size);
                     file[from..to].copy_from_slice(&write.bytes[from - start..to - start]);
                 }
             }

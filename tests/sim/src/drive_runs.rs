@@ -1,11 +1,14 @@
 //! Drives that fail, by schedule: no image is lost to an error, and the status says what is wrong for as long as it is.
 
+use std::time::Duration;
+
 use logic::io::events::DriveId;
 use logic::io::limits::CACHE_TTL;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::cluster_change::ClusterChange;
 use proto::condition::NodeCondition;
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
+use proto::time::Timestamp;
 
 use crate::disk::ChunkFacts;
 use crate::faults::Fault;
@@ -14,9 +17,8 @@ use crate::scenario::Run;
 use crate::user::hello;
 use crate::world::{ClientEvent, WorldEvent};
 
-const SECOND_US: u64 = 1_000_000;
 /// Time within which a scrub has ended, and what it found is repaired.
-const TIMEOUT_US: u64 = 90 * SECOND_US;
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Run {
     /// No node can read anything for a while, perhaps from its start on.
@@ -30,15 +32,16 @@ impl Run {
         self.receive_all();
     }
 
-    /// One holder's bytes are wrong while the others cannot read theirs. It waits for them, and still knows after a restart.
+    /// One holder's bytes are wrong while the others cannot read theirs. It waits for them, and still knows after a
+    /// restart.
     pub fn one_copy_is_corrupted_while_others_are_unreadable(&mut self) {
         let holder = self.keep_images(8);
         self.fail_all_reads(false);
-        self.world.fail_reads(holder, 0);
+        self.world.fail_reads(holder, Timestamp::ZERO);
         self.world.corrupt_all_chunks(holder);
-        self.pass(20 * SECOND_US);
+        self.pass(Duration::from_secs(20));
         self.restart_now(holder);
-        self.pass(SECOND_US / 5);
+        self.pass(Duration::from_millis(200));
         let ClientReply::Status { status, .. } = self.ask_node(holder, ClientRequest::Status { request: RequestId(1) })
         else {
             panic!("{holder} tells no status");
@@ -51,7 +54,9 @@ impl Run {
     pub fn holders_lack_different_chunks(&mut self) {
         let holder = self.keep_images(8);
         for (id, node) in &mut self.world.nodes {
-            node.cores.iter_mut().for_each(|core| core.break_sectors(|slot| (slot.chunk == 1) == (*id == holder)));
+            for core in &mut node.cores {
+                core.break_sectors(|slot| (slot.chunk == 1) == (*id == holder));
+            }
         }
         self.eventually("the chunks are replaced", |run| run.all_copies_are_sound());
         self.until_nothing_is_reported();
@@ -62,7 +67,7 @@ impl Run {
     pub fn operator_gives_up(&mut self, restarts: bool, is_back: bool) {
         let holder = self.keep_images(8);
         self.fail_all_reads(restarts);
-        self.pass(22 * SECOND_US);
+        self.pass(Duration::from_secs(22));
         let order = |node| ClientRequest::GiveUp { request: RequestId(1), node };
         assert!(matches!(self.ask_node(holder, order(NodeId(99))), ClientReply::Failure { .. }));
         if is_back {
@@ -87,11 +92,11 @@ impl Run {
         };
         self.fail_all_reads(false);
         self.eventually("the log is reported", |run| run.condition_of(node).is_log_unreadable);
-        self.pass(6 * SECOND_US);
+        self.pass(Duration::from_secs(6));
         assert!(!is_replaced(self), "a passing error counts as corruption");
         self.world.heal_nodes();
         self.until_nothing_is_reported();
-        self.world.fail_reads(node, u64::MAX);
+        self.world.fail_reads(node, Timestamp::MAX);
         self.eventually("a lasting error has the part replaced", is_replaced);
         self.receive_all();
     }
@@ -101,14 +106,14 @@ impl Run {
         let holder = self.keep_images(8);
         self.world.retire_drive(holder, DriveId(1));
         if loses_power {
-            let deadline_us = self.world.now_us + TIMEOUT_US;
+            let deadline = self.world.now + TIMEOUT;
             while !self
                 .world
                 .events
                 .values()
                 .any(|event| matches!(event, WorldEvent::Done { done: DiskOperation::ChunkWrite { .. }, .. }))
             {
-                assert!(self.world.now_us < deadline_us, "nothing moves");
+                assert!(self.world.now < deadline, "nothing moves");
                 self.step();
             }
             self.world.crash(holder, Fault::Power);
@@ -121,17 +126,22 @@ impl Run {
         self.receive_all();
     }
 
-    /// A drive dies, and the node's other one is full. Another node gets the images, but it stays their holder until then.
+    /// A drive dies, and the node's other one is full. Another node gets the images, but it stays their holder until
+    /// then.
     pub fn full_node_loses_a_drive(&mut self) {
         let holder = self.keep_images(100);
         let disks = self.world.nodes.values_mut().flat_map(|node| &mut node.cores);
-        disks.for_each(|disk| disk.break_sectors(|slot| slot.chunk == 2));
+        for disk in disks {
+            disk.break_sectors(|slot| slot.chunk == 2);
+        }
         self.world.fill(holder, true);
-        self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
+        self.node(holder).drives.away_until.insert(DriveId(1), Timestamp::MAX);
         self.world.retire_drive(holder, DriveId(1));
-        self.pass(30 * SECOND_US);
+        self.pass(Duration::from_secs(30));
         assert_eq!(self.world.checks.replaced, 0, "a copy was left to a holder that cannot read its own");
-        self.world.nodes.values_mut().flat_map(|node| &mut node.cores).for_each(|disk| disk.bad_sectors.clear());
+        for disk in self.world.nodes.values_mut().flat_map(|node| &mut node.cores) {
+            disk.bad_sectors.clear();
+        }
         self.eventually("the images have new copies", |run| {
             run.all_copies_are_sound() && !run.world.checks.lacks_copies()
         });
@@ -139,33 +149,43 @@ impl Run {
         self.receive_all();
     }
 
-    /// A drive is away while no node has room for all its images, and then the other holder's copies rot. The drive comes back.
+    /// A drive is away while no node has space for all its images, and then the other holder's copies get corrupted.
+    /// The drive comes back.
     pub fn full_node_has_the_last_copy(&mut self) {
         let holder = self.keep_images(100);
         let stored = self.world.checks.state().images().stored_per_node();
-        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
-        self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
+        for node in self.world.nodes() {
+            self.world.fill(node, true);
+        }
+        self.node(holder).drives.away_until.insert(DriveId(1), Timestamp::MAX);
         self.world.retire_drive(holder, DriveId(1));
-        self.pass(30 * SECOND_US);
+        self.pass(Duration::from_secs(30));
         for (other, _) in stored.into_iter().filter(|&(node, images)| node != holder && images > 0) {
             self.world.corrupt_all_chunks(other);
         }
-        self.pass(30 * SECOND_US);
-        self.node(holder).drives.away_until_us.clear();
-        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, false));
+        self.pass(Duration::from_secs(30));
+        self.node(holder).drives.away_until.clear();
+        for node in self.world.nodes() {
+            self.world.fill(node, false);
+        }
         self.set_receivers_away(false);
         assert_eq!(self.settle().damaged, 0);
     }
 
-    /// A holder is given up, and a node that may get its images writes slowly. With five nodes, no record waits for that one.
+    /// A holder is given up, and a node that may get its images writes slowly. With five nodes, no record waits for
+    /// that one.
     pub fn new_holder_has_a_slow_drive(&mut self) {
         let holder = self.keep_images(4);
         let stored = self.world.checks.state().images().stored_per_node();
         let empty = self.world.nodes().into_iter().find(|node| stored.iter().all(|(other, _)| other != node));
         self.world.crash(holder, Fault::Kill);
-        self.restarts.insert(holder, u64::MAX);
-        self.pass(2 * SECOND_US);
-        self.world.slow_down(empty.expect("there are more nodes than copies"), Fault::DyingDisk, 5 * SECOND_US);
+        self.restarts.insert(holder, Timestamp::MAX);
+        self.pass(Duration::from_secs(2));
+        self.world.slow_down(
+            empty.expect("there are more nodes than copies"),
+            Fault::DyingDisk,
+            Duration::from_secs(5),
+        );
         self.eventually("the images have new copies", |run| {
             run.change(ClusterChange::Gone(holder));
             run.world.checks.state().members().is_gone(holder) && !run.world.checks.lacks_copies()
@@ -179,20 +199,23 @@ impl Run {
         self.world.corrupt_all_chunks(holder);
         self.eventually("all chunks are repaired", |run| {
             run.restart_now(holder);
-            let runs_us = run.fault_random.within(SECOND_US, 3 * SECOND_US);
-            run.pass(runs_us);
+            let uptime = run.fault_random.duration(Duration::from_secs(1), Duration::from_secs(3));
+            run.pass(uptime);
             run.all_copies_are_sound()
         });
         self.receive_all();
     }
 
-    /// Stores images of three chunks for a receiver that is away, until no cache has them. Returns a node that holds them.
+    /// Stores images of three chunks for a receiver that is away, until no cache has them. Returns a node that holds
+    /// them.
     pub(crate) fn keep_images(&mut self, count: u64) -> NodeId {
         self.set_receivers_away(true);
-        self.pass(3 * SECOND_US); // Every drive has its first file.
-        (0..count).for_each(|_| self.submit_one(3 << 20));
+        self.pass(Duration::from_secs(3)); // Every drive has its first file.
+        for _ in 0..count {
+            self.submit_one(3 << 20);
+        }
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
-        self.pass(proto::time::micros(CACHE_TTL) + SECOND_US);
+        self.pass(CACHE_TTL + Duration::from_secs(1));
         self.world.checks.fullest().0
     }
 
@@ -204,12 +227,12 @@ impl Run {
 
     fn fail_all_reads(&mut self, restarts: bool) {
         for node in self.world.nodes() {
-            self.world.fail_reads(node, u64::MAX);
+            self.world.fail_reads(node, Timestamp::MAX);
             if restarts {
                 self.restart_now(node);
             }
         }
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
     }
 
     pub(crate) fn restart_now(&mut self, node: NodeId) {
@@ -234,10 +257,10 @@ impl Run {
     }
 
     pub(crate) fn eventually(&mut self, what: &str, holds: impl Fn(&mut Run) -> bool) {
-        let deadline_us = self.world.now_us + TIMEOUT_US;
+        let deadline = self.world.now + TIMEOUT;
         while !holds(self) {
-            assert!(self.world.now_us < deadline_us, "not in time: {what}");
-            self.pass(SECOND_US / 2);
+            assert!(self.world.now < deadline, "not in time: {what}");
+            self.pass(Duration::from_millis(500));
         }
     }
 
@@ -264,10 +287,10 @@ impl Run {
     ) -> ClientReply {
         let conn = self.world.connect(at, hello(CoreSelector::Any));
         self.world.request(conn, request, body);
-        let deadline_us = self.world.now_us + TIMEOUT_US;
-        while self.world.now_us < deadline_us {
-            for client_events in self.step() {
-                if let ClientEvent::Reply(from, reply, _) = client_events
+        let deadline = self.world.now + TIMEOUT;
+        while self.world.now < deadline {
+            for event in self.step() {
+                if let ClientEvent::Reply(from, reply, _) = event
                     && from == conn
                     && !matches!(reply, ClientReply::Welcome { .. } | ClientReply::Credit { .. })
                 {

@@ -1,6 +1,7 @@
 //! The drives of a node, and how they fail: reads for a while, single sectors, or a write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logic::group::snapshot::LoadedSnapshot;
 use logic::image::store::layout::drive_of;
@@ -9,6 +10,7 @@ use logic::io::start::{DriveInfo, ShardConfig, ShardStartError};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId};
 use proto::peer::PeerMessage;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::faults::Fault;
@@ -18,7 +20,7 @@ use crate::world::{World, WorldPlan};
 /// What is wrong with the drives of one node.
 #[derive(Debug, Default)]
 pub(crate) struct DriveFaults {
-    pub away_until_us: BTreeMap<DriveId, u64>,
+    pub away_until: BTreeMap<DriveId, Timestamp>,
     pub fails_next_write: BTreeSet<DriveId>,
     pub was_full: bool,
     pub is_given_up: bool,                            // by an operator, while its reads failed
@@ -27,8 +29,8 @@ pub(crate) struct DriveFaults {
 }
 
 impl DriveFaults {
-    pub fn reads(&self, drive: DriveId, now_us: u64) -> bool {
-        self.away_until_us.get(&drive).is_none_or(|until_us| now_us >= *until_us)
+    pub fn reads(&self, drive: DriveId, now: Timestamp) -> bool {
+        self.away_until.get(&drive).is_none_or(|until| now >= *until)
     }
 }
 
@@ -45,11 +47,11 @@ impl SimNode {
         &mut self,
         config: &ShardConfig,
         drives: u64,
-        now_us: u64,
+        now: Timestamp,
         out: &mut Vec<Effect>,
     ) -> Result<Shard, ShardStartError> {
         let core = config.address.core;
-        let now = self.clock.now(now_us);
+        let local_now = self.clock.now(now);
         let bookmark = self.cores[usize::from(core.0)].bookmark.clone();
         let mut inputs: Vec<Input> = bookmark.map(Input::BookmarkFound).into_iter().collect();
         let mut files = Vec::new();
@@ -57,25 +59,31 @@ impl SimNode {
         for drive in (0..drives).map(DriveId) {
             self.drives.retired.remove(&(core, drive));
             self.drives.unread.remove(&(core, drive));
-            let (found, result) = self.scan(core, drive, now_us);
+            let (found, result) = self.scan(core, drive, now);
             files.extend(found);
             inputs.push(Input::DriveScanned { drive, result });
             let free_space = FilesystemSpace { free_bytes: self.free_space() };
             starts.push(DriveInfo { drive, path: format!("/{}", drive.0), id: drive.0.to_string(), free_space });
         }
-        let group = (core == CoreId(0)).then(|| {
+        let group = if core == CoreId(0) {
             let start = self.group.start();
             let newest = LoadedSnapshot::new(start.snapshots.last().map(|(_, bytes)| bytes), start.pages);
-            RecoveredGroup::new(config, &start, newest, now, out)
-        });
-        let mut shard = Shard::from_parts(config, RecoveredStore::new(config, files, starts, now), group.transpose()?);
-        inputs.into_iter().for_each(|input| shard.step(now, input, out));
+            Some(RecoveredGroup::new(config, &start, newest, local_now, out))
+        } else {
+            None
+        };
+        let mut shard =
+            Shard::from_parts(config, RecoveredStore::new(config, files, starts, local_now), group.transpose()?);
+        for input in inputs {
+            shard.step(local_now, input, out);
+        }
         Ok(shard)
     }
 
-    /// Reads the files that this process has not read yet. While a drive is away, every other process cannot even list them.
-    fn scan(&mut self, core: CoreId, drive: DriveId, now_us: u64) -> (Vec<ChunkFileIndex>, DriveScanResult) {
-        let reads = self.drives.reads(drive, now_us);
+    /// Reads the files that this process has not read yet. While a drive is away, every other process cannot even list
+    /// them.
+    fn scan(&mut self, core: CoreId, drive: DriveId, now: Timestamp) -> (Vec<ChunkFileIndex>, DriveScanResult) {
+        let reads = self.drives.reads(drive, now);
         if !reads && drive != DriveId(0) && self.start.is_multiple_of(2) {
             return (Vec::new(), DriveScanResult::Nothing);
         }
@@ -84,7 +92,7 @@ impl SimNode {
         // Some processes leave their files for later, as if there were many.
         let is_lazy = self.start.is_multiple_of(3) && !self.drives.unread.contains_key(&(core, drive));
         let unread = self.drives.unread.entry((core, drive)).or_insert_with(list);
-        if let Some(&last) = unread.last().filter(|_| is_lazy) {
+        if is_lazy && let Some(&last) = unread.last() {
             return (Vec::new(), DriveScanResult::Loading { last });
         }
         let found = unread.extract_if(.., |_| reads).map(|file| disk.scan(file)).collect();
@@ -93,9 +101,11 @@ impl SimNode {
 
     /// All reads and writes work again. A retired drive stays so until the next start.
     pub fn heal_drives(&mut self) {
-        self.drives.away_until_us.clear();
+        self.drives.away_until.clear();
         self.drives.fails_next_write.clear();
-        self.cores.iter_mut().for_each(|core| core.bad_sectors.clear());
+        for core in &mut self.cores {
+            core.bad_sectors.clear();
+        }
     }
 
     pub fn is_retired(&self, core: CoreId, file: FileId) -> bool {
@@ -110,24 +120,37 @@ impl SimNode {
 }
 
 impl World {
-    /// One of the faults of drives happens now. Read errors last for `us`.
-    pub(crate) fn inject_drive_fault(&mut self, id: NodeId, fault: Fault, us: u64) {
+    /// One of the faults of drives happens now. Read errors last for `duration`.
+    pub(crate) fn inject_drive_fault(&mut self, id: NodeId, fault: Fault, duration: Duration) {
         let drive = DriveId(self.random.within(0, self.plan.drives()));
         let node = self.nodes.get_mut(&id).expect("a known node");
         match fault {
-            Fault::ReadErrors => _ = node.drives.away_until_us.insert(drive, self.now_us + us),
-            Fault::ReadErrorsAll => self.nodes().into_iter().for_each(|id| self.fail_reads(id, self.now_us + us)),
-            Fault::BadSectors => node.cores.iter_mut().for_each(|core| core.break_sectors(|_| self.random.chance(20))),
+            Fault::ReadErrors => _ = node.drives.away_until.insert(drive, self.now + duration),
+            Fault::ReadErrorsAll => {
+                for id in self.nodes() {
+                    self.fail_reads(id, self.now + duration);
+                }
+            }
+            Fault::BadSectors => {
+                for core in &mut node.cores {
+                    core.break_sectors(|_| self.random.chance(20));
+                }
+            }
             // Counted when it happens.
-            _ => return node.drives.fails_next_write.extend((drive != DriveId(0)).then_some(drive)),
+            _ => {
+                if drive != DriveId(0) {
+                    node.drives.fails_next_write.insert(drive);
+                }
+                return;
+            }
         }
         self.counts.add(fault);
     }
 
     /// All drives of a node fail their reads until then.
-    pub(crate) fn fail_reads(&mut self, id: NodeId, until_us: u64) {
+    pub(crate) fn fail_reads(&mut self, id: NodeId, until: Timestamp) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        node.drives.away_until_us = (0..self.plan.drives()).map(|drive| (DriveId(drive), until_us)).collect();
+        node.drives.away_until = (0..self.plan.drives()).map(|drive| (DriveId(drive), until)).collect();
     }
 
     /// Tells the cores that a drive has failed a write.
@@ -157,7 +180,9 @@ impl World {
         }
         if let DiskOperation::ChunkWrite { chunks, .. } = done {
             let disk = &mut node.cores[usize::from(at.core.0)];
-            chunks.into_iter().for_each(|(slot, facts)| disk.tear(slot, facts, &mut self.random));
+            for (slot, facts) in chunks {
+                disk.tear(slot, facts, &mut self.random);
+            }
         }
         if !is_retired {
             self.retire_drive(at.node, drive_of(file));
@@ -166,7 +191,7 @@ impl World {
     }
 
     pub(crate) fn finish_scan(&mut self, at: CoreAddress, drive: DriveId) {
-        let (found, result) = self.nodes.get_mut(&at.node).expect("a known node").scan(at.core, drive, self.now_us);
+        let (found, result) = self.nodes.get_mut(&at.node).expect("a known node").scan(at.core, drive, self.now);
         for input in found.into_iter().map(Input::FileFound).chain([Input::DriveScanned { drive, result }]) {
             if self.is_up(at.node) {
                 self.input(at, input);

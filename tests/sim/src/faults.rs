@@ -1,6 +1,9 @@
-//! The kinds of faults, how often each was drawn, and the weather: which faults a phase of a run has, and when.
+//! Fault injection: the kinds of faults, their counts, and the random schedule of faults in each phase of a run.
 
 use std::fmt;
+use std::time::Duration;
+
+use proto::time::micros;
 
 use crate::random::Random;
 
@@ -158,21 +161,21 @@ pub struct FaultRates {
 #[derive(Clone, Debug)]
 pub struct FaultPhase {
     /// Its length in microseconds.
-    pub length_us: u64,
+    pub length: Duration,
     /// Message faults.
     pub rates: FaultRates,
     /// Faults with their microsecond of the phase, ascending.
-    pub events: Vec<(u64, Fault)>,
+    pub events: Vec<(Duration, Fault)>,
 }
 
 impl FaultPhase {
     /// Draws a phase: each kind is absent, mild or wild; kinds in `focus` are always present.
     pub fn draw(mask: FaultMask, focus: FaultMask, random: &mut Random) -> FaultPhase {
-        let length_us = random.within(100_000, 2_500_000);
+        let length = random.duration(Duration::from_millis(100), Duration::from_millis(2500));
         let mut rates = FaultRates::default();
         let mut events = Vec::new();
         // Kinds that were added later are drawn separately, so that the seeds in tests keep their meaning.
-        let mut apart = Random::new(length_us);
+        let mut apart = Random::new(micros(length));
         for fault in Fault::ALL {
             let random = if matches!(
                 fault,
@@ -193,9 +196,10 @@ impl FaultPhase {
             };
             // Also drawn for kinds that are switched off, so that switching one off changes little else.
             let (chance, most) = weight(fault);
-            let (is_there, wild) = (random.chance(chance), random.chance(15));
+            let is_there = random.chance(chance);
+            let wild = random.chance(15);
             let count = random.within(1, most + 1) * if wild { 3 } else { 1 };
-            let times: Vec<u64> = (0..count).map(|_| random.within(0, length_us)).collect();
+            let times: Vec<Duration> = (0..count).map(|_| random.duration(Duration::ZERO, length)).collect();
             if !(is_there || focus.has(fault)) || !mask.has(fault) {
                 continue;
             }
@@ -207,7 +211,7 @@ impl FaultPhase {
             }
         }
         events.sort_unstable();
-        FaultPhase { length_us, rates, events }
+        FaultPhase { length, rates, events }
     }
 }
 
@@ -262,7 +266,7 @@ mod tests {
                 &mut random,
             );
             assert!(!phase.events.is_empty());
-            assert!(phase.events.iter().all(|&(at, fault)| fault == Fault::Kill && at < phase.length_us));
+            assert!(phase.events.iter().all(|&(at, fault)| fault == Fault::Kill && at < phase.length));
             assert_eq!((phase.rates.loss, phase.rates.duplicate, phase.rates.reorder), (0, 0, 0));
         }
     }

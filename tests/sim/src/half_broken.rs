@@ -1,21 +1,23 @@
 //! A fault of the network stays for ever, and cameras must go on about as well as beside a dead node.
 
+use std::time::Duration;
+
 use heliograph::connecting::actions::Routing;
 use heliograph::health::{Health, HealthIssue, SlowCause, is_ready_for_clients};
 use proto::ids::{CoreId, NodeId};
 use proto::peer::Lane;
+use proto::time::{Timestamp, micros};
 
 use crate::book::WantedDelivery;
 use crate::faults::Fault;
 use crate::scenario::{Run, RunSummary};
 use crate::user::{InboxUser, SenderUser, register};
 
-const SECOND_US: u64 = 1_000_000;
 /// A camera takes a frame this often, unless it still waits for the last one.
-const FRAME_US: u64 = 500_000;
+const FRAME_INTERVAL: Duration = Duration::from_millis(500);
 const FRAME_BYTES: u64 = 200_000;
 /// The time that the cluster gets to react.
-const REACTION_US: u64 = 15 * SECOND_US;
+const REACTION_TIME: Duration = Duration::from_secs(15);
 
 /// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +52,7 @@ impl Defect {
 #[derive(Clone, Copy, Debug, Default)]
 struct CameraResult {
     frames: u64,
-    gap_us: u64, // the longest time without an accepted frame
+    gap: Duration, // the longest time without an accepted frame
 }
 
 impl Run {
@@ -60,14 +62,14 @@ impl Run {
         let nodes = self.world.nodes();
         let victim = *nodes.iter().find(|node| (**node == leader) == leads).expect("there are several nodes");
         self.world.meter_ports();
-        self.run_cameras(4 * SECOND_US);
+        self.run_cameras(Duration::from_secs(4));
         match defect {
             Defect::WrongMtu => {
                 self.world.black_holes.narrow.insert(victim);
-                self.run_cameras(REACTION_US);
+                self.run_cameras(REACTION_TIME);
                 self.expect_share(
                     90,
-                    |run| run.run_cameras(10 * SECOND_US),
+                    |run| run.run_cameras(Duration::from_secs(10)),
                     victim,
                     |issue| matches!(issue, HealthIssue::SmallPackets { node, .. } if *node == victim),
                 );
@@ -77,32 +79,34 @@ impl Run {
                 self.node(victim).pace.was_slowed = true;
                 if defect == Defect::SlowFromStart {
                     self.world.crash(victim, Fault::Kill);
-                    self.run_cameras(7 * SECOND_US);
+                    self.run_cameras(Duration::from_secs(7));
                 }
                 // What was under way still has to pass the port, and each further node has two more cameras.
-                self.run_cameras(REACTION_US + 2 * SECOND_US * nodes.len().saturating_sub(3) as u64);
+                self.run_cameras(REACTION_TIME + Duration::from_secs(2) * nodes.len().saturating_sub(3) as u32);
                 self.expect_share(
                     90,
-                    |run| run.run_cameras(10 * SECOND_US),
+                    |run| run.run_cameras(Duration::from_secs(10)),
                     victim,
                     |issue| matches!(issue, HealthIssue::Slow { node, cause: SlowCause::Port, .. } if *node == victim),
                 );
             }
             Defect::Flapping => {
-                (0..2).for_each(|_| _ = self.flap(victim));
+                for _ in 0..2 {
+                    self.flap(victim);
+                }
                 self.expect_share(90, |run| run.flap(victim), victim, |issue| {
                     matches!(issue, HealthIssue::Slow { node, cause: SlowCause::Flapping, .. } if *node == victim)
                 });
             }
             Defect::Forgotten => {
                 self.world.forget_connections(|_, _, _| true);
-                self.expect_gap(6 * SECOND_US);
+                self.expect_gap(Duration::from_secs(6));
             }
             Defect::ForgottenData => {
                 self.world.forget_connections(|from, to, lane| {
                     lane != Lane::Control || (from.core, to.core) != (CoreId(0), CoreId(0))
                 });
-                self.expect_gap(20 * SECOND_US);
+                self.expect_gap(Duration::from_secs(20));
             }
         }
         self.settle()
@@ -112,8 +116,10 @@ impl Run {
     pub fn full_port_is_not_slow(&mut self) {
         self.set_up_cameras(1);
         self.world.limit_port(self.world.nodes()[0], 2_000_000);
-        (0..30).for_each(|number| self.submit_from(0, number % self.names.len(), 1_000_000));
-        self.pass(REACTION_US);
+        for number in 0..30 {
+            self.submit_from(0, number % self.names.len(), 1_000_000);
+        }
+        self.pass(REACTION_TIME);
         assert_eq!(self.world.checks.marked_slow, 0, "a busy node is marked");
         self.settle();
     }
@@ -122,12 +128,12 @@ impl Run {
     pub fn far_node_is_not_slow(&mut self) {
         self.set_up_cameras(2);
         self.world.meter_ports();
-        self.world.lines.nodes.delay_us = 150_000;
-        self.run_cameras(10 * SECOND_US);
+        self.world.lines.nodes.delay = Duration::from_millis(150);
+        self.run_cameras(Duration::from_secs(10));
         self.world.limit_port(self.world.nodes()[0], 100_000);
-        self.run_cameras(10 * SECOND_US);
+        self.run_cameras(Duration::from_secs(10));
         assert_eq!(self.world.checks.marked_slow, 0, "a far node is marked");
-        self.world.lines.nodes.delay_us = 0;
+        self.world.lines.nodes.delay = Duration::ZERO;
         self.settle();
     }
 
@@ -136,7 +142,7 @@ impl Run {
         self.set_up_cameras(1);
         for node in self.world.nodes().repeat(2) {
             self.world.crash(node, Fault::Kill);
-            self.run_cameras(7 * SECOND_US);
+            self.run_cameras(Duration::from_secs(7));
         }
         assert_eq!(self.world.checks.marked_slow, 0, "a node that has restarted is marked");
         self.settle();
@@ -148,7 +154,7 @@ impl Run {
         self.node(away).pace.holds_snapshots = true;
         self.restarts.remove(&away);
         assert!(self.world.start(away));
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         assert!(!self.is_fit(away), "{away} calls itself fit");
         self.node(away).pace.holds_snapshots = false;
         self.eventually("the node is fit", |run| run.is_fit(away));
@@ -158,14 +164,14 @@ impl Run {
     /// A far node has missed appends that each take 8 s. Needs segments of 4 MiB.
     pub fn log_arrives_at_low_bandwidth(&mut self) {
         let away = self.leave_one_behind(2500);
-        self.world.lines.nodes.delay_us = 150_000;
+        self.world.lines.nodes.delay = Duration::from_millis(150);
         self.catches_up_at(away, 32_000);
     }
 
     /// A node needs a snapshot whose pages each take seconds. Needs segments of 512 KiB.
     pub fn snapshot_arrives_at_low_bandwidth(&mut self) {
         let away = self.leave_one_behind(3000);
-        self.world.lines.nodes.delay_us = 100;
+        self.world.lines.nodes.delay = Duration::from_micros(100);
         self.catches_up_at(away, 16_000);
     }
 
@@ -174,7 +180,7 @@ impl Run {
         self.restarts.remove(&away);
         self.world.limit_port(away, bytes_per_second);
         assert!(self.world.start(away));
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
         self.eventually("the node has caught up", |run| !run.condition_of(away).is_catching_up);
         assert_eq!(self.world.leader(), leader);
     }
@@ -184,7 +190,7 @@ impl Run {
         let leader = self.warm_up();
         let away = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
         self.world.crash(away, Fault::Kill);
-        self.restarts.insert(away, u64::MAX);
+        self.restarts.insert(away, Timestamp::MAX);
         self.pile_up(images);
         away
     }
@@ -198,7 +204,7 @@ impl Run {
     /// Makes each node a home, and replaces the senders by so many at each node. Returns the leader.
     pub(crate) fn set_up_cameras(&mut self, count: usize) -> NodeId {
         self.warm_up();
-        self.pass(SECOND_US); // `register` takes the replies to all users.
+        self.pass(Duration::from_secs(1)); // `register` takes the replies to all users.
         self.world.refuses_reads = false;
         let nodes = self.world.nodes();
         let is_home = |run: &Run, node| run.names.iter().any(|name| run.home_of(name) == node);
@@ -213,10 +219,12 @@ impl Run {
         }
         let added = self.names[self.inboxes.len()..].iter().map(|name| InboxUser::new(&mut self.world, name));
         self.inboxes.extend(added);
-        self.senders.iter_mut().for_each(|sender| sender.leave(&mut self.world));
+        for sender in &mut self.senders {
+            sender.leave(&mut self.world);
+        }
         let camera = |(number, node)| SenderUser::at(&mut self.world, &format!("camera{number}"), Routing::Any, node);
         self.senders = nodes.repeat(count).into_iter().enumerate().map(camera).collect();
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
         self.world.leader().expect("images were accepted")
     }
 
@@ -241,43 +249,48 @@ impl Run {
         let issues = Health::from_reports(&self.collect_statuses()).troubles;
         assert!(issues.iter().any(is_expected), "{victim} is not named: {issues:?}, {during:?}");
         self.world.crash(victim, Fault::Kill);
-        self.restarts.insert(victim, u64::MAX);
-        self.run_cameras(3 * SECOND_US);
-        let beside_dead = self.run_cameras(10 * SECOND_US);
+        self.restarts.insert(victim, Timestamp::MAX);
+        self.run_cameras(Duration::from_secs(3));
+        let beside_dead = self.run_cameras(Duration::from_secs(10));
         for ((during, dead), first) in during.iter().zip(&beside_dead).zip(self.world.nodes().iter().cycle()) {
             let is_enough = 100 * during.frames >= percent * dead.frames && dead.frames > 0;
             assert!(is_enough, "a camera at {first}: {during:?}, and {dead:?} beside a dead {victim}");
         }
     }
 
-    fn expect_gap(&mut self, gap_us_max: u64) {
-        let takes = self.run_cameras(gap_us_max + 10 * SECOND_US);
-        assert!(takes.iter().all(|take| take.gap_us <= gap_us_max), "{takes:?}");
+    fn expect_gap(&mut self, gap_max: Duration) {
+        let takes = self.run_cameras(gap_max + Duration::from_secs(10));
+        assert!(takes.iter().all(|take| take.gap <= gap_max), "{takes:?}");
     }
 
     fn flap(&mut self, node: NodeId) -> Vec<CameraResult> {
         self.world.isolate(node, true);
-        let mut takes = self.run_cameras(4 * SECOND_US);
+        let mut takes = self.run_cameras(Duration::from_secs(4));
         self.world.isolate(node, false);
-        takes.iter_mut().zip(self.run_cameras(6 * SECOND_US)).for_each(|(take, later)| take.frames += later.frames);
+        for (take, later) in takes.iter_mut().zip(self.run_cameras(Duration::from_secs(6))) {
+            take.frames += later.frames;
+        }
         takes
     }
 
-    /// Each sender is a live camera for `us`, and sends to the receivers in turn.
-    fn run_cameras(&mut self, us: u64) -> Vec<CameraResult> {
-        let (count, begun_us) = (self.senders.len(), self.world.now_us);
+    /// Each sender is a live camera for `duration`, and sends to the receivers in turn.
+    fn run_cameras(&mut self, duration: Duration) -> Vec<CameraResult> {
+        let count = self.senders.len();
+        let began = self.world.now;
         let mut takes = vec![CameraResult::default(); count];
-        let mut idle_us = vec![begun_us; count];
-        for step in 0..us * count as u64 / FRAME_US {
-            let (camera, now_us) = (step as usize % count, self.world.now_us);
+        let mut idle_since = vec![began; count];
+        for step in 0..micros(duration) * count as u64 / micros(FRAME_INTERVAL) {
+            let camera = step as usize % count;
+            let now = self.world.now;
             let take = &mut takes[camera];
-            take.gap_us = take.gap_us.max(now_us - idle_us[camera]);
+            take.gap = take.gap.max(now - idle_since[camera]);
             if self.senders[camera].is_idle() {
                 take.frames += 1;
-                idle_us[camera] = now_us;
+                idle_since[camera] = now;
                 self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), FRAME_BYTES);
             }
-            self.pass((begun_us + (step + 1) * FRAME_US / count as u64).saturating_sub(now_us));
+            let next_frame_at = began + Duration::from_micros((step + 1) * micros(FRAME_INTERVAL) / count as u64);
+            self.pass(next_frame_at - now);
         }
         takes
     }

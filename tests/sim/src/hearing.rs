@@ -1,9 +1,14 @@
-//! When messages of other nodes reach a node. A mark for a flapping link needs two silences.
+//! Records when messages of other nodes reach a node, to check that a node is marked as flapping only after two
+//! silences.
+
+use std::time::Duration;
+
+use proto::time::Timestamp;
 
 /// A node notices a silence only if it lasts for one of its samples. Its clock may be fast.
-const SILENCE_US: u64 = 400_000;
+const SILENCE: Duration = Duration::from_millis(400);
 /// Two losses count within a minute. A node learns of each when it has caught up.
-const APART_US_MAX: u64 = 70_000_000;
+const APART_MAX: Duration = Duration::from_secs(70);
 
 /// Records when a node hears from others, to check the marks for flapping.
 #[derive(Debug, Default)]
@@ -12,8 +17,8 @@ pub(crate) struct ArrivalTimes {
     pub has_flapped: bool,
     /// It has heard something since its last tick.
     pub is_fresh: bool,
-    heard_us: Option<u64>, // by its present process
-    silence_end_us: Option<u64>,
+    heard_at: Option<Timestamp>, // by its present process
+    silence_ended_at: Option<Timestamp>,
 }
 
 impl ArrivalTimes {
@@ -21,11 +26,11 @@ impl ArrivalTimes {
         *self = ArrivalTimes { has_flapped: self.has_flapped, ..ArrivalTimes::default() };
     }
 
-    pub fn on_arrival(&mut self, now_us: u64) {
+    pub fn on_arrival(&mut self, now: Timestamp) {
         self.is_fresh = true;
-        if self.heard_us.replace(now_us).is_some_and(|heard_us| now_us >= heard_us + SILENCE_US) {
-            let before_us = self.silence_end_us.replace(now_us);
-            self.has_flapped |= before_us.is_some_and(|before_us| now_us <= before_us + APART_US_MAX);
+        if self.heard_at.replace(now).is_some_and(|heard_at| now >= heard_at + SILENCE) {
+            let previous = self.silence_ended_at.replace(now);
+            self.has_flapped |= previous.is_some_and(|previous| now <= previous + APART_MAX);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What must hold for granted, revoked, restricted and derived keys after each record, by a memory of its own.
+//! What must hold for granted, revoked, restricted and derived keys after each record, by an independent model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

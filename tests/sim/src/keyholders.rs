@@ -1,9 +1,11 @@
 //! People who make, restrict and revoke keys, and sign in with them. Each link is redeemed twice at the same moment.
 //!
-//! Nobody repeats a request or waits for another, so the records come in any order. `key_checks` judges them. Here: a confirmed
-//! change took effect, a key gets no more than its grant, and a node that knows of a revocation does not serve that key.
+//! Nobody repeats a request or waits for another, so the records come in any order. `key_checks` checks them. Here: a
+//! confirmed change took effect, a key gets no more than its grant, and a node that knows of a revocation does not
+//! serve that key.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use logic::io::events::ConnId;
 use proto::client::{ClientReply, ClientRequest};
@@ -11,6 +13,7 @@ use proto::cluster_change::ClusterChange;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{LogIndex, NodeId, RequestId};
 use proto::key_restrictions::{Secret, SignInStep};
+use proto::time::Timestamp;
 
 use crate::random::Random;
 use crate::user::connect_anywhere;
@@ -21,14 +24,14 @@ const REQUEST: RequestId = RequestId(1);
 const ROUNDS: u8 = 30;
 const STEPS_PER_ROUND: u8 = 8;
 /// Within this time all cores of a node learn what it has applied.
-const LOOK_US: u64 = 50_000;
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Simulated users who make, restrict and revoke keys concurrently.
 pub(crate) struct KeyUsers {
     random: Random,
     steps: u8,
-    next_us: u64,
-    look_us: u64,
+    next_at: Timestamp,
+    next_look_at: Timestamp,
     open: BTreeMap<ConnId, KeyConnection>,
 }
 
@@ -42,29 +45,37 @@ struct KeyConnection {
 
 impl KeyUsers {
     pub fn new(seed: u64) -> KeyUsers {
-        KeyUsers { random: Random::new(seed ^ 0x6b65_7973), steps: 0, next_us: 0, look_us: 0, open: BTreeMap::new() }
+        KeyUsers {
+            random: Random::new(seed ^ 0x6b65_7973),
+            steps: 0,
+            next_at: Timestamp::ZERO,
+            next_look_at: Timestamp::ZERO,
+            open: BTreeMap::new(),
+        }
     }
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
-        for client_events in client_events {
-            match client_events {
+        for event in client_events {
+            match event {
                 ClientEvent::Reply(conn, reply, _) => self.hear(world, *conn, reply),
                 ClientEvent::Closed(conn) => _ = self.open.remove(conn),
             }
         }
-        if world.now_us >= self.look_us {
-            self.look_us = world.now_us + LOOK_US;
+        if world.now >= self.next_look_at {
+            self.next_look_at = world.now + LOOK_INTERVAL;
             self.look(world);
         }
-        if world.now_us >= self.next_us && self.steps < ROUNDS * STEPS_PER_ROUND {
-            self.next_us = world.now_us + self.random.within(0, 100_000);
+        if world.now >= self.next_at && self.steps < ROUNDS * STEPS_PER_ROUND {
+            self.next_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(100));
             self.act(world);
             self.steps += 1;
         }
     }
 
     pub fn leave(self, world: &mut World) {
-        self.open.into_keys().for_each(|conn| world.hang_up(conn));
+        for conn in self.open.into_keys() {
+            world.hang_up(conn);
+        }
     }
 
     fn hear(&mut self, world: &mut World, conn: ConnId, reply: &ClientReply) {
@@ -146,7 +157,7 @@ impl KeyUsers {
             }
             let Some(since) = visit.token.and_then(|token| world.checks.keys.void_since.get(&token)) else { continue };
             let is_applied = world.raft_status(visit.node).is_some_and(|raft_status| raft_status.applied >= *since);
-            visit.void_since = is_applied.then_some(*since);
+            visit.void_since = if is_applied { Some(*since) } else { None };
         }
     }
 }

@@ -1,10 +1,10 @@
 //! A deterministic simulation of whole clusters: the real logic and client sessions; everything else is simulated.
 //!
-//! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
-//! `disk` their disks, `drives` how those fail, `network` their connections, with `credit`, slow `lines`, `ports` and
-//! `black_holes`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator, `history` one who
-//! finds, replays and erases, `routes` one who routes. `faults` go wrong, `checks` must hold after every step, and
-//! `scenario` is a whole run. `shrink` reduces a failing run. `mutants` are wrong decisions that must be caught.
+//! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the
+//! processes, `disk` their disks, `drives` how those fail, `network` their connections, with `credit`, slow `lines`,
+//! `ports` and `black_holes`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator, `history`
+//! one who finds, replays and erases, `routes` one who routes. `faults` go wrong, `checks` must hold after every step,
+//! and `scenario` is a whole run. `shrink` reduces a failing run. `mutants` are wrong decisions that must be caught.
 //! `census` tells which kinds of records and requests occur.
 
 mod activity;

@@ -1,7 +1,7 @@
-//! Which limits an inbox may have after each record, by a memory of its own.
+//! Which limits an inbox may have after each record, by an independent model.
 //!
-//! The newest word on each limit counts. A postponed one never begins before its delay is over, and always once the delays of
-//! all postponements for its inbox are.
+//! The newest word on each limit counts. A postponed one never begins before its delay is over, and always once the
+//! delays of all postponements for its inbox are.
 
 use std::collections::BTreeMap;
 
@@ -57,10 +57,10 @@ impl LimitChecks {
 
 impl ExpectedLimit {
     fn check(&mut self, found: u64, named: Option<u64>, delay_ms: u64, now_ms: u64) {
-        let is_right = match named.filter(|_| delay_ms == 0) {
-            Some(at_once) => found == at_once,
-            None if found == self.present => found == self.wanted || now_ms < self.latest_ms,
-            None => found == self.wanted && now_ms >= self.earliest_ms,
+        let is_right = match named {
+            Some(at_once) if delay_ms == 0 => found == at_once,
+            _ if found == self.present => found == self.wanted || now_ms < self.latest_ms,
+            _ => found == self.wanted && now_ms >= self.earliest_ms,
         };
         assert!(is_right, "a limit is {found} at {now_ms}: {self:?}");
         self.present = found;

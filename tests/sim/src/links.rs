@@ -1,9 +1,11 @@
-//! Two or three clusters that send to each other: a run of each, the relays between them, and senders whose images cross.
+//! Two or three clusters that send to each other: a run of each, the relays between them, and senders whose images
+//! cross.
 //!
-//! A relay is part of its node's process: it ends with it. Its connection to the own node and those to the other cluster may
-//! break like any other.
+//! A relay is part of its node's process: it ends with it. Its connection to the own node and those to the other
+//! cluster may break like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use heliograph::connecting::actions::{Routing, SessionAction};
 use heliograph::health::HealthIssue;
@@ -12,6 +14,7 @@ use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId, RequestId};
 use proto::links::{Link, LinkAction, LinkChange, RelayTask, set_aside_inbox};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 use relay::{RelayEvent, RelayInput, RelaySession};
 
 use crate::disk::ChunkFacts;
@@ -20,7 +23,7 @@ use crate::random::Random;
 use crate::readers::Readers;
 use crate::routes::administrator::{Administrator, ROUTE};
 use crate::scenario::{PHASES_MAX, Run, RunLimits, RunSummary, plan};
-use crate::stalls::NOTICED_US;
+use crate::stalls::NOTICE_TIME;
 use crate::user::{InboxUser, SendOutcome, SenderUser, UserConnections, hello, register_as};
 use crate::world::ClientEvent;
 
@@ -47,14 +50,14 @@ pub struct LinkedClusters {
 /// Where no connection gets through.
 #[derive(Default)]
 struct Cuts {
-    clusters: BTreeMap<(usize, usize), u64>, // from, to: until when
-    node: Option<((usize, usize), NodeId)>,  // one node never gets there
+    clusters: BTreeMap<(usize, usize), Timestamp>, // from, to: until when
+    node: Option<((usize, usize), NodeId)>,        // one node never gets there
 }
 
 impl Cuts {
-    fn hit(&self, relay: &RelayUser, now_us: u64) -> bool {
+    fn hit(&self, relay: &RelayUser, now: Timestamp) -> bool {
         let way = (relay.own, relay.other);
-        self.clusters.get(&way).is_some_and(|&until_us| now_us < until_us) || self.node == Some((way, relay.at.node))
+        self.clusters.get(&way).is_some_and(|&until| now < until) || self.node == Some((way, relay.at.node))
     }
 }
 
@@ -62,8 +65,8 @@ impl Cuts {
 struct LinkedImage {
     from: (usize, usize),         // cluster, sender
     to: BTreeSet<(usize, usize)>, // cluster, receiver
-    submitted_us: u64,
-    outcome: Option<(u64, bool)>, // when it was accepted or refused
+    submitted_at: Timestamp,
+    outcome: Option<(Timestamp, bool)>, // when it was accepted or refused
 }
 
 /// A relay in the process of a node.
@@ -136,19 +139,23 @@ impl LinkedClusters {
 
     /// Faults in all clusters and between them, then healing and checks.
     pub fn run_to_end(&mut self, seed: u64, limits: RunLimits) -> RunSummary {
-        self.runs[0].readers = limits.visitors.then(|| Readers::new(seed));
+        self.runs[0].readers = if limits.visitors { Some(Readers::new(seed)) } else { None };
         let count = self.runs.len();
-        for (own, run) in self.runs.iter_mut().enumerate().filter(|_| limits.history) {
-            let inboxes = (0..RECEIVERS).map(receiver_name).collect();
-            let remote = format!("{}@{}", receiver_name(0), link_name((own + 1) % count));
-            run.administrator = Some(Administrator::new(&mut run.world, inboxes, Some(remote)));
+        if limits.history {
+            for (own, run) in self.runs.iter_mut().enumerate() {
+                let inboxes = (0..RECEIVERS).map(receiver_name).collect();
+                let remote = format!("{}@{}", receiver_name(0), link_name((own + 1) % count));
+                run.administrator = Some(Administrator::new(&mut run.world, inboxes, Some(remote)));
+            }
         }
         let drawn = 3 + seed % (PHASES_MAX / 2);
         for _ in 0..drawn.min(limits.phases) {
             self.phase(limits);
         }
         let done = self.settle();
-        self.runs.iter_mut().for_each(|run| run.administrator = None); // The routes stay.
+        for run in &mut self.runs {
+            run.administrator = None;
+        } // The routes stay.
         if self.runs.iter().all(|run| run.world.lost() == 0) {
             match seed % 5 {
                 1 => self.restore_receiving(),
@@ -165,21 +172,26 @@ impl LinkedClusters {
     pub fn relays_stall(&mut self) {
         self.runs[0].world.loses_entries = true;
         self.send_some();
-        self.pass_until(self.now_us() + NOTICED_US);
+        self.pass_until(self.now() + NOTICE_TIME);
         self.runs[0].expect_issue(|issue| matches!(issue, HealthIssue::Stalled { relays: 1.., .. }));
     }
 
-    /// A receiver gets a public key while images for it wait in the other cluster, whose nodes then die as they set those aside.
+    /// A receiver gets a public key while images for it wait in the other cluster, whose nodes then die as they set
+    /// those aside.
     pub fn receiver_turns_sealing_on(&mut self) {
         let names = Vec::from_iter((0..RECEIVERS).map(|at| set_aside_inbox(&link_name(1), &receiver_name(at))));
-        names.iter().for_each(|name| _ = ask(&mut self.runs[0], &register_as(name)));
+        for name in names.iter() {
+            ask(&mut self.runs[0], &register_as(name));
+        }
         let seal = "age1far".to_owned();
         ask(&mut self.runs[1], &ClientRequest::Register { request: RequestId(1), name: receiver_name(1), seal });
-        self.pass_until(self.now_us() + 1_000_000);
-        self.cuts.clusters.insert((0, 1), u64::MAX);
-        (0..5).for_each(|_| self.send_some());
+        self.pass_until(self.now() + Duration::from_secs(1));
+        self.cuts.clusters.insert((0, 1), Timestamp::MAX);
+        for _ in 0..5 {
+            self.send_some();
+        }
         self.runs[0].others *= 3;
-        self.pass_until(self.now_us() + 10_000_000);
+        self.pass_until(self.now() + Duration::from_secs(10));
         for name in &names {
             let user = InboxUser::new(&mut self.runs[0].world, name);
             self.receivers[0].push(user);
@@ -194,35 +206,35 @@ impl LinkedClusters {
         assert!((1..self.images.len()).contains(&plain), "{plain} of {} images are for it", self.images.len());
         self.cuts.clusters.clear();
         for node in self.runs[0].world.nodes() {
-            let rest_us = self.random.within(0, 3_000_000);
-            self.pass_until(self.now_us() + rest_us);
+            let rest = self.random.duration(Duration::ZERO, Duration::from_secs(3));
+            self.pass_until(self.now() + rest);
             self.runs[0].world.crash(node, Fault::Kill);
         }
         self.settle();
     }
 
-    /// The sending cluster loses its power just when the other has accepted an image, and is away until every session that can
-    /// expire has done so.
+    /// The sending cluster loses its power just when the other has accepted an image, and is away until every session
+    /// that can expire has done so.
     fn lose_contact(&mut self) {
         let first = self.images.len();
         self.send_some();
         let stored =
             |clusters: &LinkedClusters| clusters.receivers[1].iter().map(|user| user.stored.len()).sum::<usize>();
         let before = stored(self);
-        let deadline_us = self.now_us() + HEALED_SECONDS * 1_000_000;
+        let deadline = self.now() + Duration::from_secs(HEALED_SECONDS);
         while stored(self) == before {
-            assert!(self.now_us() < deadline_us, "no image arrives within {HEALED_SECONDS} s: {}", self.report());
+            assert!(self.now() < deadline, "no image arrives within {HEALED_SECONDS} s: {}", self.report());
             if self.images[first..].iter().all(|image| image.outcome.is_some_and(|(_, is_accepted)| !is_accepted)) {
-                return; // There is no room for any of them.
+                return; // There is no space for any of them.
             }
             self.step();
         }
         // Further images may be on their way.
-        let rest_us = self.random.within(0, 60_000);
-        self.pass_until(self.now_us() + rest_us);
-        let back_us = self.now_us() + 130_000_000;
-        self.runs[0].cut_all_power(back_us);
-        self.pass_until(back_us);
+        let rest = self.random.duration(Duration::ZERO, Duration::from_millis(60));
+        self.pass_until(self.now() + rest);
+        let back_at = self.now() + Duration::from_secs(130);
+        self.runs[0].cut_all_power(back_at);
+        self.pass_until(back_at);
         self.settle();
     }
 
@@ -230,14 +242,15 @@ impl LinkedClusters {
     fn lose_route(&mut self) {
         let node = self.random.within(0, self.runs[0].world.nodes().len() as u64) as usize;
         self.cuts.node = Some(((0, 1), self.runs[0].world.nodes()[node]));
-        for relay in self.relays.iter_mut().filter(|relay| self.cuts.hit(relay, u64::MAX)) {
+        for relay in self.relays.iter_mut().filter(|relay| self.cuts.hit(relay, Timestamp::MAX)) {
             relay.links.break_all(&mut self.runs[1].world);
         }
         self.send_some();
         self.settle();
     }
 
-    /// A cluster that was restored from an old copy goes on receiving, although the other has forgotten what it accepted since.
+    /// A cluster that was restored from an old copy goes on receiving, although the other has forgotten what it
+    /// accepted since.
     fn restore_receiving(&mut self) {
         self.runs[1].set_receivers_away(true);
         let backup = self.runs[1].world.back_up();
@@ -250,8 +263,8 @@ impl LinkedClusters {
         self.settle();
     }
 
-    /// A cluster that was restored from an old copy gives its places to other images. The other accepts none of them before the
-    /// link is reset.
+    /// A cluster that was restored from an old copy gives its places to other images. The other accepts none of them
+    /// before the link is reset.
     fn restore_sending(&mut self) {
         self.runs[0].set_receivers_away(true);
         let backup = self.runs[0].world.back_up();
@@ -259,15 +272,19 @@ impl LinkedClusters {
         self.settle();
         self.runs[0].world.restore(backup);
         self.runs[0].set_receivers_away(false);
-        (0..self.runs.len()).for_each(|cluster| self.begin_again(cluster));
+        for cluster in 0..self.runs.len() {
+            self.begin_again(cluster);
+        }
         self.send_some();
-        self.pass_until(self.now_us() + 20_000_000);
+        self.pass_until(self.now() + Duration::from_secs(20));
         for other in 1..self.runs.len() {
             self.link(0, other, LinkAction::Reset);
         }
         // What was accepted without the restored cluster knowing arrives twice.
         self.doubled = self.images.len();
-        self.runs.iter_mut().for_each(|run| run.others *= 2);
+        for run in &mut self.runs {
+            run.others *= 2;
+        }
         self.send_some();
         self.settle();
     }
@@ -277,21 +294,20 @@ impl LinkedClusters {
         self.settle();
         self.runs[1] = Run::new(plan(self.random.draw(), limits));
         self.runs[1].others = self.images.len() as u64;
-        while self.runs[1].world.now_us < self.now_us() {
+        while self.runs[1].world.now < self.now() {
             self.runs[1].step();
         }
         self.relays.retain(|relay| relay.own != 1);
-        self.relays
-            .iter_mut()
-            .filter(|relay| relay.other == 1)
-            .for_each(|relay| relay.links = UserConnections::default());
+        for relay in self.relays.iter_mut().filter(|relay| relay.other == 1) {
+            relay.links = UserConnections::default();
+        }
         for number in 0..RECEIVERS {
             ask(&mut self.runs[1], &register_as(&receiver_name(number)));
         }
         self.senders[1].clear();
         self.begin_again(1);
         self.send_some();
-        self.pass_until(self.now_us() + 2_000_000);
+        self.pass_until(self.now() + Duration::from_secs(2));
         for own in (0..self.runs.len()).filter(|&own| own != 1) {
             self.link(own, 1, LinkAction::Reset);
         }
@@ -310,7 +326,9 @@ impl LinkedClusters {
 
     /// Sends images from the first cluster.
     fn send_some(&mut self) {
-        (0..6).for_each(|_| self.submit_from(0));
+        for _ in 0..6 {
+            self.submit_from(0);
+        }
     }
 
     /// Gives `own` a link to `other`, or a new one.
@@ -321,15 +339,16 @@ impl LinkedClusters {
     }
 
     fn phase(&mut self, limits: RunLimits) {
-        let begin_us = self.now_us();
-        let (mut events, mut end_us) = (Vec::new(), begin_us);
+        let began = self.now();
+        let mut events = Vec::new();
+        let mut end = began;
         for (at, run) in self.runs.iter_mut().enumerate() {
             let phase = FaultPhase::draw(limits.mask.without(Fault::Join), limits.focus, &mut run.fault_random);
             run.world.rates = phase.rates;
             let images = run.fault_random.within(0, 3);
             run.submit(images);
-            events.extend(phase.events.into_iter().map(|(after_us, fault)| (begin_us + after_us, at, fault)));
-            end_us = end_us.max(begin_us + phase.length_us);
+            events.extend(phase.events.into_iter().map(|(offset, fault)| (began + offset, at, fault)));
+            end = end.max(began + phase.length);
         }
         for _ in 0..self.random.within(0, 8) {
             self.submit();
@@ -338,22 +357,22 @@ impl LinkedClusters {
             self.cut();
         }
         events.sort_unstable();
-        for (at_us, run, fault) in events {
-            self.pass_until(at_us);
+        for (due, run, fault) in events {
+            self.pass_until(due);
             if self.random.chance(30) {
                 self.submit();
             }
             self.runs[run].inject(fault);
         }
-        self.pass_until(end_us);
+        self.pass_until(end);
     }
 
     /// No connection between two clusters works for a while, in one direction.
     fn cut(&mut self) {
         let own = self.random.within(0, self.runs.len() as u64) as usize;
         let other = (own + self.random.within(1, self.runs.len() as u64) as usize) % self.runs.len();
-        let until_us = self.now_us() + self.random.within(10_000, 20_000_000);
-        self.cuts.clusters.insert((own, other), until_us);
+        let until = self.now() + self.random.duration(Duration::from_millis(10), Duration::from_secs(20));
+        self.cuts.clusters.insert((own, other), until);
         for relay in self.relays.iter_mut().filter(|relay| (relay.own, relay.other) == (own, other)) {
             relay.links.break_all(&mut self.runs[other].world);
         }
@@ -387,31 +406,37 @@ impl LinkedClusters {
         };
         let names: Vec<String> = to.iter().map(name).collect();
         let content = self.images.len() as u64;
-        self.runs.iter_mut().for_each(|run| run.others += 1);
-        self.images.push(LinkedImage { from, to, submitted_us: self.runs[from.0].world.now_us, outcome: None });
+        for run in &mut self.runs {
+            run.others += 1;
+        }
+        self.images.push(LinkedImage { from, to, submitted_at: self.runs[from.0].world.now, outcome: None });
         self.senders[from.0][from.1].submit(&mut self.runs[from.0].world, content, &names, length);
     }
 
-    fn now_us(&self) -> u64 {
-        self.runs.iter().map(|run| run.world.now_us).max().unwrap_or_default()
+    fn now(&self) -> Timestamp {
+        self.runs.iter().map(|run| run.world.now).max().unwrap_or_default()
     }
 
-    fn pass_until(&mut self, end_us: u64) {
-        while self.runs.iter().any(|run| run.world.now_us < end_us) {
+    fn pass_until(&mut self, end: Timestamp) {
+        while self.runs.iter().any(|run| run.world.now < end) {
             self.step();
         }
     }
 
     /// The cluster whose time is behind takes its next step.
     fn step(&mut self) {
-        let own = (0..self.runs.len()).min_by_key(|&at| self.runs[at].world.now_us).expect("there are clusters");
+        let own = (0..self.runs.len()).min_by_key(|&at| self.runs[at].world.now).expect("there are clusters");
         let client_events = self.runs[own].step();
         for user in &mut self.receivers[own] {
-            client_events.iter().for_each(|client_events| user.hear(&mut self.runs[own].world, client_events));
+            for event in client_events.iter() {
+                user.hear(&mut self.runs[own].world, event);
+            }
             user.tick(&mut self.runs[own].world);
         }
         for user in &mut self.senders[own] {
-            client_events.iter().for_each(|client_events| user.hear(&mut self.runs[own].world, client_events));
+            for event in client_events.iter() {
+                user.hear(&mut self.runs[own].world, event);
+            }
             user.tick(&mut self.runs[own].world);
             for outcome in user.outcomes.drain(..) {
                 let (content, is_accepted) = match outcome {
@@ -420,7 +445,7 @@ impl LinkedClusters {
                     SendOutcome::Unknown(_) | SendOutcome::Refused(_, Refusal::Damaged) => continue,
                     SendOutcome::Refused(content, _) => (content, false),
                 };
-                self.images[content as usize].outcome = Some((self.runs[own].world.now_us, is_accepted));
+                self.images[content as usize].outcome = Some((self.runs[own].world.now, is_accepted));
             }
         }
         self.change_relays(own);
@@ -442,7 +467,8 @@ impl LinkedClusters {
                 if !self.relays.iter().any(is_known) {
                     let other = relay.link.name[1..].parse().expect("a name of this module");
                     let session = RelaySession::new(relay.clone(), self.random.draw());
-                    let (home, links) = (None, UserConnections::default());
+                    let home = None;
+                    let links = UserConnections::default();
                     self.relays.push(RelayUser { own, other, at, start, relay, session, home, links });
                 }
             }
@@ -456,11 +482,13 @@ impl LinkedClusters {
 
     /// Heals everything and waits until each image is where it belongs.
     fn settle(&mut self) -> RunSummary {
-        self.runs.iter_mut().for_each(Run::heal);
+        for run in &mut self.runs {
+            run.heal();
+        }
         self.cuts.clusters.clear();
-        let deadline_us = self.now_us() + HEALED_SECONDS * 1_000_000;
+        let deadline = self.now() + Duration::from_secs(HEALED_SECONDS);
         while !self.is_settled() {
-            if self.now_us() >= deadline_us {
+            if self.now() >= deadline {
                 panic!("not settled within {HEALED_SECONDS} s: {}", self.report());
             }
             self.step();
@@ -498,12 +526,14 @@ impl LinkedClusters {
         )
     }
 
-    /// Each image came once, only to its receivers, was not refused, and came after those that its sender had sent before.
+    /// Each image came once, only to its receivers, was not refused, and came after those that its sender had sent
+    /// before.
     fn check(&self) -> u64 {
         let mut checked = 0;
         for (cluster, receivers) in self.receivers.iter().enumerate() {
             for (receiver, user) in receivers.iter().enumerate() {
-                let (mut seen, mut begun_us) = (BTreeSet::new(), BTreeMap::new());
+                let mut seen = BTreeSet::new();
+                let mut began = BTreeMap::new();
                 for &content in &user.stored {
                     let image = &self.images[content as usize];
                     let at = format!("receiver {receiver} of cluster {cluster}");
@@ -512,11 +542,11 @@ impl LinkedClusters {
                         continue;
                     }
                     assert!(image.to.contains(&(cluster, receiver)), "image {content} was not for {at}");
-                    let (decided_us, is_accepted) = image.outcome.unwrap_or((u64::MAX, true));
+                    let (decided_at, is_accepted) = image.outcome.unwrap_or((Timestamp::MAX, true));
                     assert!(is_accepted, "image {content} was refused, but {at} got it");
-                    let begun_us = begun_us.entry(image.from).or_insert(0);
-                    assert!(decided_us >= *begun_us, "{at} got image {content} after a later one of its sender");
-                    *begun_us = image.submitted_us.max(*begun_us);
+                    let began = began.entry(image.from).or_insert(Timestamp::ZERO);
+                    assert!(decided_at >= *began, "{at} got image {content} after a later one of its sender");
+                    *began = image.submitted_at.max(*began);
                     checked += 1;
                 }
             }
@@ -543,37 +573,37 @@ impl LinkedClusters {
 
 impl RelayUser {
     fn hear(&mut self, runs: &mut [Run], from: usize, client_events: &[ClientEvent], cuts: &Cuts) {
-        let now_us = runs[from].world.now_us;
-        let is_cut = cuts.hit(self, now_us);
+        let now = runs[from].world.now;
+        let is_cut = cuts.hit(self, now);
         if from == self.own {
-            for client_events in client_events {
-                match client_events {
+            for event in client_events {
+                match event {
                     ClientEvent::Reply(conn, reply, facts) if self.home == Some(*conn) => {
-                        self.step(runs, now_us, RelayInput::HomeConnection(reply.clone()), *facts, is_cut);
+                        self.step(runs, now, RelayInput::HomeConnection(reply.clone()), *facts, is_cut);
                     }
                     ClientEvent::Closed(conn) if self.home == Some(*conn) => {
                         self.home = None;
-                        self.step(runs, now_us, RelayInput::HomeClosed, None, is_cut);
+                        self.step(runs, now, RelayInput::HomeClosed, None, is_cut);
                     }
                     _ => {}
                 }
             }
         }
         if from == self.other {
-            for client_events in client_events {
-                if let Some(input) = self.links.hear(client_events) {
-                    self.step(runs, now_us, RelayInput::Connection(input), None, is_cut);
+            for event in client_events {
+                if let Some(input) = self.links.hear(event) {
+                    self.step(runs, now, RelayInput::Connection(input), None, is_cut);
                 }
             }
         }
-        if now_us >= self.session.wake_at() {
-            self.step(runs, now_us, RelayInput::Tick, None, is_cut);
+        if now.as_micros() >= self.session.wake_at() {
+            self.step(runs, now, RelayInput::Tick, None, is_cut);
         }
     }
 
-    fn step(&mut self, runs: &mut [Run], now_us: u64, input: RelayInput, facts: Option<ChunkFacts>, is_cut: bool) {
+    fn step(&mut self, runs: &mut [Run], now: Timestamp, input: RelayInput, facts: Option<ChunkFacts>, is_cut: bool) {
         let mut actions = Vec::new();
-        self.session.step(now_us, input, &mut actions);
+        self.session.step(now.as_micros(), input, &mut actions);
         for action in actions {
             match action {
                 SessionAction::Connect { connection, address, target, cluster } => {
@@ -592,10 +622,14 @@ impl RelayUser {
                     self.home = Some(runs[self.own].world.connect(self.at, hello(target)));
                 }
                 SessionAction::Event(RelayEvent::Close) => {
-                    self.home.take().into_iter().for_each(|conn| runs[self.own].world.hang_up(conn));
+                    if let Some(conn) = self.home.take() {
+                        runs[self.own].world.hang_up(conn);
+                    }
                 }
                 SessionAction::Event(RelayEvent::Ask(request)) => {
-                    self.home.into_iter().for_each(|conn| runs[self.own].world.request(conn, request.clone(), None));
+                    if let Some(conn) = self.home {
+                        runs[self.own].world.request(conn, request.clone(), None);
+                    }
                 }
                 SessionAction::Event(RelayEvent::Forward(link, head)) => {
                     self.links.send_chunk(&mut runs[self.other].world, link, head, facts);
@@ -619,7 +653,9 @@ impl RelayUser {
 
     fn end(&mut self, runs: &mut [Run]) {
         self.links.close_all(&mut runs[self.other].world);
-        self.home.take().into_iter().for_each(|conn| runs[self.own].world.hang_up(conn));
+        if let Some(conn) = self.home.take() {
+            runs[self.own].world.hang_up(conn);
+        }
     }
 }
 
@@ -642,10 +678,10 @@ fn ask(run: &mut Run, request: &ClientRequest) -> ClientReply {
         let node = nodes[run.world.random.within(0, nodes.len() as u64) as usize];
         let conn = run.world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
         run.world.request(conn, request.clone(), None);
-        let deadline_us = run.world.now_us + 3_000_000;
-        while run.world.now_us < deadline_us {
-            for client_events in run.step() {
-                match client_events {
+        let deadline = run.world.now + Duration::from_secs(3);
+        while run.world.now < deadline {
+            for event in run.step() {
+                match event {
                     ClientEvent::Reply(from, ClientReply::Welcome { .. } | ClientReply::HomeInfo(_), _)
                         if from == conn => {}
                     ClientEvent::Reply(from, ClientReply::Failure { refusal, text, .. }, _) if from == conn => {

@@ -150,7 +150,8 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     let started = Instant::now();
     let results: Vec<(u64, Result<RunSummary, Violation>)> =
         in_parallel(from, seeds, jobs, |seed| try_run(seed, limits));
-    let (mut sum, mut failures) = (RunSummary::default(), 0);
+    let mut sum = RunSummary::default();
+    let mut failures = 0;
     for (seed, result) in &results {
         match result {
             Ok(done) => {
@@ -176,7 +177,8 @@ fn in_parallel<T: Send>(
     jobs: usize,
     run: impl Fn(u64) -> Result<T, Violation> + Sync,
 ) -> Vec<(u64, Result<T, Violation>)> {
-    let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+    let next = AtomicU64::new(0);
+    let failed = AtomicU64::new(0);
     let results = Mutex::new(Vec::new());
     let started = Instant::now();
     let progress = Mutex::new(started);
@@ -254,7 +256,9 @@ fn summary(sum: &RunSummary, seeds: u64, failures: u64, took: Duration) {
 /// Reduces a failing run and prints it.
 fn report_failure(seed: u64, limits: RunLimits, failure: &Violation) {
     if limits.trace_lines > 0 {
-        failure.trace.iter().for_each(|line| println!("{line}"));
+        for line in &failure.trace {
+            println!("{line}");
+        }
         return println!("seed {seed}: {}", failure.text);
     }
     println!("\nseed {seed}: {}", failure.text);
@@ -263,7 +267,9 @@ fn report_failure(seed: u64, limits: RunLimits, failure: &Violation) {
         return;
     };
     println!("--- reduced in {} runs ---", small.runs);
-    small.failure.trace.iter().for_each(|line| println!("{line}"));
+    for line in &small.failure.trace {
+        println!("{line}");
+    }
     println!("seed {seed}, faults {}, {} phases: {}", small.limits.mask, small.limits.phases, small.failure.text);
     println!("repeat: {}\n", command(seed, small.limits));
 }

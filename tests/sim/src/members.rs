@@ -1,28 +1,26 @@
 //! Clusters that grow and shrink, with one schedule instead of random faults.
 
+use std::time::Duration;
+
 use logic::group::consensus::RaftRole;
 use proto::client::{ClientRequest, CoreSelector};
 use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::ids::{CoreAddress, CoreId, NodeId, RequestId};
+use proto::time::Timestamp;
 
 use crate::faults::Fault;
 use crate::scenario::Run;
 use crate::user::hello;
 
-/// A node that had no room for a copy gets none for 30 s.
-const TIMEOUT_US: u64 = 100_000_000;
+/// A node that had no space for a copy gets none for 30 s.
+const TIMEOUT: Duration = Duration::from_secs(100);
 
 impl Run {
     /// Time passes until something holds.
     fn wait_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + TIMEOUT_US;
+        let deadline = self.world.now + TIMEOUT;
         while !holds(self) {
-            assert!(
-                self.world.now_us < deadline_us,
-                "not within {} s: {what}: {}",
-                TIMEOUT_US / 1_000_000,
-                self.report()
-            );
+            assert!(self.world.now < deadline, "not within {} s: {what}: {}", TIMEOUT.as_secs(), self.report());
             self.step();
         }
     }
@@ -30,12 +28,15 @@ impl Run {
     /// A cluster of one gets two more nodes, and all three vote.
     fn grow_to_three(&mut self) {
         assert_eq!(self.world.nodes().len(), 1);
-        (0..2).for_each(|_| assert!(self.world.join()));
+        for _ in 0..2 {
+            assert!(self.world.join());
+        }
         self.submit(4);
         self.wait_until("three nodes vote", |run| run.world.checks.voters().len() == 3);
     }
 
-    /// A cluster of one grows to three nodes. Then the first one starts again, and cannot reach the others: it must not lead.
+    /// A cluster of one grows to three nodes. Then the first one starts again, and cannot reach the others: it must not
+    /// lead.
     pub fn founder_starts_alone(&mut self) {
         self.grow_to_three();
         self.submit(4);
@@ -45,15 +46,15 @@ impl Run {
         self.world.isolate(founder, true);
         self.world.start(founder);
         self.submit(4);
-        self.pass(5_000_000);
+        self.pass(Duration::from_secs(5));
         let role = self.world.raft_status(founder).map(|raft_status| raft_status.role);
         assert_ne!(role, Some(RaftRole::Leader), "it was the only voter once");
         self.world.isolate(founder, false);
         self.settle();
     }
 
-    /// A cluster of one grows to three nodes. Then the log of the first one rots, perhaps before the entry that says that others
-    /// vote. The others have everything, so it recovers from them.
+    /// A cluster of one grows to three nodes. Then the log of the first one gets corrupted, perhaps before the entry
+    /// that says that others vote. The others have everything, so it recovers from them.
     pub fn log_of_founder_is_corrupted(&mut self) {
         self.grow_to_three();
         self.submit(8);
@@ -66,25 +67,27 @@ impl Run {
         self.settle();
     }
 
-    /// The disk of a node hangs: its process answers, but applies nothing. Its receivers must get their images from others.
+    /// The disk of a node hangs: its process answers, but applies nothing. Its receivers must get their images from
+    /// others.
     pub fn disk_hangs(&mut self) {
         self.submit(10);
         self.settle();
         let nodes = self.world.nodes();
         let leader = self.world.leader();
         let node = nodes.into_iter().find(|node| Some(*node) != leader).expect("not all lead");
-        let hangs_us = 60_000_000;
-        let until_us = self.world.now_us + hangs_us;
-        self.world.hang(node, hangs_us);
+        let hang = Duration::from_secs(60);
+        let until = self.world.now + hang;
+        self.world.hang(node, hang);
         self.submit(20);
         self.wait_until("all images arrive", |run| {
             run.oracle.open() == 0 && run.oracle.missing(&run.inboxes).is_none()
         });
-        assert!(self.world.now_us < until_us, "{}", self.report());
+        assert!(self.world.now < until, "{}", self.report());
         self.settle();
     }
 
-    /// A node that leaves dies before the others have copied what only it has. It stays a member until it is back and they have.
+    /// A node that leaves dies before the others have copied what only it has. It stays a member until it is back and
+    /// they have.
     pub fn only_holder_dies_while_it_leaves(&mut self) {
         assert_eq!(self.world.nodes().len(), 5);
         self.change(ClusterChange::Set(ClusterSettings { copies: Some(1), ..ClusterSettings::default() }));
@@ -99,8 +102,8 @@ impl Run {
         self.change(ClusterChange::Leave(node, LeaveMode::Safely));
         self.wait_until("it leaves", |run| run.world.checks.is_leaving(node));
         self.world.crash(node, Fault::Kill);
-        self.restarts.insert(node, u64::MAX);
-        self.pass(20_000_000);
+        self.restarts.insert(node, Timestamp::MAX);
+        self.pass(Duration::from_secs(20));
         assert!(!self.world.is_removed(node), "nobody else has its images");
         self.restarts.remove(&node);
         self.world.start(node);
@@ -130,7 +133,7 @@ impl Run {
     /// A node is slow to join a cluster of one. Meanwhile a later one joins, and takes the lead.
     pub fn leader_is_newer_than_a_joining_node(&mut self) {
         let [founder, slow, quick] = [1, 2, 3].map(NodeId);
-        self.pass(2_000_000);
+        self.pass(Duration::from_secs(2));
         assert!(self.world.join());
         self.world.isolate(slow, true);
         assert!(self.world.join());
@@ -148,7 +151,7 @@ impl Run {
     /// A cluster of three shrinks to one node. Each time, its leader leaves.
     pub fn leaders_leave(&mut self) {
         for _ in 0..2 {
-            self.pass(2_000_000);
+            self.pass(Duration::from_secs(2));
             let leader = self.world.leader().expect("nothing has failed");
             let conn = self.world.connect(CoreAddress { node: leader, core: CoreId(0) }, hello(CoreSelector::Any));
             let change = ClusterChange::Leave(leader, LeaveMode::Safely);
@@ -171,7 +174,9 @@ impl Run {
             self.change(ClusterChange::Leave(node, LeaveMode::Safely));
         }
         self.wait_until("they are removed", |run| [4, 5].iter().all(|&node| run.world.is_removed(NodeId(node))));
-        (0..2).for_each(|_| assert!(self.world.join()));
+        for _ in 0..2 {
+            assert!(self.world.join());
+        }
         self.wait_until("new ones are members", |run| run.world.checks.members().len() == 5);
         self.set_receivers_away(false);
         self.settle();

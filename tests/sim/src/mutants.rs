@@ -1,4 +1,4 @@
-//! Wrong decisions planted into logic: a simulator that does not catch them is worth nothing.
+//! Mutation testing: plants deliberate bugs in `logic`, and searches for seeds that catch them.
 
 use std::ops::Range;
 
@@ -108,7 +108,7 @@ pub fn needs_pools(mutant: Mutant) -> bool {
     )
 }
 
-/// Whether only readers, the watched folder or keyholders notice a mutant.
+/// Whether only readers, the watched folder or key users notice a mutant.
 pub fn needs_visitors(mutant: Mutant) -> bool {
     matches!(
         mutant,
@@ -304,7 +304,11 @@ mod tests {
     #[test]
     fn seed_that_fails_anyway_catches_no_mutant() {
         let run = |seed: u64, planted: Mutant| {
-            (seed == 1 || planted != Mutant::None).then(|| Violation { text: "wrong".to_owned(), trace: Vec::new() })
+            if seed == 1 || planted != Mutant::None {
+                Some(Violation { text: "wrong".to_owned(), trace: Vec::new() })
+            } else {
+                None
+            }
         };
         assert_eq!(hunt_with(Mutant::AdmitOlder, 1..3, run).map(|caught| caught.seed), Some(2));
     }

@@ -4,6 +4,7 @@
 //! keep their order unless a fault reorders them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logic::io::events::{Body, Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest};
@@ -12,6 +13,7 @@ use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::key_restrictions::Secret;
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
+use proto::time::Timestamp;
 
 use crate::black_holes::Connection;
 use crate::census;
@@ -27,14 +29,14 @@ use crate::world::{ClientEvent, PeerFrame, World, WorldEvent};
 pub(crate) struct SimNetwork {
     peer_connections: BTreeMap<(NodeId, NodeId), u64>,
     next_peer_connection: u64,
-    lanes: BTreeMap<(CoreAddress, CoreAddress, Lane), u64>, // last arrival, to keep the order of a lane
+    lanes: BTreeMap<(CoreAddress, CoreAddress, Lane), Timestamp>, // last arrival, to keep the order of a lane
     conns: BTreeMap<ConnId, ClientConnection>,
     next_conn: u64,
     cut: BTreeSet<(NodeId, NodeId)>, // from, to: all messages are lost
     is_fetch_lane_cut: bool,
-    is_holder_lane_cut: bool,                 // everywhere
-    clogged: BTreeMap<(NodeId, NodeId), u64>, // from, to: extra delay
-    reported_unreachable: BTreeMap<(NodeId, NodeId), u64>,
+    is_holder_lane_cut: bool,                      // everywhere
+    clogged: BTreeMap<(NodeId, NodeId), Duration>, // from, to: extra delay
+    reported_unreachable: BTreeMap<(NodeId, NodeId), Timestamp>,
     sent: BTreeMap<NodeId, SentCounts>,
 }
 
@@ -53,8 +55,8 @@ struct ClientConnection {
     to: CoreAddress,
     start: u64,
     open: bool,
-    last_us: u64, // of the last event towards the node
-    last_back_us: u64,
+    last_sent_at: Timestamp, // of the last event towards the node
+    last_reply_at: Timestamp,
     credit: u64, // total body bytes permitted
 }
 
@@ -78,9 +80,9 @@ impl World {
         }
     }
 
-    /// Delays messages from one node to another by `us`; 0 ends the delay.
-    pub fn clog(&mut self, from: NodeId, to: NodeId, us: u64) {
-        self.network.clogged.insert((from, to), us);
+    /// Delays messages from one node to another by `duration`; 0 ends the delay.
+    pub fn clog(&mut self, from: NodeId, to: NodeId, duration: Duration) {
+        self.network.clogged.insert((from, to), duration);
     }
 
     /// Stops all bytes from homes to further holders, or lets them pass again.
@@ -127,18 +129,18 @@ impl World {
             }
             _ => false,
         };
-        let on_the_way: Vec<(u64, u64)> =
+        let on_the_way: Vec<(Timestamp, u64)> =
             self.events.iter().filter(|(_, event)| is_theirs(event)).map(|(&key, _)| key).collect();
         for key in on_the_way {
             let event = self.events.remove(&key).expect("listed above");
             if self.random.chance(50) {
-                let late_us = self.random.within(0, 300_000);
-                self.after(key.0.saturating_sub(self.now_us) + late_us, event);
+                let lateness = self.random.duration(Duration::ZERO, Duration::from_millis(300));
+                self.after(key.0 - self.now + lateness, event);
             }
         }
     }
 
-    /// `Effect::HangUp`. What is not on the line yet is dropped.
+    /// `Effect::HangUp`. What is not on the network yet is dropped.
     pub(crate) fn hang_up_on(&mut self, from: CoreAddress, node: NodeId) {
         self.drop_waiting(|source, to| source == from && to.node == node);
         self.replace_connections(from, node, |_, lane| lane != Lane::Control);
@@ -161,8 +163,10 @@ impl World {
         body: Option<Body>,
     ) {
         let facts = body.map(|body| self.facts(from, body.buf));
-        let credit_guard =
-            body.filter(|_| lane == Lane::Store).and_then(|body| self.buffer(from, body.buf).credit_guard.clone());
+        let credit_guard = match body {
+            Some(body) if lane == Lane::Store => self.buffer(from, body.buf).credit_guard.clone(),
+            _ => None,
+        };
         let incarnation = self.nodes[&from.node].directory_history.incarnation;
         if let PeerMessage::Raft(message) = &message {
             let node = &self.nodes[&from.node];
@@ -181,7 +185,7 @@ impl World {
         }
         if from.node == to.node {
             let wire = PeerFrame { from, incarnation, link: 0, lane, message, facts, credit_guard };
-            let delay = self.random.within(5, 30);
+            let delay = self.random.duration(Duration::from_micros(5), Duration::from_micros(30));
             return self.carry(to, wire, delay, true);
         }
         let sent = self.network.sent.entry(from.node).or_default();
@@ -192,42 +196,46 @@ impl World {
         let pipe = FlowId::Lane(from, to, lane);
         let queued =
             self.pass_black_holes(to, wire).and_then(|wire| self.pass_port(pipe, QueuedMessage::Wire(Box::new(wire))));
-        queued.into_iter().for_each(|queued| self.leave_port(pipe, queued, 0));
+        if let Some(queued) = queued {
+            self.leave_port(pipe, queued, Duration::ZERO);
+        }
     }
 
-    /// A message has passed the ports within `port_us` from now.
-    pub(crate) fn leave_port(&mut self, pipe: FlowId, queued: QueuedMessage, port_us: u64) {
+    /// A message has passed the ports within `port_delay` from now.
+    pub(crate) fn leave_port(&mut self, pipe: FlowId, queued: QueuedMessage, port_delay: Duration) {
         match (pipe, queued) {
-            (FlowId::Lane(_, to, _), QueuedMessage::Wire(wire)) => self.cross_network(to, *wire, port_us),
+            (FlowId::Lane(_, to, _), QueuedMessage::Wire(wire)) => self.cross_network(to, *wire, port_delay),
             (FlowId::Client(conn, _), QueuedMessage::Request(request, facts)) => {
-                self.cross_client_path(conn, request, facts, port_us)
+                self.cross_client_path(conn, request, facts, port_delay)
             }
             other => unreachable!("{other:?} do not belong together"),
         }
     }
 
-    fn cross_network(&mut self, to: CoreAddress, wire: PeerFrame, port_us: u64) {
+    fn cross_network(&mut self, to: CoreAddress, wire: PeerFrame, port_delay: Duration) {
         let PeerFrame { from, lane, facts, .. } = wire;
         if self.is_hit(self.rates.loss, Fault::Loss) {
-            self.trace.add(self.now_us, || format!("lost: {to} {wire:?}"));
+            self.trace.add(self.now, || format!("lost: {to} {wire:?}"));
             return;
         }
         if self.is_hit(self.rates.duplicate, Fault::Duplicate) {
-            let delay = self.random.within(50, 200_000);
+            let delay = self.random.duration(Duration::from_micros(50), Duration::from_millis(200));
             self.carry(to, wire.clone(), delay, false);
         }
-        let clogged_us = self.network.clogged.get(&(from.node, to.node)).copied().unwrap_or(0);
-        let delay = self.random.within(50, 600) + clogged_us + port_us;
+        let clog_delay = self.network.clogged.get(&(from.node, to.node)).copied().unwrap_or_default();
+        let delay =
+            self.random.duration(Duration::from_micros(50), Duration::from_micros(600)) + clog_delay + port_delay;
         let overtakes = self.is_hit(self.rates.reorder, Fault::Reorder);
-        let late_us = if overtakes { self.random.within(0, 20_000) } else { 0 };
+        let lateness =
+            if overtakes { self.random.duration(Duration::ZERO, Duration::from_millis(20)) } else { Duration::ZERO };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
         self.lines.node_bytes += bytes;
         let (hearer, at) = if lane == Lane::Store { (from, to) } else { (to, from) };
         let keepalive = Keepalive::Lane { to: hearer, start: self.nodes[&hearer.node].start, at, lane };
-        let free_us =
+        let free_at =
             self.network.lanes.get(&(from, to, lane)).filter(|_| bytes > 0 && self.lines.nodes.bytes_per_second > 0);
-        let transit_us = self.cross(self.lines.nodes, bytes, free_us.copied().unwrap_or(0), keepalive) - self.now_us;
-        self.carry(to, wire, delay + late_us + transit_us, !overtakes);
+        let transit = self.cross(self.lines.nodes, bytes, free_at.copied().unwrap_or_default(), keepalive) - self.now;
+        self.carry(to, wire, delay + lateness + transit, !overtakes);
     }
 
     fn is_hit(&mut self, rate: u64, fault: Fault) -> bool {
@@ -238,27 +246,27 @@ impl World {
         is_hit
     }
 
-    fn carry(&mut self, to: CoreAddress, wire: PeerFrame, delay: u64, keeps_order: bool) {
-        let mut at_us = self.now_us + delay;
+    fn carry(&mut self, to: CoreAddress, wire: PeerFrame, delay: Duration, keeps_order: bool) {
+        let mut due = self.now + delay;
         if keeps_order {
-            let last = self.network.lanes.entry((wire.from, to, wire.lane)).or_insert(0);
-            at_us = at_us.max(*last + 1);
-            *last = at_us;
+            let last = self.network.lanes.entry((wire.from, to, wire.lane)).or_default();
+            due = due.max(*last + Duration::from_micros(1));
+            *last = due;
         }
         let start = self.nodes[&to.node].start;
-        self.after(at_us - self.now_us, WorldEvent::Input { to, start, input: Box::new(wire) });
+        self.after(due - self.now, WorldEvent::Input { to, start, input: Box::new(wire) });
     }
 
     fn report_unreachable(&mut self, from: NodeId, to: NodeId) {
-        let told = self.network.reported_unreachable.entry((from, to)).or_insert(0);
-        if self.now_us < *told + 100_000 {
+        let reported_at = self.network.reported_unreachable.entry((from, to)).or_default();
+        if self.now < *reported_at + Duration::from_millis(100) {
             return;
         }
-        *told = self.now_us;
+        *reported_at = self.now;
         let start = self.nodes[&from].start;
         for core in 0..self.cores_of(from) {
             let at = CoreAddress { node: from, core: CoreId(core) };
-            self.after(1000, WorldEvent::Unreachable { at, start, node: to });
+            self.after(Duration::from_millis(1), WorldEvent::Unreachable { at, start, node: to });
         }
     }
 
@@ -267,15 +275,16 @@ impl World {
         self.network.next_conn += 1;
         let conn = ConnId(self.network.next_conn);
         let open = self.is_up(to.node);
-        let (start, now_us) = (self.nodes.get(&to.node).map_or(0, |node| node.start), self.now_us);
+        let start = self.nodes.get(&to.node).map_or(0, |node| node.start);
+        let now = self.now;
         let credit = UPLOAD_CREDIT_BYTES;
         self.network
             .conns
-            .insert(conn, ClientConnection { to, start, open, last_us: now_us, last_back_us: now_us, credit });
+            .insert(conn, ClientConnection { to, start, open, last_sent_at: now, last_reply_at: now, credit });
         if open {
             self.request(conn, hello, None);
         } else {
-            self.after(200, WorldEvent::Closed { conn });
+            self.after(Duration::from_micros(200), WorldEvent::Closed { conn });
         }
         conn
     }
@@ -285,7 +294,9 @@ impl World {
         let Some(to) = self.network.conns.get(&conn).map(|state| state.to) else { return };
         let pipe = FlowId::Client(conn, to.node);
         let queued = self.pass_port(pipe, QueuedMessage::Request(Box::new(request), facts));
-        queued.into_iter().for_each(|queued| self.leave_port(pipe, queued, 0));
+        if let Some(queued) = queued {
+            self.leave_port(pipe, queued, Duration::ZERO);
+        }
     }
 
     fn cross_client_path(
@@ -293,17 +304,17 @@ impl World {
         conn: ConnId,
         request: Box<ClientRequest>,
         facts: Option<ChunkFacts>,
-        port_us: u64,
+        port_delay: Duration,
     ) {
-        let delay = self.random.within(20, 300) + port_us;
-        let now_us = self.now_us;
-        let Some(free_us) = self.network.open_conn(conn).map(|state| state.last_us) else { return };
+        let delay = self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + port_delay;
+        let now = self.now;
+        let Some(free_at) = self.network.open_conn(conn).map(|state| state.last_sent_at) else { return };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
         self.lines.client_bytes += bytes;
-        let crossed_us = self.cross(self.lines.clients, bytes, free_us, Keepalive::Client(conn));
+        let crossed_at = self.cross(self.lines.clients, bytes, free_at, Keepalive::Client(conn));
         let state = self.network.open_conn(conn).expect("it was open above");
-        state.last_us = (now_us + self.lines.clients.delay_us + delay).max(crossed_us + 1);
-        let wait = state.last_us - now_us;
+        state.last_sent_at = (now + self.lines.clients.delay + delay).max(crossed_at + Duration::from_micros(1));
+        let wait = state.last_sent_at - now;
         self.after(wait, WorldEvent::Request { conn, request, facts });
     }
 
@@ -311,9 +322,10 @@ impl World {
     pub fn hang_up(&mut self, conn: ConnId) {
         let Some(state) = self.network.open_conn(conn) else { return };
         state.open = false;
-        let (to, start) = (state.to, state.start);
+        let to = state.to;
+        let start = state.start;
         self.drop_flows(|pipe| pipe == FlowId::Client(conn, to.node));
-        self.after(1, WorldEvent::HungUp { conn, to, start });
+        self.after(Duration::from_micros(1), WorldEvent::HungUp { conn, to, start });
     }
 
     /// Breaks one client connection, at both ends. `false` if there is none.
@@ -331,7 +343,7 @@ impl World {
     /// Breaks a client connection, at both ends.
     pub fn break_conn(&mut self, conn: ConnId) {
         self.hang_up(conn);
-        self.after(100, WorldEvent::Closed { conn });
+        self.after(Duration::from_micros(100), WorldEvent::Closed { conn });
     }
 
     pub(crate) fn close_conns_of(&mut self, node: NodeId) {
@@ -343,20 +355,21 @@ impl World {
             }
         }
         for conn in gone {
-            self.after(100, WorldEvent::Closed { conn });
+            self.after(Duration::from_micros(100), WorldEvent::Closed { conn });
         }
     }
 
     pub(crate) fn deliver_request(&mut self, conn: ConnId, request: ClientRequest, facts: Option<ChunkFacts>) {
         let Some(state) = self.network.open_conn(conn) else { return };
-        let (to, start) = (state.to, state.start);
+        let to = state.to;
+        let start = state.start;
         if !self.is_running(to.node, start) {
             return;
         }
-        let until_us = self.nodes[&to.node].stopped_until_us;
-        if until_us > self.now_us {
+        let until = self.nodes[&to.node].stopped_until;
+        if until > self.now {
             let request = Box::new(request);
-            return self.after(until_us - self.now_us, WorldEvent::Request { conn, request, facts });
+            return self.after(until - self.now, WorldEvent::Request { conn, request, facts });
         }
         let body = facts
             .map(|facts| self.new_body(to, facts, self.take_credit(CreditOwner::Client(conn), facts.length.into())));
@@ -371,11 +384,12 @@ impl World {
     }
 
     pub(crate) fn reply_to_client(&mut self, conn: ConnId, event: WorldEvent) {
-        let delay = self.random.within(20, 300) + self.lines.clients.delay_us;
-        let now_us = self.now_us;
+        let delay =
+            self.random.duration(Duration::from_micros(20), Duration::from_micros(300)) + self.lines.clients.delay;
+        let now = self.now;
         let Some(state) = self.network.open_conn(conn) else { return };
-        state.last_back_us = (now_us + delay).max(state.last_back_us + 1);
-        let wait = state.last_back_us - now_us;
+        state.last_reply_at = (now + delay).max(state.last_reply_at + Duration::from_micros(1));
+        let wait = state.last_reply_at - now;
         self.after(wait, event);
     }
 
@@ -395,7 +409,7 @@ impl World {
     /// Bytes of a client are arriving slowly. Its node repeats the credit, and tells logic.
     pub(crate) fn send_client_keepalive(&mut self, conn: ConnId) {
         let Some(&mut ClientConnection { to, start, .. }) = self.network.open_conn(conn) else { return };
-        if self.is_running(to.node, start) && self.nodes[&to.node].stopped_until_us <= self.now_us {
+        if self.is_running(to.node, start) && self.nodes[&to.node].stopped_until <= self.now {
             self.grant(conn, 0);
             self.input(to, Input::ClientKeepalive { conn });
         }

@@ -1,6 +1,7 @@
 //! Nodes: their processes, which start, pause and end, and their disks, which outlive them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use logic::group::consensus::RaftStatus;
 use logic::image::store::layout::{FILE_BYTES, drive_of};
@@ -13,6 +14,7 @@ use logic::io::limits::{DISK_HANG_TIMEOUT, TICK};
 use logic::io::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
 use proto::ids::{CoreAddress, CoreId, NodeId};
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::clock::SimClock;
@@ -30,15 +32,15 @@ use crate::world::{World, WorldEvent};
 
 const FS_FREE_BYTES: u64 = 16 << 30;
 /// A slow disk is slower by this factor.
-const SLOW_FACTOR: u64 = 100;
+const SLOW_FACTOR: u32 = 100;
 /// While a disk hangs, its operations are put off by this.
-const HUNG_LOOK_US: u64 = 10_000;
+const HUNG_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// One of this many reads is refused, for example for lack of file descriptors.
 pub(crate) const REFUSED_READS: u64 = 41;
 /// One of this many files cannot be created for lack of file descriptors.
 const REFUSED_FILES: u64 = 8;
-/// Time after which the node then hears again how much room there is.
-const SPACE_INTERVAL_US: u64 = 1_000_000;
+/// Time after which the node then hears again how much space there is.
+const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A disk operation under way.
 #[derive(Debug)]
@@ -90,7 +92,7 @@ pub(crate) struct SimNode {
     pub version: Version,
     pub clock: SimClock,
     /// Paused until this time.
-    pub stopped_until_us: u64,
+    pub stopped_until: Timestamp,
     /// Terms of the entries on disk, by index.
     pub durable: BTreeMap<u64, u64>,
     /// Refuses to start, because its log or vote is damaged, until it may rejoin.
@@ -105,8 +107,8 @@ pub(crate) struct SimNode {
     is_full: bool,
     pub(crate) pace: NodeSlowness,
     pub(crate) arrival_times: ArrivalTimes,
-    slow_until_us: u64,
-    hangs_us: (u64, u64), // since when, and until when the disk finishes nothing
+    slow_until: Timestamp,
+    hang: (Timestamp, Timestamp), // since when, and until when the disk finishes nothing
     fails_next_sync: bool,
 }
 
@@ -136,8 +138,8 @@ impl SimNode {
             process: None,
             start: 0,
             version: Version::CURRENT,
-            clock: SimClock::new(0),
-            stopped_until_us: 0,
+            clock: SimClock::new(Timestamp::ZERO),
+            stopped_until: Timestamp::ZERO,
             durable: BTreeMap::new(),
             is_lost: false,
             repairs_log: false,
@@ -150,8 +152,8 @@ impl SimNode {
             free_bytes: FS_FREE_BYTES,
             is_full: false,
             pace: NodeSlowness::default(),
-            slow_until_us: 0,
-            hangs_us: (0, 0),
+            slow_until: Timestamp::ZERO,
+            hang: (Timestamp::ZERO, Timestamp::ZERO),
             fails_next_sync: false,
         }
     }
@@ -226,13 +228,13 @@ impl World {
         self.nodes[&id].process.as_ref()?[0].shard.raft_status()
     }
 
-    /// Whether the node would have to heal if it started with its disk as it is now.
+    /// Whether the node would have to repair the log if it started with its disk as it is now.
     pub fn would_repair_log(&self, id: NodeId) -> bool {
-        // A lone node cannot heal, and refuses to start.
+        // A lone node cannot repair the log, and refuses to start.
         Mutant::None.while_planted(|| self.starts_log_repair(id)).unwrap_or(true)
     }
 
-    /// The same as the node itself judges it, with the mutant of this run. `None` if it would refuse to start.
+    /// The same as the node itself checks it, with the mutant of this run. `None` if it would refuse to start.
     pub(crate) fn starts_log_repair(&self, id: NodeId) -> Option<bool> {
         let group = &self.nodes[&id].group;
         let start =
@@ -248,7 +250,8 @@ impl World {
         group.read_vote().map_or((0, 0), |vote| group.snapshots.count(vote.cluster))
     }
 
-    /// Starts the process of a node. `false` if it refuses because its log or vote is damaged, or it was removed. Any other refusal panics.
+    /// Starts the process of a node. `false` if it refuses because its log or vote is damaged, or it was removed. Any
+    /// other refusal panics.
     pub fn start(&mut self, id: NodeId) -> bool {
         let members = self.members_for(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
@@ -264,7 +267,8 @@ impl World {
         assert!(node.process.is_none());
         node.start += 1;
         node.version = self.programs.draw(node);
-        let (start, version) = (node.start, node.version);
+        let start = node.start;
+        let version = node.version;
         self.older_starts += u64::from(version < Version::CURRENT);
         let mut process = Vec::new();
         let mut effects = Vec::new();
@@ -280,14 +284,14 @@ impl World {
             let config =
                 ShardConfig { cores, start_mode, version, ..shard_config(&self.plan, address, &members, entropy) };
             let mut out = Vec::new();
-            match node.start_core(&config, self.plan.drives(), self.now_us, &mut out) {
+            match node.start_core(&config, self.plan.drives(), self.now, &mut out) {
                 Ok(shard) => process.push(SimCore { shard, buffers: BTreeMap::new(), is_turn_due: false }),
                 Err(error)
                     if node.group.is_damaged
                         || self.astray == Some(id)
                         || error.text.contains("may have lost entries") =>
                 {
-                    self.trace.add(self.now_us, || format!("{id} refuses to start: {}", error.text));
+                    self.trace.add(self.now, || format!("{id} refuses to start: {}", error.text));
                     node.is_lost = true;
                     return false;
                 }
@@ -322,7 +326,7 @@ impl World {
         node.process = Some(process);
         node.arrival_times.on_start();
         node.group.rounds.resize(logic::group::log::ROUNDS_BYTES as usize, 0);
-        self.trace.add(self.now_us, || format!("{id} starts with version {version}"));
+        self.trace.add(self.now, || format!("{id} starts with version {version}"));
         self.new_peer_connections(id);
         self.start_effects(id, start, effects);
         true
@@ -332,7 +336,7 @@ impl World {
         for (at, out) in effects {
             self.carry_out(at, out);
         }
-        self.after(proto::time::micros(TICK), WorldEvent::Tick { node: id, start });
+        self.after(TICK, WorldEvent::Tick { node: id, start });
     }
 
     fn is_damaged(&self, id: NodeId) -> bool {
@@ -361,13 +365,14 @@ impl World {
         self.nodes().into_iter().filter(|&id| self.is_damaged(id)).count()
     }
 
-    /// Whether a round under way may be torn, even if those of other nodes are torn, too: the nodes can resolve that between
-    /// them if all of them can answer.
+    /// Whether a round under way may be torn, even if those of other nodes are torn, too: the nodes can resolve that
+    /// between them if all of them can answer.
     fn may_tear(&self, id: NodeId) -> bool {
         self.nodes.iter().all(|(other, node)| *other == id || !(node.is_lost || node.group.is_damaged))
     }
 
-    /// A node may discard a received snapshot that it has not installed. Its entries then count only once the log has them on disk.
+    /// A node may discard a received snapshot that it has not installed. Its entries then count only once the log has
+    /// them on disk.
     pub(crate) fn remove_snapshot(&mut self, id: NodeId, file: SnapshotFile) {
         let SnapshotFile::Root(index) = file else {
             return self.nodes.get_mut(&id).expect("a known node").group.snapshots.remove(file);
@@ -382,7 +387,7 @@ impl World {
         }
     }
 
-    /// Notes whether a node heals, and checks it when it has finished.
+    /// Notes whether a node repairs its log, and checks it when it has finished.
     pub(crate) fn note_log_repair(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
         let Some(process) = &node.process else { return };
@@ -434,12 +439,13 @@ impl World {
         if node.process.take().is_none() {
             return;
         }
-        self.trace.add(self.now_us, || format!("{id} ends: {} {tear:?}", fault.name()));
-        (node.stopped_until_us, node.fails_next_sync) = (0, false);
+        self.trace.add(self.now, || format!("{id} ends: {} {tear:?}", fault.name()));
+        node.stopped_until = Timestamp::ZERO;
+        node.fails_next_sync = false;
         node.group.tear = tear;
         // Disk operations under way are completed, lost, or done in part.
         let is_its = |event: &WorldEvent| matches!(event, WorldEvent::Done { at, .. } if at.node == id);
-        let under_way: Vec<(u64, u64)> =
+        let under_way: Vec<(Timestamp, u64)> =
             self.events.iter().filter(|(_, event)| is_its(event)).map(|(&key, _)| key).collect();
         for key in under_way {
             let Some(WorldEvent::Done { at, done, .. }) = self.events.remove(&key) else { continue };
@@ -447,10 +453,14 @@ impl World {
             let happens = self.random.chance(50);
             match done {
                 DiskOperation::ChunkWrite { chunks, .. } if tear == Tear::Power => {
-                    chunks.into_iter().for_each(|(slot, facts)| core.tear(slot, facts, &mut self.random));
+                    for (slot, facts) in chunks {
+                        core.tear(slot, facts, &mut self.random);
+                    }
                 }
                 DiskOperation::ChunkWrite { chunks, .. } if happens => {
-                    chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
+                    for (slot, facts) in chunks {
+                        core.write(slot, facts);
+                    }
                 }
                 DiskOperation::Overwrite { extents } => core.tear_zeros(&extents, &mut self.random),
                 DiskOperation::File { file } if happens => core.create(file, self.random.draw()),
@@ -511,28 +521,32 @@ impl World {
     /// Corrupts every chunk.
     pub fn corrupt_all_chunks(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        node.cores.iter_mut().for_each(|core| _ = core.corrupt_some_chunks(&mut self.random, 100));
+        for core in &mut node.cores {
+            core.corrupt_some_chunks(&mut self.random, 100);
+        }
         node.has_corrupt_chunks = true;
     }
 
-    /// Pauses the process for `us`.
-    pub fn pause_process(&mut self, id: NodeId, us: u64) {
-        let until_us = self.now_us + us;
+    /// Pauses the process for `duration`.
+    pub fn pause_process(&mut self, id: NodeId, duration: Duration) {
+        let until = self.now + duration;
         let node = self.nodes.get_mut(&id).expect("a known node");
-        node.stopped_until_us = node.stopped_until_us.max(until_us);
+        node.stopped_until = node.stopped_until.max(until);
         node.pace.was_slowed = true;
     }
 
-    /// Slows the disk down for `us`.
-    pub fn slow(&mut self, id: NodeId, us: u64) {
+    /// Slows the disk down for `duration`.
+    pub fn slow(&mut self, id: NodeId, duration: Duration) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        (node.slow_until_us, node.pace.was_slowed) = (self.now_us + us, true);
+        node.slow_until = self.now + duration;
+        node.pace.was_slowed = true;
     }
 
-    /// The disk finishes nothing for `us`.
-    pub fn hang(&mut self, id: NodeId, us: u64) {
+    /// The disk finishes nothing for `duration`.
+    pub fn hang(&mut self, id: NodeId, duration: Duration) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        (node.hangs_us, node.pace.was_slowed) = ((self.now_us, self.now_us + us), true);
+        node.hang = (self.now, self.now + duration);
+        node.pace.was_slowed = true;
     }
 
     /// Makes the next sync fail.
@@ -540,7 +554,7 @@ impl World {
         self.nodes.get_mut(&id).expect("a known node").fails_next_sync = true;
     }
 
-    /// Leaves room for so many more chunk files.
+    /// Leaves space for so many more chunk files.
     pub fn leave_space(&mut self, id: NodeId, files: u64) {
         self.nodes.get_mut(&id).expect("a known node").free_bytes = files * FILE_BYTES + FILE_BYTES / 2;
         self.fill(id, false);
@@ -553,7 +567,7 @@ impl World {
         node.drives.was_full |= is_full;
         if node.process.is_some() {
             let start = node.start;
-            self.after(100, WorldEvent::Space { node: id, start });
+            self.after(Duration::from_micros(100), WorldEvent::Space { node: id, start });
         }
     }
 
@@ -564,7 +578,7 @@ impl World {
 
     /// The clock is too fast by `ppm` from now on.
     pub fn skew(&mut self, id: NodeId, ppm: i64) {
-        self.nodes.get_mut(&id).expect("a known node").clock.skew(self.now_us, ppm);
+        self.nodes.get_mut(&id).expect("a known node").clock.skew(self.now, ppm);
     }
 
     /// Ends all lasting faults: clocks run at the right speed, disks are fast, processes run.
@@ -573,8 +587,10 @@ impl World {
             self.skew(id, 0);
             self.fill(id, false);
             let node = self.nodes.get_mut(&id).expect("a known node");
-            (node.stopped_until_us, node.slow_until_us, node.fails_next_sync) = (0, 0, false);
-            node.hangs_us = (0, 0);
+            node.stopped_until = Timestamp::ZERO;
+            node.slow_until = Timestamp::ZERO;
+            node.fails_next_sync = false;
+            node.hang = (Timestamp::ZERO, Timestamp::ZERO);
             node.pace.heal();
             node.heal_drives();
         }
@@ -582,43 +598,43 @@ impl World {
 
     pub(crate) fn begin(&mut self, at: CoreAddress, done: DiskOperation) {
         let node = self.nodes.get_mut(&at.node).expect("a known node");
-        let mut late_us = if done.is_sync() { node.pace.write_us(self.now_us) } else { 0 };
+        let mut lateness = if done.is_sync() { node.pace.write_delay(self.now) } else { Duration::ZERO };
         if let DiskOperation::ChunkWrite { chunks, .. } = &done {
             node.pace.chunk_writes += 1;
-            late_us += node.pace.queue_us(self.now_us, chunks.iter().map(|(slot, _)| u64::from(slot.length)).sum());
+            lateness += node.pace.queue_delay(self.now, chunks.iter().map(|(slot, _)| u64::from(slot.length)).sum());
         }
-        let factor = if node.slow_until_us > self.now_us { SLOW_FACTOR } else { 1 };
+        let factor = if node.slow_until > self.now { SLOW_FACTOR } else { 1 };
         let start = node.start;
-        let wait = self.random.within(50, 400) * factor + late_us;
+        let wait = self.random.duration(Duration::from_micros(50), Duration::from_micros(400)) * factor + lateness;
         self.after(wait, WorldEvent::Done { at, start, done });
     }
 
     pub(crate) fn finish(&mut self, at: CoreAddress, done: DiskOperation) {
         let node = self.nodes.get_mut(&at.node).expect("a known node");
-        let (since_us, until_us) = node.hangs_us;
-        if until_us > self.now_us {
+        let (since, until) = node.hang;
+        if until > self.now {
             let start = node.start;
-            if self.now_us >= since_us + proto::time::micros(DISK_HANG_TIMEOUT) {
-                self.pause_process(at.node, until_us - self.now_us); // As `engine/node` does.
+            if self.now >= since + DISK_HANG_TIMEOUT {
+                self.pause_process(at.node, until - self.now); // As `engine/node` does.
             }
-            return self.after(HUNG_LOOK_US, WorldEvent::Done { at, start, done });
+            return self.after(HUNG_POLL_INTERVAL, WorldEvent::Done { at, start, done });
         }
         if node.pace.holds_snapshots
             && matches!(done, DiskOperation::SnapshotFinish { file: SnapshotFile::Root(_), .. })
         {
             let start = node.start;
-            return self.after(HUNG_LOOK_US, WorldEvent::Done { at, start, done });
+            return self.after(HUNG_POLL_INTERVAL, WorldEvent::Done { at, start, done });
         }
         if node.fails_next_sync && done.is_sync() {
             // Put back, so that it is still under way when the process ends.
             let start = node.start;
-            self.after(0, WorldEvent::Done { at, start, done });
+            self.after(Duration::ZERO, WorldEvent::Done { at, start, done });
             self.counts.add(Fault::FailedSync);
             return self.crash(at.node, Fault::FailedSync);
         }
         let Some(done) = self.unless_drive_fails(at, done) else { return };
         let node = self.nodes.get_mut(&at.node).expect("a known node");
-        let reads = |drive| node.drives.reads(drive, self.now_us);
+        let reads = |drive| node.drives.reads(drive, self.now);
         // For some processes, the files of a drive that is away have the wrong owner instead.
         let has_wrong_owner = node.start % 4 == 3;
         let forbids = |file| has_wrong_owner && !reads(drive_of(file));
@@ -627,7 +643,9 @@ impl World {
             DiskOperation::Scan { drive } => return self.finish_scan(at, drive),
             DiskOperation::ChunkWrite { ticket, chunks, credit_guard } => {
                 drop(credit_guard);
-                chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
+                for (slot, facts) in chunks {
+                    core.write(slot, facts);
+                }
                 Input::ChunkWritten { ticket }
             }
             DiskOperation::Overwrite { extents } => {
@@ -635,7 +653,9 @@ impl World {
                 if forbids(file) || node.is_full && file.0.is_multiple_of(2) {
                     Input::Overwritten { file, result: Err(DiskError::Refused) }
                 } else {
-                    extents.into_iter().for_each(|extent| core.overwrite(extent));
+                    for extent in extents {
+                        core.overwrite(extent);
+                    }
                     Input::Overwritten { file, result: Ok(()) }
                 }
             }
@@ -673,7 +693,7 @@ impl World {
                 } else {
                     node.drives.was_full = true;
                     let start = node.start;
-                    self.after(SPACE_INTERVAL_US, WorldEvent::Space { node: at.node, start });
+                    self.after(SPACE_INTERVAL, WorldEvent::Space { node: at.node, start });
                 }
                 Input::FileCreated { file, result: result.map(|()| signature) }
             }
@@ -690,8 +710,8 @@ impl World {
             DiskOperation::Retire { end } => return node.group.retire(end),
             DiskOperation::Snapshot { ticket, part } => {
                 let free_space = node.take_space(part.bytes.len() as u64);
-                let result =
-                    free_space.or_else(|error| node.group.snapshots.spend_ballast(&part).then_some(()).ok_or(error));
+                let result = free_space
+                    .or_else(|error| if node.group.snapshots.spend_ballast(&part) { Ok(()) } else { Err(error) });
                 if result.is_ok() {
                     node.group.snapshots.write(part);
                 }
@@ -702,11 +722,9 @@ impl World {
                 if let SnapshotFile::Root(index) = file {
                     self.snapshots += 1;
                     node.durable.extend(self.checks.chosen_upto(index.0));
-                    node.group
-                        .snapshots
-                        .described(node.group.cluster)
-                        .iter()
-                        .for_each(|state| self.checks.descriptions_of(state));
+                    for state in node.group.snapshots.described(node.group.cluster).iter() {
+                        self.checks.descriptions_of(state);
+                    }
                 }
                 Input::SnapshotFinished { ticket, result: Ok(()) }
             }

@@ -1,4 +1,7 @@
-//! Schedules about a backlog: its page files are damaged, its transfer is slow, its holders fill up. They need tiny pages.
+//! Schedules about a backlog: its page files are damaged, its transfer is slow, its holders fill up. They need tiny
+//! pages.
+
+use std::time::Duration;
 
 use logic::io::events::SnapshotFile;
 use proto::client::ClientRequest;
@@ -6,8 +9,6 @@ use proto::ids::{NodeId, RequestId};
 
 use crate::faults::Fault;
 use crate::scenario::Run;
-
-const SECOND_US: u64 = 1_000_000;
 
 impl Run {
     /// One copy of every page is damaged on every node. Nothing waits for that, and the files are replaced.
@@ -25,25 +26,34 @@ impl Run {
     /// Both copies are damaged on all nodes but one, which has the names.
     pub fn pages_come_back_from_another_node(&mut self) {
         self.pile_up(40);
-        self.world.nodes()[1..].iter().for_each(|node| self.corrupt_pages(*node, &[0, 1]));
+        for node in self.world.nodes()[1..].iter() {
+            self.corrupt_pages(*node, &[0, 1]);
+        }
         self.until_pages_are_sound();
         self.until_nothing_is_reported();
-        self.world.nodes().into_iter().for_each(|node| self.restart_now(node));
+        for node in self.world.nodes() {
+            self.restart_now(node);
+        }
         self.receive_all();
     }
 
-    /// No node has the names. The images wait until the files are back; an operator's order before that was known does nothing.
+    /// No node has the names. The images wait until the files are back; an operator's order before that was known does
+    /// nothing.
     pub fn images_wait_for_their_names(&mut self) {
         self.pile_up(40);
         let node = self.world.nodes()[0];
         let backup = self.node(node).group.snapshots.whole.clone();
-        self.world.nodes().into_iter().for_each(|node| self.corrupt_pages(node, &[0, 1]));
+        for node in self.world.nodes() {
+            self.corrupt_pages(node, &[0, 1]);
+        }
         self.ask_node(node, ClientRequest::GiveUp { request: RequestId(1), node });
         self.set_receivers_away(false);
         self.eventually("the loss is reported", |run| run.condition_of(node).stranded > 0);
         assert!(self.world.checks.state().counts().2 > 0);
         for (file, bytes) in &mut self.node(node).group.snapshots.whole {
-            backup.get(file).into_iter().for_each(|intact| bytes.clone_from(intact));
+            if let Some(intact) = backup.get(file) {
+                bytes.clone_from(intact);
+            }
         }
         self.receive_all();
         self.until_nothing_is_reported();
@@ -54,7 +64,9 @@ impl Run {
         self.pile_up(40);
         let nodes = self.world.nodes();
         self.world.isolate(nodes[0], true);
-        nodes[1..].iter().for_each(|node| self.corrupt_pages(*node, &[0, 1]));
+        for node in nodes[1..].iter() {
+            self.corrupt_pages(*node, &[0, 1]);
+        }
         self.eventually("the loss is reported", |run| run.condition_of(nodes[1]).stranded > 0);
         self.ask_node(nodes[1], ClientRequest::GiveUp { request: RequestId(1), node: nodes[1] });
         assert!(self.condition_of(nodes[1]).stranded > 0);
@@ -63,7 +75,8 @@ impl Run {
         self.receive_all();
     }
 
-    /// A node with a slow disk receives a snapshot while the others make many more. It needs only one for its descriptions.
+    /// A node with a slow disk receives a snapshot while the others make many more. It needs only one for its
+    /// descriptions.
     pub fn transfer_outlasts_newer_snapshots(&mut self) {
         self.pile_up(40);
         let leader = self.world.leader();
@@ -75,18 +88,20 @@ impl Run {
         let snapshots = self.world.snapshots;
         while self.world.caught_up == before {
             assert!(self.world.snapshots < snapshots + 200, "the transfer never ends");
-            self.world.slow(away, SECOND_US);
-            (0..5).for_each(|_| self.submit_one(10));
-            self.pass(SECOND_US / 20);
+            self.world.slow(away, Duration::from_secs(1));
+            for _ in 0..5 {
+                self.submit_one(10);
+            }
+            self.pass(Duration::from_millis(50));
         }
         assert!(self.world.snapshots > snapshots + 6, "too few were made meanwhile");
-        self.pass(10 * SECOND_US);
+        self.pass(Duration::from_secs(10));
         assert_eq!(self.world.caught_up, before + 1, "the log after the snapshot was kept, too");
         self.receive_all();
     }
 
-    /// A holder is cut off before it hears that an image is accepted, and learns that from a snapshot. It keeps the bytes until the
-    /// walk over its claims has reached them.
+    /// A holder is cut off before it hears that an image is accepted, and learns that from a snapshot. It keeps the
+    /// bytes until the walk over its claims has reached them.
     pub fn claim_comes_from_a_snapshot(&mut self) {
         self.pile_up(200);
         let leader = self.world.leader();
@@ -101,24 +116,29 @@ impl Run {
         self.world.isolate(away, true);
         self.pile_up(200);
         let caught_up = self.world.caught_up;
-        let finished_us = self.world.finished_us.get(&away).copied();
+        let finished_at = self.world.finished_at.get(&away).copied();
         self.world.isolate(away, false);
         self.eventually("it installs a snapshot", |run| run.world.caught_up > caught_up);
-        self.pass(10 * SECOND_US);
-        assert_eq!(self.world.finished_us.get(&away).copied(), finished_us, "{away} dropped an accepted copy");
+        self.pass(Duration::from_secs(10));
+        assert_eq!(self.world.finished_at.get(&away).copied(), finished_at, "{away} dropped an accepted copy");
         self.receive_all();
     }
 
-    /// One inbox gets more than its holders keep up with, though they are no slower than the others. Then all nodes store for it.
+    /// One inbox gets more than its holders keep up with, though they are no slower than the others. Then all nodes
+    /// store for it.
     pub fn busy_inbox_is_spread(&mut self) {
         self.pile_up(20);
         let nodes = self.world.nodes();
         assert!(self.world.checks.state().images().stored_per_node().len() < nodes.len(), "spread without need");
-        nodes.iter().for_each(|node| self.world.slow_down(*node, Fault::DyingDisk, 5 * SECOND_US));
+        for node in nodes.iter() {
+            self.world.slow_down(*node, Fault::DyingDisk, Duration::from_secs(5));
+        }
         // A drive writes 34 such images in each 100 ms.
         for _ in 0..20 {
-            (0..60).for_each(|_| self.submit_one(60_000));
-            self.pass(SECOND_US / 10);
+            for _ in 0..60 {
+                self.submit_one(60_000);
+            }
+            self.pass(Duration::from_millis(100));
         }
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         let stored = self.world.checks.state().images().stored_per_node();
@@ -136,7 +156,7 @@ impl Run {
         self.eventually("its copies have moved", is_empty);
         self.submit_one(10);
         while self.oracle.open() > 0 {
-            self.pass(1000);
+            self.pass(Duration::from_millis(1));
             assert!(is_empty(self));
         }
         self.receive_all();
@@ -145,19 +165,21 @@ impl Run {
     /// Images wait, and snapshots have their descriptions if the segments are small.
     pub(crate) fn pile_up(&mut self, count: u64) {
         self.set_receivers_away(true);
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         for _ in 0..count {
             self.submit_one(100);
-            self.pass(SECOND_US / 20);
+            self.pass(Duration::from_millis(50));
         }
         self.eventually("the images are accepted", |run| run.oracle.open() == 0);
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
     }
 
     fn corrupt_pages(&mut self, node: NodeId, copies: &[u8]) {
         let files = self.node(node).group.snapshots.whole.iter_mut();
         let chosen = files.filter(|(file, _)| matches!(file, SnapshotFile::Pages(_, copy) if copies.contains(copy)));
-        chosen.for_each(|(_, bytes)| bytes.fill(0x55));
+        for (_, bytes) in chosen {
+            bytes.fill(0x55);
+        }
         assert!(self.world.snapshots_of(node).1 > 0, "{node} has no pages");
     }
 

@@ -1,11 +1,13 @@
-//! What each committed record may do to the images of pools. It compares them before and after, with a memory of its own.
+//! What each committed record may do to the images of pools. It compares them before and after, with an independent
+//! model.
 //!
-//! - An image goes only when it is done, has got its result, is discarded, or a limit says so; never early, and never while leased
-//!   unless a worker finishes it.
+//! - An image goes only when it is done, has got its result, is discarded, or a limit says so; never early, and never
+//!   while leased unless a worker finishes it.
 //! - A result is accepted if and only if its input goes with the same record. Of its outputs, the next one is, and from
 //!   version 14 on any that differs from the last one of its number. No other is.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
-//! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
+//! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is
+//!   refunded once at most.
 //! - A reviewer's lease that runs out costs no attempt. History names the reviewer who has finished an image.
 //! - A batch has only untried images, and charges none when it runs out or fails as a whole.
 //! - A worker that the leader has passed over gets no retry before that is overdue.
@@ -143,7 +145,7 @@ impl PoolChecks {
             && *outcome != ApplyOutcome::Ignored
         {
             // Outputs of the simulator that have the same bytes are equal.
-            let content = (state.enabled() >= Version(14)).then_some(ready.fingerprint);
+            let content = if state.enabled() >= Version(14) { Some(ready.fingerprint) } else { None };
             let at = output.number as usize - 1;
             let is_new = |input: &&mut PoolImage| match input.outputs.get(at) {
                 Some(last) => content.is_some() && *last != content,
@@ -225,7 +227,10 @@ impl PoolChecks {
                 known.is_none_or(|known| known.0 == place || known.1 <= state.log_time_ms()),
                 "{out:?} is a second image"
             );
-            let Some(image) = self.images.get_mut(&place).filter(|_| taken.contains(&place)) else { continue };
+            if !taken.contains(&place) {
+                continue;
+            }
+            let Some(image) = self.images.get_mut(&place) else { continue };
             let is_batch =
                 batch_of(record) > 0 && matches!(change.body, InboxAction::Lease { place, .. } if place.0 == 0);
             let is_ahead = is_batch && matches!(record, RecordBody::ChangeInbox(_, Some(worker)) if worker.is_waiting);
@@ -278,10 +283,12 @@ impl PoolChecks {
     }
 
     fn may_go(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome, state: &State) -> bool {
-        let (image, rules, now_ms) = (&self.images[&place], state.inboxes().rules_of(place.0), state.log_time_ms());
+        let image = &self.images[&place];
+        let rules = state.inboxes().rules_of(place.0);
+        let now_ms = state.log_time_ms();
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
-            RecordBody::ChangeHistory(_) => return true, // `history::model` judges these.
+            RecordBody::ChangeHistory(_) => return true, // `history::model` checks these.
             RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) if *inbox == place.0 => body,
             _ => return false,
         };

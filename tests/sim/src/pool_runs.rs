@@ -1,5 +1,7 @@
 //! Cameras that send to a pool: which nodes they use, and how often their bytes cross the network.
 
+use std::time::Duration;
+
 use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, RequestId};
@@ -11,8 +13,6 @@ use crate::faults::Fault;
 use crate::lines::NetworkPath;
 use crate::scenario::Run;
 use crate::user::{SendOutcome, SenderUser};
-
-const SECOND_US: u64 = 1_000_000;
 
 /// One at each node.
 struct Cameras {
@@ -27,10 +27,10 @@ impl Cameras {
     }
 
     /// Each has always two images of this length in flight.
-    fn stream(&mut self, run: &mut Run, length: u64, for_us: u64) {
-        let end_us = run.world.now_us + for_us;
+    fn stream(&mut self, run: &mut Run, length: u64, duration: Duration) {
+        let end = run.world.now + duration;
         let mut submitted = Vec::from_iter(self.users.iter().map(|user| user.outcomes.len()));
-        while run.world.now_us < end_us {
+        while run.world.now < end {
             for (camera, count) in submitted.iter_mut().enumerate() {
                 if *count < self.users[camera].outcomes.len() + 2 {
                     *count += 1;
@@ -45,16 +45,18 @@ impl Cameras {
     fn step(&mut self, run: &mut Run) {
         let client_events = run.step();
         for user in &mut self.users {
-            client_events.iter().for_each(|client_events| user.hear(&mut run.world, client_events));
+            for event in client_events.iter() {
+                user.hear(&mut run.world, event);
+            }
             user.tick(&mut run.world);
         }
     }
 
     fn finish(&mut self, run: &mut Run) {
-        let deadline_us = run.world.now_us + 60 * SECOND_US;
+        let deadline = run.world.now + Duration::from_secs(60);
         let is_accepted = |outcome: &&SendOutcome| matches!(outcome, SendOutcome::Accepted(_));
         while (self.users.iter().flat_map(|user| &user.outcomes).filter(is_accepted).count() as u64) < self.submitted {
-            assert!(run.world.now_us < deadline_us, "not all images are accepted");
+            assert!(run.world.now < deadline, "not all images are accepted");
             self.step(run);
         }
     }
@@ -64,22 +66,22 @@ impl Run {
     /// After a rolling restart, each camera is back at its node, which stores one of the copies.
     pub fn cameras_spread_again(&mut self) {
         let mut cameras = self.cameras();
-        self.world.lines.nodes = NetworkPath { delay_us: 40_000, bytes_per_second: 0 };
-        cameras.stream(self, 1000, SECOND_US);
+        self.world.lines.nodes = NetworkPath { delay: Duration::from_millis(40), bytes_per_second: 0 };
+        cameras.stream(self, 1000, Duration::from_secs(1));
         for node in self.world.nodes() {
             self.world.crash(node, Fault::Kill);
-            cameras.stream(self, 1000, 4 * SECOND_US);
+            cameras.stream(self, 1000, Duration::from_secs(4));
         }
-        cameras.stream(self, 1000, 10 * SECOND_US);
+        cameras.stream(self, 1000, Duration::from_secs(10));
         let further = u64::from(self.world.checks.copies()) - 1;
         for length in [1000, 3 << 20] {
             let before = (self.accepted_by_nodes(), self.world.lines.node_bytes, cameras.submitted);
-            cameras.stream(self, length, 2 * SECOND_US);
-            let (carried, copied) =
-                (self.world.lines.node_bytes - before.1, (cameras.submitted - before.2) * length * further);
+            cameras.stream(self, length, Duration::from_secs(2));
+            let carried = self.world.lines.node_bytes - before.1;
+            let copied = (cameras.submitted - before.2) * length * further;
             // Now and then the world refuses a new chunk file, and another node takes that copy.
             assert!(carried < copied + copied / 8, "{carried} bytes between the nodes, for {copied}");
-            cameras.stream(self, 1000, SECOND_US);
+            cameras.stream(self, 1000, Duration::from_secs(1));
             let after = self.accepted_by_nodes();
             assert!(after.iter().zip(&before.0).all(|(now, then)| now > then), "{after:?} after {:?}", before.0);
         }
@@ -101,13 +103,13 @@ impl Run {
     }
 
     pub(crate) fn register_pool(&mut self) -> InboxId {
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         let body = InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() };
         let change = InboxChange { name: POOLS[0].to_owned(), inbox: InboxId(0), body };
         let request = ClientRequest::ChangeInbox { request: RequestId(1), change, worker: None };
         let reply = self.ask_node(self.world.nodes()[0], request);
         let ClientReply::InboxChanged { changed, .. } = reply else { panic!("{reply:?}") };
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
         changed.inbox
     }
 

@@ -4,6 +4,7 @@
 //! that of its target if that is limited, or else that of its source. Replies to clients are free.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use logic::io::events::{ConnId, Input};
 use logic::io::traffic::NetworkBytes;
@@ -11,9 +12,10 @@ use proto::client::ClientRequest;
 use proto::codec::{Encoder, encode_peer_message};
 use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::peer::Lane;
+use proto::time::Timestamp;
 
 use crate::disk::ChunkFacts;
-use crate::lines::{KEEPALIVE_US, Keepalive};
+use crate::lines::{KEEPALIVE_INTERVAL, Keepalive};
 use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a connection sends in its turn.
@@ -56,7 +58,7 @@ pub(crate) enum QueuedMessage {
 struct PortFlow {
     pipe: FlowId,
     queue: VecDeque<(u64, QueuedMessage)>, // with the bytes that are left
-    keepalive_us: u64,                     // when the next one is due
+    next_keepalive_at: Timestamp,          // when the next one is due
 }
 
 impl World {
@@ -73,7 +75,9 @@ impl World {
 
     /// What is queued still leaves in order.
     pub(crate) fn unlimit_ports(&mut self) {
-        self.ports.bytes_per_second.values_mut().for_each(|rate| *rate = 1 << 30);
+        for rate in self.ports.bytes_per_second.values_mut() {
+            *rate = 1 << 30;
+        }
     }
 
     /// Tells a node what it has carried since its last tick. Without meters it learns only whether it heard a node.
@@ -81,7 +85,13 @@ impl World {
         let has_heard = std::mem::take(&mut self.nodes.get_mut(&node).expect("it runs").arrival_times.is_fresh);
         let carried = match &mut self.ports.carried {
             Some(all) => all.remove(&node),
-            None => has_heard.then_some(NetworkBytes { from_nodes: 1, ..NetworkBytes::default() }),
+            None => {
+                if has_heard {
+                    Some(NetworkBytes { from_nodes: 1, ..NetworkBytes::default() })
+                } else {
+                    None
+                }
+            }
         };
         if let Some(carried) = carried {
             self.input(CoreAddress { node, core: CoreId(0) }, Input::Transferred(carried));
@@ -96,14 +106,14 @@ impl World {
         let bytes = queued.bytes();
         let (from, to) = pipe.ends();
         let is_limited = |node: &NodeId| self.ports.bytes_per_second.contains_key(node);
-        let Some(way) =
-            is_limited(&to).then_some(PortDirection::In(to)).or(from.filter(is_limited).map(PortDirection::Out))
-        else {
+        let way =
+            if is_limited(&to) { Some(PortDirection::In(to)) } else { from.filter(is_limited).map(PortDirection::Out) };
+        let Some(way) = way else {
             self.ports.count(pipe, bytes);
             return Some(queued);
         };
         if !self.ports.queues.contains_key(&way) {
-            self.after(0, WorldEvent::Packet(way));
+            self.after(Duration::ZERO, WorldEvent::Packet(way));
         }
         let flows = self.ports.queues.entry(way).or_default();
         match flows.iter_mut().find(|flow| flow.pipe == pipe) {
@@ -111,7 +121,7 @@ impl World {
             None => flows.push_front(PortFlow {
                 pipe,
                 queue: [(bytes, queued)].into(),
-                keepalive_us: self.now_us + KEEPALIVE_US,
+                next_keepalive_at: self.now + KEEPALIVE_INTERVAL,
             }),
         }
         None
@@ -123,23 +133,29 @@ impl World {
         let Some(mut flow) = flows.pop_front() else { return drop(self.ports.queues.remove(&way)) };
         let mut bytes = 0;
         let mut passed = Vec::new();
-        while let Some((left, _)) = flow.queue.front_mut().filter(|_| bytes < TURN_BYTES) {
+        while bytes < TURN_BYTES
+            && let Some((left, _)) = flow.queue.front_mut()
+        {
             let part = (TURN_BYTES - bytes).min(*left);
             bytes += part;
             *left -= part;
             passed.extend(flow.queue.pop_front_if(|(left, _)| *left == 0));
         }
         let pipe = flow.pipe;
-        let needs_keepalive = !flow.queue.is_empty() && self.now_us >= flow.keepalive_us;
+        let needs_keepalive = !flow.queue.is_empty() && self.now >= flow.next_keepalive_at;
         if needs_keepalive {
-            flow.keepalive_us = self.now_us + KEEPALIVE_US;
+            flow.next_keepalive_at = self.now + KEEPALIVE_INTERVAL;
         }
-        flows.extend((!flow.queue.is_empty()).then_some(flow));
+        if !flow.queue.is_empty() {
+            flows.push_back(flow);
+        }
         self.ports.count(pipe, bytes);
         let (PortDirection::In(node) | PortDirection::Out(node)) = way;
-        let took_us = bytes * 1_000_000 / self.ports.bytes_per_second[&node];
-        self.after(took_us, WorldEvent::Packet(way));
-        passed.into_iter().for_each(|(_, queued)| self.leave_port(pipe, queued, took_us));
+        let took = Duration::from_micros(bytes * 1_000_000 / self.ports.bytes_per_second[&node]);
+        self.after(took, WorldEvent::Packet(way));
+        for (_, queued) in passed {
+            self.leave_port(pipe, queued, took);
+        }
         if needs_keepalive {
             self.keepalive(pipe);
         }
@@ -147,7 +163,9 @@ impl World {
 
     /// Drops what waits on these connections.
     pub(crate) fn drop_flows(&mut self, is_closed: impl Fn(FlowId) -> bool) {
-        self.ports.queues.values_mut().for_each(|flows| flows.retain(|flow| !is_closed(flow.pipe)));
+        for flows in self.ports.queues.values_mut() {
+            flows.retain(|flow| !is_closed(flow.pipe));
+        }
     }
 
     fn keepalive(&mut self, pipe: FlowId) {
@@ -162,7 +180,9 @@ impl World {
                 Keepalive::Arriving { to, start: start(to), from },
             ],
         };
-        keepalives.into_iter().for_each(|keepalive| self.after(0, WorldEvent::Moving(keepalive)));
+        for keepalive in keepalives {
+            self.after(Duration::ZERO, WorldEvent::Moving(keepalive));
+        }
     }
 }
 

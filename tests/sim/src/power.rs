@@ -1,26 +1,28 @@
 //! A whole cluster loses its power again and again, in the middle of writes.
 
+use std::time::Duration;
+
 use crate::faults::Fault;
 use crate::scenario::Run;
 
 /// Simulated time within which a cluster must have a leader again.
-const BACK_US: u64 = 10_000_000;
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Disks are slow for this long, so that many entries gather for one round.
-const SLOW_US: u64 = 2_000_000;
+const SLOW_TIME: Duration = Duration::from_secs(2);
 
 impl Run {
-    /// Cuts the power of all nodes `cuts` times, in rounds of several sectors and in commits of chunks. Each time every node
-    /// must start and a leader be elected soon. `pace` varies the time between images and cut, by up to 30 ms.
+    /// Cuts the power of all nodes `cuts` times, in rounds of several sectors and in commits of chunks. Each time every
+    /// node must start and a leader be elected soon. `pace` varies the time between images and cut, by up to 30 ms.
     pub fn cut_power(&mut self, cuts: u64, pace: u64) {
         for cut in 0..cuts {
             self.submit(8);
             for node in self.world.nodes() {
-                self.world.slow(node, SLOW_US);
+                self.world.slow(node, SLOW_TIME);
             }
-            self.pass(1_000 + pace * 977 * (cut + 1) % 30_000);
-            let late_us = self.world.now_us + SLOW_US;
-            while self.world.long_rounds() < 2 && self.world.now_us < late_us {
-                self.pass(200);
+            self.pass(Duration::from_micros(1_000 + pace * 977 * (cut + 1) % 30_000));
+            let deadline = self.world.now + SLOW_TIME;
+            while self.world.long_rounds() < 2 && self.world.now < deadline {
+                self.pass(Duration::from_micros(200));
             }
             for node in self.world.nodes() {
                 self.world.crash(node, Fault::PowerAll);
@@ -28,11 +30,11 @@ impl Run {
             for node in self.world.nodes() {
                 assert!(self.world.start(node), "cut {cut}: {node} does not start");
             }
-            let begin_us = self.world.now_us;
+            let began = self.world.now;
             while self.world.leader().is_none() {
-                self.pass(10_000);
-                let is_late = self.world.now_us > begin_us + BACK_US;
-                assert!(!is_late, "cut {cut}: no leader after {} s", BACK_US / 1_000_000);
+                self.pass(Duration::from_millis(10));
+                let is_late = self.world.now > began + RECOVERY_TIMEOUT;
+                assert!(!is_late, "cut {cut}: no leader after {} s", RECOVERY_TIMEOUT.as_secs());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Queries are linearizable: an answer was true at some committed record between the question and its arrival.
+//! Queries are linearizable: an answer was true at some committed record between the query and its arrival.
 
 use std::collections::BTreeMap;
 

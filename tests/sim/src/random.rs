@@ -1,4 +1,8 @@
-//! The only source of chance: splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
+//! The simulator's only source of randomness: splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
+
+use std::time::Duration;
+
+use proto::time::micros;
 
 /// A stream of numbers, the same for the same seed.
 #[derive(Clone, Debug)]
@@ -23,6 +27,11 @@ impl Random {
     pub fn within(&mut self, low: u64, high: u64) -> u64 {
         assert!(low < high);
         low + self.draw() % (high - low)
+    }
+
+    /// A duration of at least `low` and less than `high`, in whole microseconds.
+    pub fn duration(&mut self, low: Duration, high: Duration) -> Duration {
+        Duration::from_micros(self.within(micros(low), micros(high)))
     }
 
     /// One of `items`, which must not be empty.

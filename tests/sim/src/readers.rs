@@ -1,6 +1,8 @@
-//! People who search inboxes and ask any node for slips, public keys, grants, links and inboxes. `query_checks` judges the answers.
+//! People who search inboxes and ask any node for dedup records, public keys, grants, links and inboxes. `query_checks`
+//! checks the answers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use logic::group::state::State;
 use logic::io::events::ConnId;
@@ -8,6 +10,7 @@ use proto::client::{ClientReply, ClientRequest};
 use proto::grants::KeyId;
 use proto::ids::{InboxSeq, RequestId};
 use proto::search::InboxSearch;
+use proto::time::Timestamp;
 
 use crate::crew::dedup_query;
 use crate::random::Random;
@@ -23,26 +26,26 @@ const OPEN_MAX: usize = 8;
 /// Simulated clients that only make queries.
 pub(crate) struct Readers {
     random: Random,
-    next_us: u64,
+    next_at: Timestamp,
     open: BTreeMap<ConnId, ClientRequest>,
 }
 
 impl Readers {
     pub fn new(seed: u64) -> Readers {
-        Readers { random: Random::new(seed ^ 0x7265_6164), next_us: 0, open: BTreeMap::new() }
+        Readers { random: Random::new(seed ^ 0x7265_6164), next_at: Timestamp::ZERO, open: BTreeMap::new() }
     }
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
-        for client_events in client_events {
-            match client_events {
+        for event in client_events {
+            match event {
                 ClientEvent::Reply(conn, reply, _) => self.hear(world, *conn, reply),
                 ClientEvent::Closed(conn) => self.close(world, *conn),
             }
         }
-        if world.now_us < self.next_us {
+        if world.now < self.next_at {
             return;
         }
-        self.next_us = world.now_us + self.random.within(0, 200_000);
+        self.next_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(200));
         if let Some(&oldest) = self.open.keys().nth_back(OPEN_MAX - 1) {
             self.close(world, oldest);
         }
@@ -93,7 +96,7 @@ impl Readers {
         match random.within(0, 12) {
             0 => ClientRequest::Links { request: QUERY, is_fresh: true },
             1 => {
-                let after = random.chance(50).then(|| KeyId([random.draw() as u8; 32]));
+                let after = if random.chance(50) { Some(KeyId([random.draw() as u8; 32])) } else { None };
                 ClientRequest::Grants { request: QUERY, after }
             }
             2 => {
@@ -134,7 +137,9 @@ fn draw_search(random: &mut Random, state: &State) -> InboxSearch {
     if random.chance(25) {
         search.text = random.pick(&["Card/", "1", &model.name]).to_string();
     }
-    if let Some((key, value)) = model.details.labels().next().filter(|_| random.chance(25)) {
+    if let Some((key, value)) = model.details.labels().next()
+        && random.chance(25)
+    {
         search.details = search.details.with_label(key, value).expect("an image has this label");
     }
     search

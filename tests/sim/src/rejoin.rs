@@ -10,14 +10,14 @@ use crate::faults::Fault;
 use crate::node::{SimCore, SimNode};
 use crate::world::World;
 
-/// What the world knows about a node's directories and lives.
+/// What the world knows about a node's directories and incarnations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DirectoryHistory {
     /// The number of its current directory.
     pub(crate) directory: u64,
     /// Cores that were added to that directory.
     pub(crate) added_cores: u16,
-    /// Its current or last life.
+    /// Its current or last incarnation.
     pub incarnation: Incarnation,
     /// It lost its log directory or all its data, and has not rejoined yet.
     is_emptied: bool,
@@ -55,7 +55,7 @@ impl World {
         let mut node = SimNode::new(self.plan.cores, self.random.chance(50));
         node.directory_history.joined = true;
         self.nodes.insert(id, node);
-        self.trace.add(self.now_us, || format!("{id} is to join"));
+        self.trace.add(self.now, || format!("{id} is to join"));
         self.start(id)
     }
 
@@ -67,7 +67,7 @@ impl World {
         *node = SimNode::new(self.plan.cores, node.is_mapped);
         node.start = start;
         node.directory_history = DirectoryHistory { directory, joined: true, ..DirectoryHistory::default() };
-        self.trace.add(self.now_us, || format!("a new {id} is to join"));
+        self.trace.add(self.now, || format!("a new {id} is to join"));
         self.start(id)
     }
 
@@ -90,7 +90,9 @@ impl World {
         let says_so =
             |cores: &Vec<SimCore>| cores[0].shard.excluded_because().is_some_and(|why| why.contains("was removed"));
         let removed = self.nodes.iter().find(|(_, node)| node.process.as_ref().is_some_and(says_so)).map(|(&id, _)| id);
-        removed.into_iter().for_each(|id| self.retire(id));
+        if let Some(id) = removed {
+            self.retire(id);
+        }
     }
 
     /// A node learned that it was removed: its process ends in order.
@@ -124,8 +126,8 @@ impl World {
         node.group.is_damaged = true;
     }
 
-    /// The operator gives a node that lost its directory a new one and lets it rejoin. `false` if it lost none since it last
-    /// rejoined.
+    /// The operator gives a node that lost its directory a new one and lets it rejoin. `false` if it lost none since it
+    /// last rejoined.
     pub fn rejoin(&mut self, id: NodeId) -> bool {
         if !self.nodes[&id].directory_history.is_emptied {
             return false;
@@ -136,7 +138,7 @@ impl World {
         (node.directory_history.is_emptied, node.directory_history.rejoins) = (false, true);
         node.directory_history.loses = false;
         node.is_lost = false;
-        self.trace.add(self.now_us, || format!("{id} is to rejoin"));
+        self.trace.add(self.now, || format!("{id} is to rejoin"));
         self.start(id)
     }
 
@@ -157,11 +159,14 @@ impl World {
         node.directory_history.incarnation = incarnation;
     }
 
-    /// A node with a new directory begins to take part: it must heal if it had entries on disk before.
+    /// A node with a new directory begins to take part: it must repair the log if it had entries on disk before.
     pub(crate) fn note_begin(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
         let raft_status = node.process.as_ref().and_then(|process| process[0].shard.raft_status());
-        let Some(raft_status) = raft_status.filter(|_| node.directory_history.is_new) else { return };
+        if !node.directory_history.is_new {
+            return;
+        }
+        let Some(raft_status) = raft_status else { return };
         node.directory_history.is_new = false;
         let before = std::mem::take(&mut node.durable);
         if raft_status.is_repairing {
@@ -181,7 +186,9 @@ impl SimNode {
     fn put_new_directory(&mut self) {
         self.group = GroupDisk::default();
         self.group.is_damaged = true;
-        self.cores.iter_mut().for_each(|core| *core = CoreDisk::default());
+        for core in &mut self.cores {
+            *core = CoreDisk::default();
+        }
         self.directory_history.directory += 1;
         self.directory_history.added_cores = 0;
         (self.directory_history.is_new, self.directory_history.lacks_copies) = (true, true);

@@ -1,6 +1,8 @@
-//! Stored bytes that rot: they are fetched from other holders, or a record declares them lost if there is none.
+//! Stored bytes that get corrupted: they are fetched from other holders, or a record declares them lost if there is
+//! none.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::client::{ClientReply, ClientRequest, RaftRole};
 use proto::cluster_change::ClusterChange;
@@ -22,9 +24,9 @@ impl Run {
         }
         let away = std::mem::take(&mut self.inboxes);
         self.submit(count);
-        let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+        let deadline = self.world.now + Duration::from_secs(REPAIRED_SECONDS);
         while self.oracle.open() > 0 {
-            assert!(self.world.now_us < deadline_us, "not stored\n{}", self.world.describe());
+            assert!(self.world.now < deadline, "not stored\n{}", self.world.describe());
             self.step();
         }
         self.inboxes = away;
@@ -44,25 +46,25 @@ impl Run {
         // After two seconds a node that started has a leader, and knows which records name it.
         let mut missing = self.world.missing_copies().len() as u64;
         for _ in 0..20 {
-            self.pass(100_000);
+            self.pass(Duration::from_millis(100));
             missing = missing.max(self.world.repairs());
         }
-        let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+        let deadline = self.world.now + Duration::from_secs(REPAIRED_SECONDS);
         while self.world.repairs() > 0 || !self.world.missing_copies().is_empty() {
             assert!(
-                self.world.now_us < deadline_us,
+                self.world.now < deadline,
                 "not repaired: {:?}\n{}",
                 self.world.missing_copies(),
                 self.world.describe()
             );
-            self.pass(1_000_000);
+            self.pass(Duration::from_secs(1));
         }
         self.inboxes = away;
         missing
     }
 
-    /// Corrupts chunks, or their index, on one node after the other, each after the last one is repaired. Returns how many
-    /// copies were repaired, how many were given up, and how many images were delivered without bytes.
+    /// Corrupts chunks, or their index, on one node after the other, each after the last one is repaired. Returns how
+    /// many copies were repaired, how many were given up, and how many images were delivered without bytes.
     pub fn corrupt_one_after_the_other(&mut self, fault: Fault) -> (u64, u64, u64) {
         self.store(20);
         let mut repaired = 0;
@@ -81,8 +83,8 @@ impl Run {
         (repaired, self.world.checks.lost, self.world.damaged)
     }
 
-    /// Loses two nodes with their disks, the second once no image lacks a copy any more. Returns how many images were delivered
-    /// without bytes.
+    /// Loses two nodes with their disks, the second once no image lacks a copy any more. Returns how many images were
+    /// delivered without bytes.
     pub fn lose_one_after_the_other(&mut self) -> u64 {
         self.store(20);
         let first = self.world.leader().expect("images were stored");
@@ -90,10 +92,10 @@ impl Run {
         for node in [first, second] {
             self.world.empty(node, true);
             let away = std::mem::take(&mut self.inboxes);
-            let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+            let deadline = self.world.now + Duration::from_secs(REPAIRED_SECONDS);
             while !self.is_copied_without(node) {
-                assert!(self.world.now_us < deadline_us, "not copied\n{}", self.world.describe());
-                self.pass(100_000);
+                assert!(self.world.now < deadline, "not copied\n{}", self.world.describe());
+                self.pass(Duration::from_millis(100));
             }
             self.inboxes = away;
         }
@@ -113,13 +115,13 @@ impl Run {
         for node in nodes.into_iter().take(2) {
             self.world.empty(node, true);
             assert!(self.world.rejoin(node));
-            let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+            let deadline = self.world.now + Duration::from_secs(REPAIRED_SECONDS);
             // Its vote is needed for the next one, but not its copies.
             while self.world.nodes[&node].directory_history.is_new
                 || self.world.raft_status(node).is_none_or(|now| now.is_repairing)
             {
-                assert!(self.world.now_us < deadline_us, "{node} does not rejoin\n{}", self.world.describe());
-                self.pass(1_000);
+                assert!(self.world.now < deadline, "{node} does not rejoin\n{}", self.world.describe());
+                self.pass(Duration::from_millis(1));
             }
         }
         self.inboxes = away;
@@ -146,10 +148,12 @@ impl Run {
                 node.has_corrupt_chunks = true;
                 node.directory_history.lacks_copies = true;
             }
-            self.world.nodes().into_iter().for_each(|id| assert!(self.world.start(id)));
-            let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+            for id in self.world.nodes() {
+                assert!(self.world.start(id));
+            }
+            let deadline = self.world.now + Duration::from_secs(REPAIRED_SECONDS);
             loop {
-                self.pass(1_000_000);
+                self.pass(Duration::from_secs(1));
                 let asked = ask_once(&mut self.world, ClientRequest::Status { request: RequestId(1) });
                 if let Ok(ClientReply::Status { status, .. }) = asked
                     && status.role == RaftRole::Leader
@@ -158,7 +162,7 @@ impl Run {
                     damaged_max = damaged_max.max(status.damaged);
                     break;
                 }
-                assert!(self.world.now_us < deadline_us, "lost: {are_lost}\n{}", self.world.describe());
+                assert!(self.world.now < deadline, "lost: {are_lost}\n{}", self.world.describe());
             }
         }
         let present = self.timelines();
@@ -180,7 +184,8 @@ impl Run {
 
     /// Gives up a node, and tells whether the leader has given all its images new copies.
     fn is_copied_without(&mut self, node: NodeId) -> bool {
-        let (request, change) = (RequestId(1), ClusterChange::Gone(node));
+        let request = RequestId(1);
+        let change = ClusterChange::Gone(node);
         let _ = ask_once(&mut self.world, ClientRequest::ChangeCluster { request, change });
         let Ok(ClientReply::Status { status, .. }) = ask_once(&mut self.world, ClientRequest::Status { request })
         else {
@@ -189,7 +194,8 @@ impl Run {
         status.role == RaftRole::Leader && status.gone.contains(&node) && status.under_replicated == 0
     }
 
-    /// Corrupts every chunk of every node. Returns how many images there were, and how many were delivered without bytes.
+    /// Corrupts every chunk of every node. Returns how many images there were, and how many were delivered without
+    /// bytes.
     pub fn corrupt_everything(&mut self) -> (u64, u64) {
         self.store(12);
         let nodes: Vec<NodeId> = self.world.nodes();

@@ -1,9 +1,12 @@
 //! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need
 //! healing.
 
+use std::time::Duration;
+
 use logic::group::consensus::RaftStatus;
 use logic::io::events::SnapshotFile;
 use proto::ids::{LogIndex, NodeId};
+use proto::time::Timestamp;
 
 use crate::disk::Tear;
 use crate::faults::Fault;
@@ -12,11 +15,11 @@ use crate::scenario::Run;
 use crate::world::WorldEvent;
 
 /// Simulated time within which a lagging node has fetched a snapshot.
-const FETCHED_US: u64 = 20_000_000;
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Run {
-    /// A node lags until it needs a snapshot, and ends at every step of the replacement, also when a start continues it. If the
-    /// node `has_led`, its log ends with entries that were never committed. Needs small segments.
+    /// A node lags until it needs a snapshot, and ends at every step of the replacement, also when a start continues
+    /// it. If the node `has_led`, its log ends with entries that were never committed. Needs small segments.
     pub fn node_ends_while_its_log_is_replaced(&mut self, has_led: bool) {
         self.pile_up(10);
         let leader = self.world.leader();
@@ -26,14 +29,17 @@ impl Run {
             self.pile_up(10);
         }
         self.world.isolate(away, true);
-        (0..5).for_each(|_| self.submit_one(100));
+        for _ in 0..5 {
+            self.submit_one(100);
+        }
         self.pile_up(200);
         self.world.isolate(away, false);
-        let deadline_us = self.world.now_us + FETCHED_US;
+        let deadline = self.world.now + FETCH_TIMEOUT;
         for fault in [Fault::Power, Fault::Kill, Fault::Power] {
-            // A start removes the segments that are left. If there are none, it makes one, which the next start removes.
+            // A start removes the segments that are left. If there are none, it makes one, which the next start
+            // removes.
             while self.world.dropping_flush(away).is_none() {
-                assert!(self.world.now_us < deadline_us, "{away} does not replace its log");
+                assert!(self.world.now < deadline, "{away} does not replace its log");
                 let was_bare = self.node(away).group.segments.is_empty();
                 self.step();
                 if was_bare && !self.node(away).group.segments.is_empty() {
@@ -61,7 +67,7 @@ impl Run {
         self.pile_up(200);
         while self.newest_snapshot(first) != Some(self.raft_status_of(first).last) {
             self.submit_one(100);
-            self.pass(500_000);
+            self.pass(Duration::from_millis(500));
         }
         let snapshot = self.raft_status_of(first).last;
         self.world.cut(first, second, true); // A further entry would tell it what is committed.
@@ -69,20 +75,22 @@ impl Run {
         self.eventually("the snapshot is fetched", |run| run.is_finishing(away, snapshot));
 
         self.world.crash(first, Fault::Kill);
-        self.restarts.insert(first, u64::MAX);
+        self.restarts.insert(first, Timestamp::MAX);
         self.restart_now(second); // It forgets that its last entry is committed.
-        let deadline_us = self.world.now_us + FETCHED_US;
+        let deadline = self.world.now + FETCH_TIMEOUT;
         while self.raft_status_of(away).last <= snapshot {
-            assert!(self.world.now_us < deadline_us, "{away} gets no entries: {}", self.report());
+            assert!(self.world.now < deadline, "{away} gets no entries: {}", self.report());
             self.step();
         }
         self.world.cut(second, away, true);
-        self.pass(20_000);
+        self.pass(Duration::from_millis(20));
         let before = self.raft_status_of(away);
         assert!(before.committed < snapshot && snapshot < self.raft_status_of(second).committed, "{}", self.report());
 
-        others.iter().for_each(|node| self.node(*node).pace.holds_snapshots = false);
-        self.pass(200_000);
+        for node in others.iter() {
+            self.node(*node).pace.holds_snapshots = false;
+        }
+        self.pass(Duration::from_millis(200));
         assert_eq!(self.raft_status_of(away).last, before.last, "{away} has dropped acknowledged entries");
         self.receive_all();
     }
@@ -104,10 +112,11 @@ impl Run {
         })
     }
 
-    /// Ends a copy of the node's flush at each of its steps, in each way, and judges what is left.
+    /// Ends a copy of the node's flush at each of its steps, in each way, and checks what is left.
     fn cut_everywhere(&mut self, node: NodeId) {
         let (writes, first) = self.world.dropping_flush(node).expect("the log is being replaced");
-        let (writes, before) = (writes.to_vec(), self.node(node).group.clone());
+        let writes = writes.to_vec();
+        let before = self.node(node).group.clone();
         let torn = [Tear::Power, Tear::KilledDirect, Tear::KilledMapped].map(|tear| (0, tear));
         for (cut, tear) in torn.into_iter().chain((1..before.cuts(Some(first))).map(|cut| (cut, Tear::Whole))) {
             let mut left = before.clone();

@@ -1,20 +1,23 @@
-//! One of three nodes is rolled back, and writes a second history with the node that was away. The third has the first history.
+//! One of three nodes is rolled back, and writes a second history with the node that was away. The third has the first
+//! history.
+
+use std::time::Duration;
 
 use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
+use proto::time::Timestamp;
 
 use crate::faults::Fault;
 use crate::scenario::{Run, RunSummary};
 use crate::user::{SenderUser, ask_once};
 
-const SECOND_US: u64 = 1_000_000;
 /// The node with the first history, and the one that was away for it.
 const UNTOUCHED: NodeId = NodeId(2);
 const ABSENT: NodeId = NodeId(3);
 
 impl Run {
-    /// The second history has so many `images`, and then so many further `records`. The witness must end with all that it had,
-    /// and the others go on.
+    /// The second history has so many `images`, and then so many further `records`. The untouched node must end with
+    /// all that it had, and the others go on.
     pub fn one_node_is_rolled_back(&mut self, images: u64, records: u64) -> RunSummary {
         self.warm_up();
         self.settle();
@@ -29,9 +32,11 @@ impl Run {
         self.restarts.remove(&ABSENT);
         self.set_receivers_away(false);
         self.submit(images);
-        self.pass(10 * SECOND_US);
+        self.pass(Duration::from_secs(10));
         let probe = ClientRequest::Probe { request: RequestId(1), payload: vec![7; 1000] };
-        (0..records).for_each(|_| _ = ask_once(&mut self.world, probe.clone()));
+        for _ in 0..records {
+            _ = ask_once(&mut self.world, probe.clone());
+        }
         // They forget the checksums before their snapshots.
         self.world.back_up();
 
@@ -41,23 +46,24 @@ impl Run {
             Some((cores[0].shard.raft_status()?.applied, bytes))
         };
         self.world.isolate(UNTOUCHED, true);
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         self.world.isolate(UNTOUCHED, false);
         // So entries may come before the answer to a comparison.
         self.world.rates.loss = 200;
         let before = kept(self).expect("it has met nobody yet");
         assert!(before.1 > 0, "the witness has no image");
-        let began_us = self.world.now_us;
-        let mut deadline_us = began_us + 10 * SECOND_US;
+        let began = self.world.now;
+        let mut deadline = began + Duration::from_secs(10);
         while self.world.is_up(UNTOUCHED) {
-            // A shorter history may end before the witness's snapshot, and then has to grow before they can compare.
-            if self.world.now_us >= deadline_us && self.world.checks.state().applied() < before.0 {
+            // A shorter history may end before the untouched node's snapshot, and then has to grow before they can
+            // compare.
+            if self.world.now >= deadline && self.world.checks.state().applied() < before.0 {
                 self.submit(before.0.0);
-                deadline_us += 10 * SECOND_US;
-                assert!(self.world.now_us < began_us + 15 * SECOND_US, "the second history does not grow");
+                deadline += Duration::from_secs(10);
+                assert!(self.world.now < began + Duration::from_secs(15), "the second history does not grow");
             }
             assert!(kept(self).is_none_or(|now| now == before), "it had {before:?}, and has {:?}", kept(self));
-            assert!(self.world.now_us < deadline_us, "the witness still runs\n{}", self.world.describe());
+            assert!(self.world.now < deadline, "the witness still runs\n{}", self.world.describe());
             self.step();
         }
         assert!(!self.world.start(UNTOUCHED), "the witness starts again");
@@ -67,19 +73,21 @@ impl Run {
 
     fn keep_down(&mut self, node: NodeId) {
         self.world.crash(node, Fault::Kill);
-        self.restarts.insert(node, u64::MAX);
+        self.restarts.insert(node, Timestamp::MAX);
     }
 
-    /// Images that the book does not know, since the cluster is going to lose them.
+    /// Images that the oracle does not know, since the cluster is going to lose them.
     fn write_first_history(&mut self) {
         let mut sender = SenderUser::new(&mut self.world, "first", heliograph::connecting::actions::Routing::Any);
         for content in 1..=10 {
             sender.submit(&mut self.world, 1_000_000 + content, &self.names[..1], 1000);
             while !sender.is_idle() {
-                self.step().iter().for_each(|client_events| sender.hear(&mut self.world, client_events));
+                for event in self.step().iter() {
+                    sender.hear(&mut self.world, event);
+                }
                 sender.tick(&mut self.world);
             }
         }
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
     }
 }

@@ -1,4 +1,7 @@
-//! Logs and snapshots that rot on disk while their node runs: they are replaced, and the next start finds nothing to heal.
+//! Logs and snapshots that get corrupted on disk while their node runs: they are replaced, and the next start finds
+//! nothing to repair.
+
+use std::time::Duration;
 
 use proto::ids::NodeId;
 
@@ -6,11 +9,11 @@ use crate::faults::Fault;
 use crate::scenario::Run;
 use crate::setup::SEGMENT_BYTES;
 
-/// Simulated time within which rot is found and repaired: a scrub begins every ten seconds.
-const REPAIRED_US: u64 = 60_000_000;
+/// Simulated time within which corruption is found and repaired: a scrub begins every ten seconds.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Run {
-    /// Corrupts the log of a running node until its next start would have to heal.
+    /// Corrupts the log of a running node until its next start would have to repair the log.
     fn corrupt_log(&mut self, node: NodeId) {
         assert!(!self.world.would_repair_log(node));
         while !self.world.would_repair_log(node) {
@@ -20,29 +23,29 @@ impl Run {
 
     /// Sends images until `holds` returns true.
     fn send_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + REPAIRED_US;
+        let deadline = self.world.now + REPAIR_TIMEOUT;
         while !holds(self) {
-            assert!(self.world.now_us < deadline_us, "not within {} s: {what}", REPAIRED_US / 1_000_000);
+            assert!(self.world.now < deadline, "not within {} s: {what}", REPAIR_TIMEOUT.as_secs());
             self.submit(1);
-            self.pass(100_000);
+            self.pass(Duration::from_millis(100));
         }
     }
 
-    /// Waits until the node reports no rot, and its next start would find nothing to heal, at a moment when nothing is being
-    /// written.
+    /// Waits until the node reports no corruption, and its next start would find nothing to repair, at a moment when
+    /// nothing is being written.
     fn wait_log_repaired(&mut self, node: NodeId) {
-        let deadline_us = self.world.now_us + REPAIRED_US;
+        let deadline = self.world.now + REPAIR_TIMEOUT;
         while self.world.would_repair_log(node)
             || self.world.raft_status(node).is_none_or(|raft_status| raft_status.is_corrupt)
         {
-            assert!(self.world.now_us < deadline_us, "{node} still reports rot, or would have to heal");
+            assert!(self.world.now < deadline, "{node} still reports rot, or would have to heal");
             self.submit(1);
             self.settle();
         }
     }
 
-    /// The log of the leader rots. Another node soon takes over, the log is repaired without a restart, and the next start
-    /// finds nothing to heal.
+    /// The log of the leader gets corrupted. Another node soon takes over, the log is repaired without a restart, and
+    /// the next start finds nothing to repair.
     pub fn log_of_leader_is_corrupted(&mut self) {
         self.submit(10);
         self.settle();
@@ -65,7 +68,7 @@ impl Run {
         assert_eq!(self.world.repaired_logs, 0, "the kill interrupted no write");
     }
 
-    /// Snapshots of a node rot and are replaced while it runs.
+    /// Snapshots of a node get corrupted and are replaced while it runs.
     pub fn snapshots_are_corrupted(&mut self) {
         let node = self.world.nodes()[1];
         self.send_until("snapshots are made", |run| run.world.snapshots_of(node).0 >= 2);
@@ -78,8 +81,8 @@ impl Run {
         assert!(!self.world.would_repair_log(node));
     }
 
-    /// A node is isolated while the logs of all others rot, one after the other. It catches up with a snapshot. Returns how
-    /// many nodes installed a snapshot of another node.
+    /// A node is isolated while the logs of all others get corrupted, one after the other. It catches up with a
+    /// snapshot. Returns how many nodes installed a snapshot of another node.
     pub fn logs_are_corrupted_while_one_lags(&mut self) -> u64 {
         self.submit(5);
         self.settle();
@@ -89,7 +92,7 @@ impl Run {
         let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != lagging).collect();
         self.world.isolate(lagging, true);
         self.submit(5);
-        self.pass(3_000_000);
+        self.pass(Duration::from_secs(3));
         for node in others {
             while !self.world.would_repair_log(node) {
                 self.world.corrupt(node, Fault::LogRot);

@@ -1,5 +1,5 @@
-//! Rude clients: each of their messages is valid, but the order is not. They must not harm anybody else. They use the inbox
-//! of a receiver that nobody else sends to.
+//! Rude clients: each of their messages is valid, but the order is not. They must not harm anybody else. They use the
+//! inbox of a receiver that nobody else sends to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,12 +110,14 @@ impl RudeClients {
                 None => return,
             },
             14 => {
-                let (after, is_fresh) = (InboxSeq(number), random.chance(50));
+                let after = InboxSeq(number);
+                let is_fresh = random.chance(50);
                 let wait_ms = [0, 100, u32::MAX][request.0 as usize];
                 ClientRequest::Waiting { request, name: PEEKED.to_owned(), after, is_fresh, wait_ms }
             }
             15 => {
-                let (seq, offset) = (InboxSeq(number.max(1)), random.within(0, 3) * CHUNK_BYTES_MAX as u64);
+                let seq = InboxSeq(number.max(1));
+                let offset = random.within(0, 3) * CHUNK_BYTES_MAX as u64;
                 ClientRequest::Peek {
                     request,
                     name: PEEKED.to_owned(),
@@ -137,8 +139,8 @@ impl RudeClients {
         world.request(conn, message, None);
     }
 
-    /// Begins the next image, the last one again, or one far ahead after declaring that all before it but one are finished. Some are
-    /// of a session that never was, or of another sender's.
+    /// Begins the next image, the last one again, or one far ahead after declaring that all before it but one are
+    /// finished. Some are of a session that never was, or of another sender's.
     fn begin(&mut self, random: &mut Random) -> Option<Begin> {
         let (cluster, mut session) = self.session?;
         if self.images == 0 || random.chance(70) {
@@ -154,7 +156,8 @@ impl RudeClients {
         if random.chance(10) {
             session.0 += 1 << 40;
         }
-        let (mut sequence, mut low_water) = (self.sequence, self.low_water);
+        let mut sequence = self.sequence;
+        let mut low_water = self.low_water;
         if random.chance(10) {
             // One that perhaps belongs to somebody else, whose images would all count as finished.
             session.0 = random.within(1, 100);
@@ -184,7 +187,8 @@ impl RudeClients {
         })
     }
 
-    /// Ends their sessions. Until then the bytes of an image far ahead stay: its sender may still declare those before it finished.
+    /// Ends their sessions. Until then the bytes of an image far ahead stay: its sender may still declare those before
+    /// it finished.
     pub fn end_sessions(&mut self, world: &mut World) -> ConnId {
         let nodes = world.nodes();
         let node = nodes.iter().copied().find(|&node| world.is_up(node)).unwrap_or(nodes[0]);
@@ -196,14 +200,15 @@ impl RudeClients {
         conn
     }
 
-    /// Bytes that were stored far ahead in another sender's session stay until that ends. `end_sessions` then ends those, too.
+    /// Bytes that were stored far ahead in another sender's session stay until that ends. `end_sessions` then ends
+    /// those, too.
     pub fn adopt_foreign_sessions(&mut self, world: &World) {
         self.sessions.extend(world.checks.secrets.iter().filter(|(session, _)| self.foreign.contains(session)));
     }
 
     /// Reacts to a reply.
-    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
-        let ClientEvent::Reply(conn, reply, _) = client_events else { return };
+    pub fn hear(&mut self, world: &mut World, event: &ClientEvent) {
+        let ClientEvent::Reply(conn, reply, _) = event else { return };
         match reply {
             ClientReply::InboxOpened { inbox, .. } if self.hasty.contains(conn) => {
                 world.request(*conn, ClientRequest::Ack { inbox: *inbox, upto: FAR }, None);

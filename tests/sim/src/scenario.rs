@@ -1,7 +1,8 @@
-//! What a seed does: phases in which users send and everything may go wrong, then a healed phase in which everything must
-//! arrive and nothing may be left over.
+//! What a seed does: phases in which users send and everything may go wrong, then a healed phase in which everything
+//! must arrive and nothing may be left over.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use heliograph::connecting::actions::Routing;
 use logic::io::events::{ConnId, Input};
@@ -11,6 +12,7 @@ use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::{CoreAddress, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
 use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
 use proto::refusal::Refusal;
+use proto::time::{Timestamp, micros};
 
 use crate::book::{Oracle, WantedDelivery};
 use crate::clerk::{Operator, OperatorTask};
@@ -67,7 +69,7 @@ pub struct RunLimits {
     pub unequal: bool,
     /// Workers use pools meanwhile.
     pub pools: bool,
-    /// Readers, a watched folder and keyholders use the cluster meanwhile.
+    /// Readers, a watched folder and key users use the cluster meanwhile.
     pub visitors: bool,
     /// Somebody changes routes and retentions, and finds, replays and erases images meanwhile.
     pub history: bool,
@@ -136,13 +138,13 @@ pub struct RunSummary {
     pub faults: FaultCounts,
     /// Nodes that refuse to start because their log or vote is damaged.
     pub lost: u64,
-    /// How often a node finished healing.
+    /// How often a node finished repairing its log.
     pub repaired_logs: u64,
     /// Copies of images that records declared lost.
     pub lost_copies: u64,
     /// Images delivered without bytes.
     pub damaged: u64,
-    /// Nodes that began a new life with a new directory.
+    /// Nodes that began a new incarnation with a new directory.
     pub rejoined: u64,
     /// Rejoins that the leader refused.
     pub refused_rejoins: u64,
@@ -221,10 +223,10 @@ pub struct Run {
     pub(crate) history_user: Option<HistoryUser>,
     pub(crate) administrator: Option<Administrator>,
     pub(crate) fault_random: Random, // draws faults and work, independently of `World::random`
-    pub(crate) restarts: BTreeMap<NodeId, u64>,
-    endings: Vec<(u64, FaultEnd)>,
-    pub(crate) next_end_query_us: u64, // when receivers ask next whether there is more
-    pub(crate) end_replies: u64,       // how often they were told that no more images wait
+    pub(crate) restarts: BTreeMap<NodeId, Timestamp>,
+    endings: Vec<(Timestamp, FaultEnd)>,
+    pub(crate) next_end_query_at: Timestamp, // when receivers ask next whether there is more
+    pub(crate) end_replies: u64,             // how often they were told that no more images wait
     pub(crate) received: u64,
     pub(crate) survivals: u64,
     pub(crate) others: u64,           // images that other users sent
@@ -271,8 +273,13 @@ impl Run {
             })
             .collect();
         let inboxes = names.iter().map(|name| InboxUser::new(&mut world, name)).collect();
-        let (oracle, restarts, endings) = (Oracle::default(), BTreeMap::new(), Vec::new());
-        let (next_end_query_us, end_replies, received, hash) = (world.now_us, 0, 0, 0);
+        let oracle = Oracle::default();
+        let restarts = BTreeMap::new();
+        let endings = Vec::new();
+        let next_end_query_at = world.now;
+        let end_replies = 0;
+        let received = 0;
+        let hash = 0;
         Run {
             world,
             senders,
@@ -291,7 +298,7 @@ impl Run {
             fault_random,
             restarts,
             endings,
-            next_end_query_us,
+            next_end_query_at,
             end_replies,
             received,
             survivals: 0,
@@ -339,7 +346,8 @@ impl Run {
 
     /// Each sender that stays at a node sends a small image to each receiver. Returns how many that makes.
     pub(crate) fn submit_round(&mut self, length: u64) -> u64 {
-        let (senders, receivers) = (self.senders.len().min(2), self.names.len());
+        let senders = self.senders.len().min(2);
+        let receivers = self.names.len();
         for at in 0..senders * receivers {
             let want =
                 self.oracle.want(WantedDelivery { sender: at / receivers, receivers: vec![at % receivers], length });
@@ -349,16 +357,16 @@ impl Run {
     }
 
     pub(crate) fn send(&mut self, want: usize) {
-        let content = self.oracle.submit(want, self.world.now_us);
+        let content = self.oracle.submit(want, self.world.now);
         let WantedDelivery { sender, receivers, length } = self.oracle.wants[want].clone();
         let names: Vec<String> = receivers.iter().map(|&at| self.names[at].clone()).collect();
         self.senders[sender].submit(&mut self.world, content, &names, length);
     }
 
-    /// Lets `us` microseconds pass.
-    pub fn pass(&mut self, us: u64) {
-        let end_us = self.world.now_us + us;
-        while self.world.now_us < end_us {
+    /// Lets `duration` pass.
+    pub fn pass(&mut self, duration: Duration) {
+        let end = self.world.now + duration;
+        while self.world.now < end {
             self.step();
         }
     }
@@ -371,16 +379,16 @@ impl Run {
             self.submit(images);
             self.ask();
             self.world.compare_states();
-            let begin_us = self.world.now_us;
+            let began = self.world.now;
             self.world.rates = phase.rates;
-            for (at_us, fault) in phase.events {
-                let now_us = self.world.now_us;
-                self.pass((begin_us + at_us).saturating_sub(now_us));
+            for (due, fault) in phase.events {
+                let now = self.world.now;
+                self.pass(began + due - now);
                 self.ask();
                 self.inject(fault);
             }
-            let now_us = self.world.now_us;
-            self.pass((begin_us + phase.length_us).saturating_sub(now_us));
+            let now = self.world.now;
+            self.pass(began + phase.length - now);
         }
     }
 
@@ -389,40 +397,44 @@ impl Run {
         let nodes = self.world.nodes();
         let node = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
         let other = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
-        let long_us = self.fault_random.within(1_000, 3_000_000);
-        let end_us = self.world.now_us + long_us;
+        let lasting = self.fault_random.duration(Duration::from_millis(1), Duration::from_secs(3));
+        let end = self.world.now + lasting;
         match fault {
             Fault::Loss | Fault::Duplicate | Fault::Reorder => return, // They have rates, and are counted as they happen.
             Fault::FailedSync => return self.world.fail_sync(node),
             Fault::Clog => {
-                self.world.clog(node, other, long_us / 3);
-                self.endings.push((end_us, FaultEnd::Clog(node, other)));
+                self.world.clog(node, other, Duration::from_micros(micros(lasting) / 3));
+                self.endings.push((end, FaultEnd::Clog(node, other)));
             }
             Fault::LinkBreak => self.world.break_peer_connection(node, other),
             Fault::OneWay | Fault::LastingCut => {
-                let end_us = if fault == Fault::OneWay { end_us } else { end_us + 12_000_000 };
+                let end = if fault == Fault::OneWay { end } else { end + Duration::from_secs(12) };
                 self.world.cut(node, other, true);
-                self.endings.push((end_us, FaultEnd::Cut(node, other)));
+                self.endings.push((end, FaultEnd::Cut(node, other)));
             }
             Fault::Isolate => {
                 let node = if self.fault_random.chance(50) { self.world.leader().unwrap_or(node) } else { node };
                 self.world.isolate(node, true);
-                self.endings.push((end_us, FaultEnd::Isolate(node)));
+                self.endings.push((end, FaultEnd::Isolate(node)));
             }
             Fault::Kill | Fault::Power | Fault::End if !self.world.is_up(node) => return,
             Fault::End => self.world.input(CoreAddress { node, core: CoreId(0) }, Input::End),
             Fault::Kill | Fault::Power => self.world.crash(node, fault),
-            Fault::PowerAll => nodes.iter().for_each(|&node| self.world.crash(node, fault)),
-            Fault::Stop => self.world.pause_process(node, long_us),
-            Fault::SlowDisk => self.world.slow(node, long_us),
-            Fault::Pauses | Fault::DyingDisk => self.world.slow_down(node, fault, 2_000_000 + 3 * long_us),
-            Fault::HungDisk => self.world.hang(node, 2 * long_us),
+            Fault::PowerAll => {
+                for &node in nodes.iter() {
+                    self.world.crash(node, fault);
+                }
+            }
+            Fault::Stop => self.world.pause_process(node, lasting),
+            Fault::SlowDisk => self.world.slow(node, lasting),
+            Fault::Pauses | Fault::DyingDisk => self.world.slow_down(node, fault, Duration::from_secs(2) + 3 * lasting),
+            Fault::HungDisk => self.world.hang(node, 2 * lasting),
             Fault::ReadErrors | Fault::ReadErrorsAll | Fault::BadSectors | Fault::FailedDrive => {
-                return self.world.inject_drive_fault(node, fault, 5 * long_us);
+                return self.world.inject_drive_fault(node, fault, 5 * lasting);
             }
             Fault::FullDisk => {
                 self.world.fill(node, true);
-                self.endings.push((end_us, FaultEnd::Full(node)));
+                self.endings.push((end, FaultEnd::Full(node)));
             }
             Fault::LogRot | Fault::SnapshotRot | Fault::VoteRot | Fault::ChunkRot | Fault::IndexRot => {
                 if !self.world.may_damage(node) || !self.world.corrupt(node, fault) {
@@ -439,19 +451,22 @@ impl Run {
                 let is_all = self.fault_random.chance(50);
                 self.world.empty(node, is_all);
                 if self.fault_random.chance(70) {
-                    self.endings.push((end_us, FaultEnd::Rejoin(node)));
+                    self.endings.push((end, FaultEnd::Rejoin(node)));
                 }
             }
             Fault::GivenUp => {
                 self.world.crash(node, fault);
-                let now_us = self.world.now_us;
-                self.restarts.insert(node, now_us + self.fault_random.within(1_500_000, 6_000_000));
+                let now = self.world.now;
+                self.restarts.insert(
+                    node,
+                    now + self.fault_random.duration(Duration::from_millis(1500), Duration::from_secs(6)),
+                );
                 // The others notice first that it is down.
-                self.endings.push((now_us + 1_000_000, FaultEnd::Change(ClusterChange::Gone(node))));
+                self.endings.push((now + Duration::from_secs(1), FaultEnd::Change(ClusterChange::Gone(node))));
                 // Images that wait get new copies.
                 if !self.is_away && self.fault_random.chance(50) {
                     self.set_receivers_away(true);
-                    self.endings.push((now_us + 5_000_000, FaultEnd::ComeBack));
+                    self.endings.push((now + Duration::from_secs(5), FaultEnd::ComeBack));
                 }
             }
             Fault::Join => {
@@ -464,20 +479,18 @@ impl Run {
                     return;
                 }
                 let change = ClusterChange::Leave(node, LeaveMode::Safely);
-                self.endings.push((self.world.now_us, FaultEnd::Change(change)));
+                self.endings.push((self.world.now, FaultEnd::Change(change)));
             }
             Fault::Reseat => {
-                let (weight, zone) = (
-                    self.fault_random.within(0, 4) as u8,
-                    ["", "cellar", "roof"][self.fault_random.within(0, 3) as usize],
-                );
+                let weight = self.fault_random.within(0, 4) as u8;
+                let zone = ["", "cellar", "roof"][self.fault_random.within(0, 3) as usize];
                 let seat = SeatChange { node, weight: Some(weight), zone: Some(zone.to_owned()) };
-                self.endings.push((self.world.now_us, FaultEnd::Change(ClusterChange::Seat(seat))));
+                self.endings.push((self.world.now, FaultEnd::Change(ClusterChange::Seat(seat))));
                 // One new zone seldom leaves all copies of an image in the same.
                 for node in self.world.checks.voters() {
                     let zone = ["cellar", "roof"][self.fault_random.within(0, 2) as usize];
                     let seat = SeatChange { node, weight: None, zone: Some(zone.to_owned()) };
-                    self.endings.push((self.world.now_us, FaultEnd::Change(ClusterChange::Seat(seat))));
+                    self.endings.push((self.world.now, FaultEnd::Change(ClusterChange::Seat(seat))));
                 }
             }
             Fault::ChangedFile => {
@@ -500,7 +513,7 @@ impl Run {
             }
             Fault::Rude => {
                 let conn = self.rude.talk(&mut self.world, &mut self.fault_random);
-                self.endings.push((end_us, FaultEnd::HangUp(conn)));
+                self.endings.push((end, FaultEnd::HangUp(conn)));
             }
             Fault::ClockJump => {
                 let most = if self.fault_random.chance(10) { CLOCK_JUMP_MS_MAX } else { HOUR_MS };
@@ -510,7 +523,7 @@ impl Run {
             Fault::ClockSkew => {
                 let ppm = self.fault_random.within(0, 200_000).cast_signed() - 100_000;
                 self.world.skew(node, ppm);
-                self.endings.push((end_us, FaultEnd::Skew(node)));
+                self.endings.push((end, FaultEnd::Skew(node)));
             }
             Fault::Overload => {
                 let images = self.fault_random.within(20, 60);
@@ -550,37 +563,37 @@ impl Run {
 
     fn empty_inbox_of_the_rude(&mut self) {
         for conn in self.rude.acknowledge(&mut self.world) {
-            self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
+            self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
         }
     }
 
     /// Somebody sends other bytes under the id of an image that is being sent. `false` if there is none.
     fn send_other_bytes(&mut self, sender: usize) -> bool {
         let Some((content, begin)) = self.senders[sender].newest_begin() else { return false };
-        let other = self.oracle.impostor(content, self.world.now_us);
+        let other = self.oracle.impostor(content, self.world.now);
         self.send_as(begin, other);
         true
     }
 
-    /// One node stores an image and is then isolated; another node stores other bytes under the same id. Neither can pass its
-    /// bytes on to further holders. Then both tell the leader what they have.
+    /// One node stores an image and is then isolated; another node stores other bytes under the same id. Neither can
+    /// pass its bytes on to further holders. Then both tell the leader what they have.
     fn send_twins(&mut self) -> bool {
         let sender = self.fault_random.within(0, self.senders.len() as u64) as usize;
         let Some((content, mut begin)) = self.senders[sender].newest_begin() else { return false };
         begin.image.sequence.0 += self.fault_random.within(1, 100);
         begin.fingerprint.length = self.fault_random.within(1, 100_000);
-        let now_us = self.world.now_us;
-        let first = self.oracle.stray(content, now_us);
+        let now = self.world.now;
+        let first = self.oracle.stray(content, now);
         self.world.cut_holders(true);
         self.send_as(begin.clone(), first);
-        self.endings.push((now_us + 400_000, FaultEnd::FirstTwin(begin, first)));
-        self.endings.push((now_us + 9_000_000, FaultEnd::Holders));
+        self.endings.push((now + Duration::from_millis(400), FaultEnd::FirstTwin(begin, first)));
+        self.endings.push((now + Duration::from_secs(9), FaultEnd::Holders));
         true
     }
 
     fn send_as(&mut self, begin: Begin, content: u64) {
         let conn = impostor(&mut self.world, begin, content);
-        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
+        self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
     }
 
     /// Heals everything and waits until every image is accepted, delivered and acknowledged, and nothing is left over.
@@ -590,14 +603,14 @@ impl Run {
             holders.leave(&mut self.world);
         }
         self.heal();
-        let mut deadline_us = self.world.now_us + HEALED_SECONDS * 1_000_000;
+        let mut deadline = self.world.now + Duration::from_secs(HEALED_SECONDS);
         let mut has_given_up = false;
         while !self.is_settled() {
-            if self.world.now_us >= deadline_us {
+            if self.world.now >= deadline {
                 if self.has_impostors() && !has_given_up {
                     has_given_up = true;
                     self.give_up_impostors();
-                    deadline_us += HEALED_SECONDS * 1_000_000;
+                    deadline += Duration::from_secs(HEALED_SECONDS);
                     continue;
                 }
                 let pipeline =
@@ -658,7 +671,7 @@ impl Run {
             older_starts: self.world.older_starts,
             snapshots: self.world.snapshots,
             caught_up: self.world.caught_up,
-            simulated_us: self.world.now_us,
+            simulated_us: self.world.now.as_micros(),
             hash: self.hash ^ self.world.checks.state_digest(),
         }
     }
@@ -668,8 +681,8 @@ impl Run {
         self.world.counts.of(Fault::OtherBytes) + self.world.counts.of(Fault::Twins) > 0
     }
 
-    /// Two versions of an image may each have too few holders. Which one counts then stays undecided until the session ends
-    /// (documented at `Begin`). The remedy is a new id.
+    /// Two versions of an image may each have too few holders. Which one counts then stays undecided until the session
+    /// ends (documented at `Begin`). The remedy is a new id.
     fn give_up_impostors(&mut self) {
         for sender in self.senders.iter_mut().filter(|sender| sender.newest_begin().is_some()) {
             sender.vanish(&mut self.world);
@@ -678,10 +691,18 @@ impl Run {
 
     pub(crate) fn heal(&mut self) {
         self.world.rates = FaultRates::default();
-        self.pipeline.iter_mut().for_each(Pipeline::end);
-        self.history_user.iter_mut().for_each(|history_user| history_user.mode = TaskSource::Ending);
-        self.administrator.iter_mut().for_each(|administrator| administrator.is_ending = true);
-        self.watcher.iter_mut().for_each(FolderWatcher::end);
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.end();
+        }
+        if let Some(history_user) = &mut self.history_user {
+            history_user.mode = TaskSource::Ending;
+        }
+        if let Some(administrator) = &mut self.administrator {
+            administrator.is_ending = true;
+        }
+        if let Some(watcher) = &mut self.watcher {
+            watcher.end();
+        }
         if let Some(readers) = self.readers.take() {
             readers.leave(&mut self.world);
         }
@@ -690,19 +711,21 @@ impl Run {
         self.world.upgrade(false);
         self.endings
             .retain(|(_, ending)| matches!(ending, FaultEnd::HangUp(_) | FaultEnd::Rejoin(_) | FaultEnd::ComeBack));
-        let now_us = self.world.now_us;
-        self.restarts.values_mut().for_each(|at_us| *at_us = now_us);
+        let now = self.world.now;
+        for due in self.restarts.values_mut() {
+            *due = now;
+        }
     }
 
-    /// With everything acknowledged and history ended, no upload, request or byte may be left after the idle time. The last older
-    /// nodes are upgraded meanwhile, and then today's version must be enabled.
+    /// With everything acknowledged and history ended, no upload, request or byte may be left after the idle time. The
+    /// last older nodes are upgraded meanwhile, and then today's version must be enabled.
     fn check_nothing_is_held(&mut self) {
-        let deadline_us = self.world.now_us + CLEAN_SECONDS * 1_000_000;
+        let deadline = self.world.now + Duration::from_secs(CLEAN_SECONDS);
         let conn = self.rude.end_sessions(&mut self.world);
-        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
+        self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
         loop {
             self.end_history();
-            self.pass(1_000_000);
+            self.pass(Duration::from_secs(1));
             let retained = self.world.checks.history.retained.len();
             let left = self.world.under_way();
             let joining_nodes = self.world.joining_nodes();
@@ -714,12 +737,12 @@ impl Run {
                 }
             }
             self.empty_inbox_of_the_rude();
-            if self.world.now_us + 10_000_000 >= deadline_us {
+            if self.world.now + Duration::from_secs(10) >= deadline {
                 self.rude.adopt_foreign_sessions(&self.world);
                 let conn = self.rude.end_sessions(&mut self.world);
-                self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
+                self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
             }
-            if self.world.now_us >= deadline_us {
+            if self.world.now >= deadline {
                 panic!(
                     "never released: {left:?}, {retained} retained, credit: {credit:?}, no members: {joining_nodes:?}, version {}\n{}",
                     self.world.checks.enabled(),
@@ -730,10 +753,10 @@ impl Run {
     }
 
     /// All nodes lose their power until then.
-    pub(crate) fn cut_all_power(&mut self, until_us: u64) {
+    pub(crate) fn cut_all_power(&mut self, until: Timestamp) {
         for node in self.world.nodes() {
             self.world.crash(node, Fault::PowerAll);
-            self.restarts.insert(node, until_us);
+            self.restarts.insert(node, until);
         }
     }
 
@@ -758,38 +781,52 @@ impl Run {
     /// Lets the next event happen. Returns what all users heard.
     pub(crate) fn step(&mut self) -> Vec<ClientEvent> {
         let client_events = self.world.run();
-        for client_events in &client_events {
-            let (ClientEvent::Reply(conn, ..) | ClientEvent::Closed(conn)) = client_events;
-            let event = [self.hash, self.world.now_us, conn.0].map(u64::to_le_bytes);
-            self.hash = proto::checksum::crc64(event.as_flattened());
-            self.check_reply(client_events);
-            self.rude.hear(&mut self.world, client_events);
+        for event in &client_events {
+            let (ClientEvent::Reply(conn, ..) | ClientEvent::Closed(conn)) = event;
+            let hashed = [self.hash, self.world.now.as_micros(), conn.0].map(u64::to_le_bytes);
+            self.hash = proto::checksum::crc64(hashed.as_flattened());
+            self.check_reply(event);
+            self.rude.hear(&mut self.world, event);
         }
         for user in &mut self.senders {
-            client_events.iter().for_each(|client_events| user.hear(&mut self.world, client_events));
+            for event in client_events.iter() {
+                user.hear(&mut self.world, event);
+            }
             user.tick(&mut self.world);
             self.accepted = user.accepted.take().or(self.accepted.take());
             for outcome in user.outcomes.drain(..) {
-                let pause_us = self.fault_random.within(1_000, 2_000_000);
-                self.oracle.note(&outcome, self.world.now_us, pause_us);
+                let pause = self.fault_random.duration(Duration::from_millis(1), Duration::from_secs(2));
+                self.oracle.note(&outcome, self.world.now, pause);
             }
         }
         for (_, user) in self.inboxes.iter_mut().enumerate().filter(|(at, _)| !self.is_away && self.absent != Some(*at))
         {
-            client_events.iter().for_each(|client_events| user.hear(&mut self.world, client_events));
+            for event in client_events.iter() {
+                user.hear(&mut self.world, event);
+            }
             user.tick(&mut self.world);
         }
         self.step_operator(&client_events);
-        self.key_users.iter_mut().for_each(|holders| holders.step_with(&mut self.world, &client_events));
-        self.pipeline.iter_mut().for_each(|pipeline| pipeline.step_with(&mut self.world, &client_events));
-        self.readers.iter_mut().for_each(|readers| readers.step_with(&mut self.world, &client_events));
-        self.watcher.iter_mut().for_each(|watcher| watcher.step_with(&mut self.world, &client_events));
-        self.history_user.iter_mut().for_each(|history_user| history_user.step_with(&mut self.world, &client_events));
-        self.administrator
-            .iter_mut()
-            .for_each(|administrator| administrator.step_with(&mut self.world, &client_events));
+        if let Some(holders) = &mut self.key_users {
+            holders.step_with(&mut self.world, &client_events);
+        }
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.step_with(&mut self.world, &client_events);
+        }
+        if let Some(readers) = &mut self.readers {
+            readers.step_with(&mut self.world, &client_events);
+        }
+        if let Some(watcher) = &mut self.watcher {
+            watcher.step_with(&mut self.world, &client_events);
+        }
+        if let Some(history_user) = &mut self.history_user {
+            history_user.step_with(&mut self.world, &client_events);
+        }
+        if let Some(administrator) = &mut self.administrator {
+            administrator.step_with(&mut self.world, &client_events);
+        }
         self.check_end_queries();
-        for want in self.oracle.take_retries(self.world.now_us) {
+        for want in self.oracle.take_retries(self.world.now) {
             self.send(want);
         }
         self.world.end_removed();
@@ -799,8 +836,8 @@ impl Run {
     }
 
     /// Checks that a reply is true at this moment.
-    fn check_reply(&self, client_events: &ClientEvent) {
-        if let ClientEvent::Reply(_, ClientReply::Acked { inbox, upto }, _) = client_events {
+    fn check_reply(&self, event: &ClientEvent) {
+        if let ClientEvent::Reply(_, ClientReply::Acked { inbox, upto }, _) = event {
             let most = self.oracle.images()
                 + self.rude.images
                 + self.others
@@ -818,10 +855,13 @@ impl Run {
             if self.world.is_up(node) || self.world.is_lost(node) || self.world.is_removed(node) {
                 continue;
             }
-            let now_us = self.world.now_us;
+            let now = self.world.now;
             let fault_random = &mut self.fault_random;
-            let at_us = *self.restarts.entry(node).or_insert_with(|| now_us + fault_random.within(1_000, 2_500_000));
-            if now_us >= at_us {
+            let due = *self
+                .restarts
+                .entry(node)
+                .or_insert_with(|| now + fault_random.duration(Duration::from_millis(1), Duration::from_millis(2500)));
+            if now >= due {
                 self.restarts.remove(&node);
                 self.world.start(node);
             }
@@ -829,9 +869,9 @@ impl Run {
     }
 
     fn end_faults(&mut self) {
-        let now_us = self.world.now_us;
+        let now = self.world.now;
         for at in (0..self.endings.len()).rev() {
-            if self.endings[at].0 > now_us {
+            if self.endings[at].0 > now {
                 continue;
             }
             match self.endings.swap_remove(at).1 {
@@ -845,17 +885,17 @@ impl Run {
                     let whole = fingerprint(first, begin.fingerprint.length);
                     for node in self.world.copies(begin.image, whole) {
                         self.world.isolate(node, true);
-                        self.endings.push((now_us + 2_500_000, FaultEnd::Isolate(node)));
+                        self.endings.push((now + Duration::from_millis(2500), FaultEnd::Isolate(node)));
                     }
-                    self.endings.push((now_us + 1_500_000, FaultEnd::SecondTwin(begin, first)));
+                    self.endings.push((now + Duration::from_millis(1500), FaultEnd::SecondTwin(begin, first)));
                 }
                 FaultEnd::SecondTwin(begin, first) => {
-                    let second = self.oracle.impostor(first, now_us);
+                    let second = self.oracle.impostor(first, now);
                     self.send_as(begin, second);
                 }
                 FaultEnd::Cut(from, to) => self.world.cut(from, to, false),
                 FaultEnd::Isolate(node) => self.world.isolate(node, false),
-                FaultEnd::Clog(from, to) => self.world.clog(from, to, 0),
+                FaultEnd::Clog(from, to) => self.world.clog(from, to, Duration::ZERO),
                 FaultEnd::Full(node) => self.world.fill(node, false),
                 FaultEnd::Skew(node) => self.world.skew(node, 0),
                 FaultEnd::HangUp(conn) => self.world.hang_up(conn),
@@ -874,12 +914,13 @@ impl Run {
         let asked = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
         let conn = self.world.connect(CoreAddress { node: asked, core: CoreId(0) }, hello(CoreSelector::Any));
         self.world.request(conn, request, None);
-        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
+        self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
     }
 
     pub(crate) fn report(&self) -> String {
         let inboxes: Vec<_> = self.inboxes.iter().map(InboxUser::progress).collect();
-        let (open, missing) = (self.oracle.open(), self.oracle.missing(&self.inboxes));
+        let open = self.oracle.open();
+        let missing = self.oracle.missing(&self.inboxes);
         let raft_statuses: Vec<_> =
             self.world.nodes().into_iter().map(|node| (node, self.world.raft_status(node))).collect();
         format!(
@@ -888,7 +929,8 @@ impl Run {
         )
     }
 
-    /// An impostor begins a sender's next image with other bytes and never completes it. The sender must not have to wait.
+    /// An impostor begins a sender's next image with other bytes and never completes it. The sender must not have to
+    /// wait.
     pub fn outlast_impostor(&mut self) {
         let want = WantedDelivery { sender: 0, receivers: vec![0], length: 2 * UPLOAD_CREDIT_BYTES };
         let first = self.oracle.want(want.clone());
@@ -901,29 +943,33 @@ impl Run {
         };
         self.settle();
         let image = ImageId { sequence: Sequence(begin.image.sequence.0 + 1), ..begin.image };
-        let rival = self.oracle.stray(content, self.world.now_us);
+        let rival = self.oracle.stray(content, self.world.now);
         impostor(&mut self.world, Begin { image, ..begin }, rival);
-        self.pass(300_000);
+        self.pass(Duration::from_millis(300));
         let second = self.oracle.want(want);
         self.send(second);
-        let deadline_us = self.world.now_us + 10_000_000;
+        let deadline = self.world.now + Duration::from_secs(10);
         while self.oracle.open() > 0 {
-            assert!(self.world.now_us < deadline_us, "kept waiting by other bytes: {}", self.report());
+            assert!(self.world.now < deadline, "kept waiting by other bytes: {}", self.report());
             self.step();
         }
     }
 
-    /// With every disk full, registers names until the cluster refuses more, then kills the leader. Receivers that come back
-    /// still get everything. Returns how many names fitted.
+    /// With every disk full, registers names until the cluster refuses more, then kills the leader. Receivers that come
+    /// back still get everything. Returns how many names fitted.
     pub fn fill_logs(&mut self) -> usize {
         self.submit(10);
         self.settle();
-        self.inboxes.iter_mut().for_each(|user| user.leave(&mut self.world));
+        for user in &mut self.inboxes {
+            user.leave(&mut self.world);
+        }
         self.submit(10);
         while self.oracle.open() > 0 {
             self.step();
         }
-        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
+        for node in self.world.nodes() {
+            self.world.fill(node, true);
+        }
         let world = &mut self.world;
         let mut names = (0..FILL_NAMES_MAX).map(|number| format!("{number:0>120}"));
         let is_refused = |name: String| {
@@ -935,27 +981,38 @@ impl Run {
         let fitted = names.position(is_refused).expect("a full disk has no room for so many names");
         let leader = self.world.leader().expect("there is a leader on a full disk, too");
         self.world.crash(leader, Fault::Kill);
-        self.senders.iter_mut().for_each(|user| user.vanish(&mut self.world));
-        self.inboxes.iter_mut().for_each(|user| user.vanish(&mut self.world));
-        let deadline_us = self.world.now_us + 30_000_000;
+        for user in &mut self.senders {
+            user.vanish(&mut self.world);
+        }
+        for user in &mut self.inboxes {
+            user.vanish(&mut self.world);
+        }
+        let deadline = self.world.now + Duration::from_secs(30);
         while !self.is_settled() {
-            assert!(self.world.now_us < deadline_us, "full disks stop the cluster: {}", self.report());
+            assert!(self.world.now < deadline, "full disks stop the cluster: {}", self.report());
             self.step();
         }
         self.settle();
         fitted
     }
 
-    /// With every disk full, commits records that add nothing to the state. Returns how many were refused for lack of space.
+    /// With every disk full, commits records that add nothing to the state. Returns how many were refused for lack of
+    /// space.
     pub fn reuse_logs(&mut self, records: u64) -> usize {
         self.submit(10);
         self.settle();
-        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
+        for node in self.world.nodes() {
+            self.world.fill(node, true);
+        }
         let probe = ClientRequest::Probe { request: RequestId(1), payload: vec![7; 1000] };
         let answers = (0..records).map(|_| ask_once(&mut self.world, probe.clone()));
         let refused = answers.filter(|answer| *answer == Err(Some(Refusal::NoSpace))).count();
-        self.senders.iter_mut().for_each(|user| user.vanish(&mut self.world));
-        self.inboxes.iter_mut().for_each(|user| user.vanish(&mut self.world));
+        for user in &mut self.senders {
+            user.vanish(&mut self.world);
+        }
+        for user in &mut self.inboxes {
+            user.vanish(&mut self.world);
+        }
         self.settle();
         refused
     }
@@ -978,7 +1035,8 @@ impl Run {
         false
     }
 
-    /// Cuts each node off from the others in turn, while clients still reach it. Images must arrive before the network heals.
+    /// Cuts each node off from the others in turn, while clients still reach it. Images must arrive before the network
+    /// heals.
     pub fn isolate_each(&mut self) {
         for node in self.world.nodes() {
             self.submit(4);
@@ -986,9 +1044,9 @@ impl Run {
             self.submit(10);
             self.world.isolate(node, true);
             let due: usize = self.oracle.wants.iter().map(|want| want.receivers.len()).sum();
-            let deadline_us = self.world.now_us + 20_000_000;
+            let deadline = self.world.now + Duration::from_secs(20);
             while self.inboxes.iter().map(|user| user.stored.len()).sum::<usize>() < due {
-                assert!(self.world.now_us < deadline_us, "{node} cut off, 20 s later: {}", self.report());
+                assert!(self.world.now < deadline, "{node} cut off, 20 s later: {}", self.report());
                 self.step();
             }
         }
@@ -996,28 +1054,28 @@ impl Run {
     }
 
     /// Kills the leader with images under way and returns how long it took until all were accepted, in microseconds.
-    pub fn kill_leader(&mut self) -> u64 {
+    pub fn kill_leader(&mut self) -> Duration {
         self.submit(10);
         self.settle();
         self.submit(4);
-        let pause_us = self.fault_random.within(1, 3_000);
-        self.pass(pause_us);
+        let pause = self.fault_random.duration(Duration::from_micros(1), Duration::from_millis(3));
+        self.pass(pause);
         let leader = self.world.leader().expect("a settled cluster has a leader");
         self.world.crash(leader, Fault::Kill);
-        self.restarts.insert(leader, u64::MAX);
-        let start_us = self.world.now_us;
+        self.restarts.insert(leader, Timestamp::MAX);
+        let started_at = self.world.now;
         while self.oracle.open() > 0 {
             self.step();
-            if self.world.now_us > start_us + 5_000_000 {
+            if self.world.now > started_at + Duration::from_secs(5) {
                 panic!("{leader} killed, 5 s later: {}\n{}", self.report(), self.world.describe());
             }
         }
-        self.world.now_us - start_us
+        self.world.now - started_at
     }
 }
 
-/// The size of a seed's cluster: three nodes, or five for every fourth seed, or one to which others come; one to three cores,
-/// or one to four on unequal nodes.
+/// The size of a seed's cluster: three nodes, or five for every fourth seed, or one to which others come; one to three
+/// cores, or one to four on unequal nodes.
 pub fn plan(seed: u64, limits: RunLimits) -> WorldPlan {
     let nodes = match seed {
         _ if seed % 64 == 61 && !limits.links => 1,
@@ -1033,7 +1091,7 @@ pub fn plan(seed: u64, limits: RunLimits) -> WorldPlan {
         is_busy: seed.is_multiple_of(2),
         is_mixed: limits.versions && !limits.links && seed % 7 < 3,
         segment_bytes: SEGMENT_BYTES[usize::from(!seed.is_multiple_of(3))],
-        upload_idle_us: if seed % 5 == 2 { 1_000_000 } else { 60_000_000 },
+        upload_idle: if seed % 5 == 2 { Duration::from_secs(1) } else { Duration::from_secs(60) },
         trace_lines: limits.trace_lines,
         session_idle_ms: if limits.links { 20_000 } else { SESSION_IDLE_MS },
     }
@@ -1049,7 +1107,7 @@ impl Run {
     pub fn sign_in_under_faults(&mut self, seed: u64, limits: RunLimits) -> usize {
         self.key_users = Some(KeyUsers::new(seed));
         // Some links are there before the first fault.
-        self.pass(2_000_000);
+        self.pass(Duration::from_secs(2));
         self.inject_faults(limits.mask, limits.focus, 6);
         self.settle();
         self.world.checks.keys.tokens.len()
@@ -1058,12 +1116,14 @@ impl Run {
     /// A watched folder is away until other sessions have expired, and goes on with its track.
     pub fn track_outlasts_sessions(&mut self, seed: u64) -> RunSummary {
         self.world.plan.session_idle_ms = 20_000;
-        self.cut_all_power(self.world.now_us); // Nodes read their settings when they start.
+        self.cut_all_power(self.world.now); // Nodes read their settings when they start.
         self.watcher = Some(FolderWatcher::new(seed));
-        self.pass(10_000_000);
+        self.pass(Duration::from_secs(10));
         let sessions: Vec<_> = self.world.checks.secrets.keys().copied().collect();
-        self.watcher.iter_mut().for_each(|watcher| watcher.kill(&mut self.world, 90_000_000));
-        self.pass(95_000_000);
+        if let Some(watcher) = &mut self.watcher {
+            watcher.kill(&mut self.world, Duration::from_secs(90));
+        }
+        self.pass(Duration::from_secs(95));
         let kept = sessions.iter().filter(|&&session| self.world.checks.state().sessions().next_of(session).is_some());
         assert!(kept.count() == 1 && sessions.len() > 1, "of {sessions:?}, only the track must be left");
         self.settle()
@@ -1082,15 +1142,19 @@ impl Run {
             return self.node_is_half_broken(defect, (seed / 31).is_multiple_of(2));
         }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
-            (0..2).for_each(|_| _ = self.world.join());
+            for _ in 0..2 {
+                self.world.join();
+            }
         }
-        self.pipeline = limits.pools.then(|| Pipeline::new(&mut self.world, seed));
-        self.history_user = limits.history.then(|| HistoryUser::new(&mut self.world, TaskSource::Drawing));
+        self.pipeline = if limits.pools { Some(Pipeline::new(&mut self.world, seed)) } else { None };
+        self.history_user =
+            if limits.history { Some(HistoryUser::new(&mut self.world, TaskSource::Drawing)) } else { None };
         let inboxes = OWN.into_iter().chain(POOLS).map(str::to_owned).collect();
-        self.administrator = limits.history.then(|| Administrator::new(&mut self.world, inboxes, None));
-        self.readers = limits.visitors.then(|| Readers::new(seed));
-        self.watcher = limits.visitors.then(|| FolderWatcher::new(seed));
-        self.key_users = (limits.visitors && seed % 13 < 4).then(|| KeyUsers::new(seed));
+        self.administrator =
+            if limits.history { Some(Administrator::new(&mut self.world, inboxes, None)) } else { None };
+        self.readers = if limits.visitors { Some(Readers::new(seed)) } else { None };
+        self.watcher = if limits.visitors { Some(FolderWatcher::new(seed)) } else { None };
+        self.key_users = if limits.visitors && seed % 13 < 4 { Some(KeyUsers::new(seed)) } else { None };
         let grants_max = if seed % 13 < 2 { FEW_GRANTS } else { GRANTS_MAX };
         with_tiny_pages(|| with_grants_max(grants_max, || self.inject_faults_and_check(seed, limits)))
     }
@@ -1099,10 +1163,10 @@ impl Run {
         if limits.history && seed % 17 < 9 {
             // Some history is there before the first fault.
             self.submit_round(3000);
-            self.pass(2_000_000);
+            self.pass(Duration::from_secs(2));
         }
         if limits.volumes && seed % 29 < 8 && !self.world.plan.is_mixed {
-            self.pass(1_000_000);
+            self.pass(Duration::from_secs(1));
             self.send_to_any_node(ClientRequest::RepairRate {
                 request: RequestId(1),
                 bytes_per_second: (seed % 29) << 24,

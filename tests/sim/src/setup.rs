@@ -1,7 +1,10 @@
 //! How the nodes of a world are configured: small, so that segments roll over and caches overflow within a run.
 
+use std::time::Duration;
+
 use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::CoreAddress;
+use proto::time::micros;
 use proto::versions::Version;
 
 use crate::world::WorldPlan;
@@ -16,7 +19,7 @@ pub const SESSION_IDLE_MS: u64 = 7 * 24 * 3_600_000;
 pub const CACHE_BYTES: u64 = 4 << 20;
 
 /// All stored chunks, the log and the snapshots are read again this often.
-pub(crate) const SCRUB_PASS_US: u64 = 10_000_000;
+pub(crate) const SCRUB_PASS: Duration = Duration::from_secs(10);
 
 /// The configuration of one core.
 pub fn shard_config(
@@ -35,11 +38,11 @@ pub fn shard_config(
         segment_bytes: plan.segment_bytes,
         cache_bytes: CACHE_BYTES,
         reserve_bytes: 1 << 20,
-        upload_idle_us: plan.upload_idle_us,
+        upload_idle_us: micros(plan.upload_idle),
         session_idle_ms: plan.session_idle_ms,
         drives_only: false,
         scrub_stretches: false,
-        scrub_pass_us: SCRUB_PASS_US,
+        scrub_pass_us: micros(SCRUB_PASS),
         copy_bytes_per_second: 0,
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
         start_mode: StartMode::Bootstrap,

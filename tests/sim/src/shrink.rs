@@ -1,4 +1,4 @@
-//! Runs a seed and returns a violation as an error; reduces a failing run to fewer kinds of faults and less time.
+//! Runs a seed and returns a violation as an error. Shrinks a failing run to fewer kinds of faults and less time.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};

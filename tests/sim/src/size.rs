@@ -1,9 +1,13 @@
-//! What a large cluster costs its leader, beside a small one: messages between nodes, and how long until all know something.
+//! What a large cluster costs its leader, beside a small one: messages between nodes, and how long until all know
+//! something.
+
+use std::time::Duration;
 
 use logic::group::consensus::RaftStatus;
 use proto::client::ClientRequest;
 use proto::cluster_change::{ClusterChange, ClusterSettings};
 use proto::ids::{NodeId, RequestId};
+use proto::time::{micros, millis};
 
 use crate::faults::Fault;
 use crate::user::{ask_once, register_as};
@@ -14,11 +18,11 @@ const VOTERS: u8 = 3;
 /// Records whose messages are counted, one after the other.
 const RECORDS: u64 = 50;
 /// Simulated time for which an idle leader is watched.
-const IDLE_US: u64 = 5_000_000;
+const IDLE_TIME: Duration = Duration::from_secs(5);
 /// Simulated time after which nobody sends to nodes that follow another one by now.
-const SETTLE_US: u64 = 12_000_000;
+const SETTLE_TIME: Duration = Duration::from_secs(12);
 /// Simulated time within which all nodes must agree.
-const AGREE_US: u64 = 60_000_000;
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The leader's messages and delays in a cluster of one size. All times are simulated.
 #[derive(Clone, Copy, Debug)]
@@ -42,54 +46,57 @@ pub struct LeaderCost {
 /// Forms a cluster, watches its leader, and kills it. Panics if the nodes do not agree in time.
 pub fn measure(nodes: u64, seed: u64) -> LeaderCost {
     let mut world = World::new(WorldPlan::quiet(seed, nodes));
-    let formed_us = agree(&mut world, nodes);
+    let formed = agree(&mut world, nodes);
     let change = ClusterChange::Set(ClusterSettings { voters: Some(VOTERS), ..ClusterSettings::default() });
     while ask_once(&mut world, ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() }).is_err()
     {
     }
     while world.checks.voters().len() != usize::from(VOTERS) {
-        pass(&mut world, 100_000);
+        pass(&mut world, Duration::from_millis(100));
     }
     agree(&mut world, nodes);
-    pass(&mut world, SETTLE_US);
+    pass(&mut world, SETTLE_TIME);
 
     let leader = world.leader().expect("all follow one");
     let before = world.sent_by(leader);
-    pass(&mut world, IDLE_US);
+    pass(&mut world, IDLE_TIME);
     let after = world.sent_by(leader);
-    let a_second = |sent: u64| sent as f64 / (IDLE_US as f64 / 1e6);
-    let (idle_sent, idle_beats) = (a_second(after.all - before.all), a_second(after.beats - before.beats));
+    let a_second = |sent: u64| sent as f64 / IDLE_TIME.as_secs_f64();
+    let idle_sent = a_second(after.all - before.all);
+    let idle_beats = a_second(after.beats - before.beats);
 
-    let (before, begin_us) = (world.sent_by(leader), world.now_us);
+    let before = world.sent_by(leader);
+    let began = world.now;
     let mut delays: Vec<u64> = (0..RECORDS).map(|number| spread(&mut world, leader, number)).collect();
-    let (after, seconds) = (world.sent_by(leader), (world.now_us - begin_us) as f64 / 1e6);
+    let after = world.sent_by(leader);
+    let seconds = micros(world.now - began) as f64 / 1e6;
     let others = (after.all - before.all) - (after.beats - before.beats);
     let record_sent = (others as f64 - (idle_sent - idle_beats) * seconds) / RECORDS as f64;
     delays.sort_unstable();
 
     world.crash(leader, Fault::Kill);
-    let replaced_us = agree(&mut world, nodes - 1);
+    let replaced = agree(&mut world, nodes - 1);
     LeaderCost {
         nodes,
-        formed_ms: formed_us / 1000,
+        formed_ms: millis(formed),
         idle_sent,
         record_sent,
         applied_us: delays[delays.len() / 2],
         applied_us_max: delays[delays.len() - 1],
-        replaced_ms: replaced_us / 1000,
+        replaced_ms: millis(replaced),
     }
 }
 
-fn pass(world: &mut World, us: u64) {
-    let end_us = world.now_us + us;
-    while world.now_us < end_us {
+fn pass(world: &mut World, duration: Duration) {
+    let end = world.now + duration;
+    while world.now < end {
         world.run();
     }
 }
 
 /// Waits until so many nodes follow one leader that runs. Returns how long it took.
-fn agree(world: &mut World, nodes: u64) -> u64 {
-    let begin_us = world.now_us;
+fn agree(world: &mut World, nodes: u64) -> Duration {
+    let began = world.now;
     loop {
         let raft_statuses = raft_statuses(world);
         let leader = raft_statuses.first().and_then(|(_, raft_status)| raft_status.leader);
@@ -99,10 +106,10 @@ fn agree(world: &mut World, nodes: u64) -> u64 {
             |(_, raft_status): &&(NodeId, RaftStatus)| raft_status.leader == leader && raft_status.applied.0 > 0;
         let following = raft_statuses.iter().filter(follows).count() as u64;
         if is_led && following == nodes {
-            return world.now_us - begin_us;
+            return world.now - began;
         }
-        assert!(world.now_us < begin_us + AGREE_US, "{following} of {nodes} nodes follow {leader:?}");
-        pass(world, 10_000);
+        assert!(world.now < began + AGREEMENT_TIMEOUT, "{following} of {nodes} nodes follow {leader:?}");
+        pass(world, Duration::from_millis(10));
     }
 }
 
@@ -116,13 +123,13 @@ fn spread(world: &mut World, leader: NodeId, number: u64) -> u64 {
     let index = applied(world, leader) + 1;
     ask_once(world, register_as(&format!("name{number}"))).expect("the cluster is healthy");
     let mut waiting = world.nodes();
-    let mut committed_us = None;
+    let mut committed_at = None;
     while !waiting.is_empty() {
-        if committed_us.is_none() && applied(world, leader) >= index {
-            committed_us = Some(world.now_us);
+        if committed_at.is_none() && applied(world, leader) >= index {
+            committed_at = Some(world.now);
         }
         waiting.retain(|node| applied(world, *node) < index);
-        pass(world, 50);
+        pass(world, Duration::from_micros(50));
     }
-    world.now_us - committed_us.expect("it is applied everywhere")
+    micros(world.now - committed_at.expect("it is applied everywhere"))
 }

@@ -37,7 +37,7 @@ pub struct SnapshotDisk {
 }
 
 impl SnapshotDisk {
-    /// Makes room for a part on a full disk. `false` if the ballast is not enough.
+    /// Makes space for a part on a full disk. `false` if the ballast is not enough.
     pub fn spend_ballast(&mut self, part: &SnapshotPart) -> bool {
         let is_enough = self.spent_bytes + part.bytes.len() <= BALLAST_BYTES;
         self.spent_bytes += if is_enough { part.bytes.len() } else { 0 };

@@ -1,11 +1,13 @@
 //! All nodes are up and answer each other, and yet images do not get through. Health must say so in time.
 
+use std::time::Duration;
+
 use heliograph::health::{Health, HealthIssue, HealthState};
 
 use crate::scenario::{Run, RunSummary};
 
-/// A stall is a trouble after this long at the latest.
-pub(crate) const NOTICED_US: u64 = 15_000_000;
+/// A stall is a health issue after this long at the latest.
+pub(crate) const NOTICE_TIME: Duration = Duration::from_secs(15);
 
 impl Run {
     /// No bytes get to their holders.
@@ -14,7 +16,7 @@ impl Run {
         self.settle();
         self.world.cut_holders(true);
         self.submit_one(100_000);
-        self.pass(NOTICED_US);
+        self.pass(NOTICE_TIME);
         self.expect_issue(|issue| matches!(issue, HealthIssue::Stalled { uploads: 1.., .. }));
         self.world.cut_holders(false);
         self.recover()
@@ -30,12 +32,12 @@ impl Run {
         for node in self.world.nodes() {
             self.world.isolate(node, true);
             self.submit_one(100_000);
-            self.pass(NOTICED_US);
+            self.pass(NOTICE_TIME);
             self.world.isolate(node, false);
-            self.pass(NOTICED_US / 3);
+            self.pass(NOTICE_TIME / 3);
         }
         self.set_receivers_away(false);
-        self.pass(NOTICED_US);
+        self.pass(NOTICE_TIME);
         self.expect_issue(|issue| matches!(issue, HealthIssue::Stalled { uploads: 0, deliveries: 1.., .. }));
         self.world.cut_fetches(false);
         self.recover()
@@ -48,7 +50,7 @@ impl Run {
 
     fn recover(&mut self) -> RunSummary {
         let done = self.settle();
-        self.pass(NOTICED_US);
+        self.pass(NOTICE_TIME);
         let health = Health::from_reports(&self.collect_statuses());
         assert_eq!(health.state, HealthState::Healthy, "{health:?}");
         done

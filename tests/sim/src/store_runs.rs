@@ -1,23 +1,24 @@
 //! A full store whose free space lies in small gaps. It needs a lone node with one core.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logic::io::events::Extent;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{NodeId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::time::{Timestamp, micros};
 
 use crate::node::REFUSED_READS;
 use crate::scenario::Run;
-use crate::setup::SCRUB_PASS_US;
-use crate::world::START_US;
+use crate::setup::SCRUB_PASS;
+use crate::world::START;
 
 const NODE: NodeId = NodeId(1);
-const SECOND_US: u64 = 1_000_000;
 const IMAGE_BYTES_MAX: u64 = 64 << 20;
 
 impl Run {
-    /// Half of the store is freed, and then an image comes that takes all the room that the status shows. Chunks move
+    /// Half of the store is freed, and then an image comes that takes all the space that the status shows. Chunks move
     /// for it while the scrub runs.
     pub fn large_image_follows_small_ones(&mut self) {
         self.fill_store();
@@ -26,25 +27,25 @@ impl Run {
         self.absent = Some(0);
         self.inboxes[0].leave(&mut self.world);
         self.eventually("the room is free", |run| run.shown_free_bytes() > 16 << 20);
-        self.pass(3 * SECOND_US);
-        let first = (self.world.now_us - START_US).div_ceil(SCRUB_PASS_US) + 1;
+        self.pass(Duration::from_secs(3));
+        let first = micros(self.world.now - START).div_ceil(micros(SCRUB_PASS)) + 1;
         self.pass_until(beginning_of(first));
         let kept = self.claimed_chunks();
         assert!(self.moved_chunks() < kept.len() / 4, "gaps were joined that no image needs");
 
-        let delay_us = self.fault_random.within(0, 2 * SECOND_US);
-        self.pass(delay_us);
+        let delay = self.fault_random.duration(Duration::ZERO, Duration::from_secs(2));
+        self.pass(delay);
         let length = self.shown_free_bytes().min(IMAGE_BYTES_MAX);
         self.submit_one(length);
         self.eventually("the large image is accepted", |run| run.oracle.open() == 0);
         assert_eq!(self.oracle.refusals(), [], "room for {length} bytes was shown");
         assert!(self.moved_chunks() >= kept.len() / 4, "too few chunks have moved to test the scrub");
 
-        let end = (self.world.now_us - START_US).div_ceil(SCRUB_PASS_US) + 2;
+        let end = micros(self.world.now - START).div_ceil(micros(SCRUB_PASS)) + 2;
         self.pass_until(beginning_of(end));
         let reads = self.node(NODE).cores[0].reads.take().expect("set above");
         let reads_of =
-            |pass| reads.iter().filter(move |(at_us, _)| (beginning_of(pass)..beginning_of(pass + 1)).contains(at_us));
+            |pass| reads.iter().filter(move |(due, _)| (beginning_of(pass)..beginning_of(pass + 1)).contains(due));
         for pass in first..end {
             let read = BTreeSet::from_iter(reads_of(pass).map(|(_, slot)| (slot.object, slot.chunk)));
             assert_eq!(kept.difference(&read).next(), None, "pass {pass} has missed it");
@@ -63,9 +64,9 @@ impl Run {
     /// Images for two absent receivers lie in turns.
     fn fill_store(&mut self) {
         self.set_receivers_away(true);
-        self.pass(3 * SECOND_US);
+        self.pass(Duration::from_secs(3));
         self.world.leave_space(NODE, 1);
-        self.pass(2 * SECOND_US);
+        self.pass(Duration::from_secs(2));
         loop {
             let pairs = self.shown_free_bytes() / (2 * CHUNK_BYTES_MAX as u64);
             if pairs == 0 {
@@ -76,7 +77,7 @@ impl Run {
                 self.submit_to(number % 2, length);
             }
             self.eventually("the images are accepted", |run| run.oracle.open() == 0);
-            self.pass(SECOND_US);
+            self.pass(Duration::from_secs(1));
         }
     }
 
@@ -104,12 +105,12 @@ impl Run {
         BTreeSet::from_iter(moved.map(|(_, slot)| (slot.object, slot.chunk))).len()
     }
 
-    fn pass_until(&mut self, at_us: u64) {
-        self.pass(at_us.saturating_sub(self.world.now_us));
+    fn pass_until(&mut self, due: Timestamp) {
+        self.pass(due - self.world.now);
     }
 }
 
 /// A moment before that pass of the scrub, and after the one before it.
-fn beginning_of(pass: u64) -> u64 {
-    START_US + pass * SCRUB_PASS_US
+fn beginning_of(pass: u64) -> Timestamp {
+    START + SCRUB_PASS * pass as u32
 }

@@ -1,6 +1,8 @@
 //! An operator runs `helio cluster take-back`, perhaps before the cluster knows what it has lost. If the command finds
 //! nothing missing, they wipe the last copies.
 
+use std::time::Duration;
+
 use heliograph::administering::losses::{CoreQueries, LossSurvey, MissingImages, is_up};
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, CoreId, ImageId, ObjectId, RequestId};
@@ -12,7 +14,7 @@ use crate::lines::NetworkPath;
 use crate::scenario::Run;
 
 const REQUEST: RequestId = RequestId(1);
-const DECIDED_US: u64 = 120_000_000;
+const DECISION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How all copies of some images go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +35,10 @@ impl Run {
         let copies = self.sound_copies();
         let lost = copies.values().filter(|nodes| nodes.iter().all(|node| victims.contains(node))).count();
         assert!(lost > 0, "{victims:?} have no last copy: {copies:?}");
-        self.world.lines.nodes = NetworkPath { delay_us: self.fault_random.within(0, 20_000), bytes_per_second: 0 };
+        self.world.lines.nodes = NetworkPath {
+            delay: self.fault_random.duration(Duration::ZERO, Duration::from_millis(20)),
+            bytes_per_second: 0,
+        };
         let mut disks = Vec::new();
         for id in victims {
             self.world.crash(id, Fault::Kill);
@@ -49,11 +54,11 @@ impl Run {
                 assert!(self.world.start(id));
             }
         }
-        let deadline_us = self.world.now_us + DECIDED_US;
+        let deadline = self.world.now + DECISION_TIMEOUT;
         let missing = loop {
-            assert!(self.world.now_us < deadline_us, "the cluster never knows what it misses");
-            let pause_us = self.fault_random.within(1, 50_000);
-            self.pass(pause_us);
+            assert!(self.world.now < deadline, "the cluster never knows what it misses");
+            let pause = self.fault_random.duration(Duration::from_micros(1), Duration::from_millis(50));
+            self.pass(pause);
             if let Some((missing, 0)) = self.find_missing() {
                 break missing;
             }

@@ -1,6 +1,8 @@
-//! The last events of a run, for people. Kept only when a failing seed is repeated.
+//! A readable trace of the last events of a run. It is kept only when a failing seed is repeated.
 
 use std::collections::VecDeque;
+
+use proto::time::Timestamp;
 
 /// Lines kept of a failing run.
 pub const LINES: usize = 400;
@@ -21,7 +23,7 @@ impl EventTrace {
     }
 
     /// Adds a line, if lines are kept.
-    pub fn add(&mut self, now_us: u64, line: impl FnOnce() -> String) {
+    pub fn add(&mut self, now: Timestamp, line: impl FnOnce() -> String) {
         if self.lines_max == 0 {
             return;
         }
@@ -32,7 +34,7 @@ impl EventTrace {
         if let Some((at, _)) = line.char_indices().nth(LINE_CHARS_MAX) {
             line.truncate(at);
         }
-        self.lines.push_back(format!("{:>12.6} {line}", now_us as f64 / 1e6));
+        self.lines.push_back(format!("{:>12.6} {line}", now.as_micros() as f64 / 1e6));
     }
 
     /// Takes all lines.

@@ -1,6 +1,8 @@
 //! Workers that ask once, and leave if they hear "no image". Their nodes repeat the requests while answers are late
 //! and leaders change. A lease that began all the same would run out, and cost its image an attempt.
 
+use std::time::Duration;
+
 use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, InboxSeq, RequestId};
@@ -24,7 +26,10 @@ impl Run {
         let inbox = self.register_pool();
         let mut random = Random::new(self.fault_random.draw());
         let mut camera = SenderUser::new(&mut self.world, "camera", Routing::Any);
-        self.world.lines.nodes = NetworkPath { delay_us: random.within(1000, 60_000), bytes_per_second: 0 };
+        self.world.lines.nodes = NetworkPath {
+            delay: random.duration(Duration::from_millis(1), Duration::from_millis(60)),
+            bytes_per_second: 0,
+        };
         let mut conns = Vec::new();
         let mut dismissed = Vec::new();
         let mut refused = 0;
@@ -38,15 +43,17 @@ impl Run {
             let (_, conn) = connect_anywhere(&mut self.world, &mut random, &[]);
             self.world.request(conn, request(inbox, lease, &mut random), None);
             conns.push(conn);
-            let next_us = self.world.now_us + random.within(1, 200_000);
-            while self.world.now_us < next_us {
-                for client_events in self.step() {
-                    camera.hear(&mut self.world, &client_events);
-                    let ClientEvent::Reply(conn, reply, _) = client_events else { continue };
+            let next_at = self.world.now + random.duration(Duration::from_micros(1), Duration::from_millis(200));
+            while self.world.now < next_at {
+                for event in self.step() {
+                    camera.hear(&mut self.world, &event);
+                    let ClientEvent::Reply(conn, reply, _) = event else { continue };
                     match reply {
                         _ if !conns.contains(&conn) => continue,
                         ClientReply::InboxChanged { request, changed } => {
-                            dismissed.extend(changed.leased.is_none().then_some(request.0));
+                            if changed.leased.is_none() {
+                                dismissed.push(request.0);
+                            }
                         }
                         ClientReply::Failure { .. } => refused += 1,
                         _ => continue,
@@ -66,7 +73,7 @@ impl Run {
 fn request(inbox: InboxId, lease: u64, random: &mut Random) -> ClientRequest {
     let wait_ms = *random.pick(&[0, 300, 900, 1000, 2000]);
     let body = InboxAction::Lease { lease, lease_ms: 60_000, place: InboxSeq(0), done: InboxSeq(0), wait_ms };
-    let worker = random.chance(90).then(|| Box::new(WorkerInfo::new("once", 0)));
+    let worker = if random.chance(90) { Some(Box::new(WorkerInfo::new("once", 0))) } else { None };
     let change = InboxChange { name: POOLS[0].to_owned(), inbox, body };
     ClientRequest::ChangeInbox { request: RequestId(lease), change, worker }
 }

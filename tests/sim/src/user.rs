@@ -1,6 +1,7 @@
 //! Users: senders and receivers that run the real client sessions against the world, and check what they get.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use heliograph::connecting::actions::{
     BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, RequestKey, Routing, SessionAction, SessionFailure,
@@ -18,6 +19,7 @@ use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN,
 use proto::pools::PoolPlace;
 use proto::refusal::Refusal;
 use proto::ring::serving_core;
+use proto::time::Timestamp;
 
 use crate::disk::ChunkFacts;
 use crate::faults::Fault;
@@ -82,7 +84,7 @@ pub struct InboxUser {
     inbox: Option<InboxId>,
     orders: BTreeMap<SessionId, Sequence>, // the last image that came of each session
     heads: BTreeMap<InboxSeq, (String, Fingerprint)>,
-    asked_us: Option<u64>,       // when it wanted to know whether there is more
+    asked_at: Option<Timestamp>, // when it wanted to know whether there is more
     remembered: InboxSeq,        // it recognises images up to here when they come again
     came_upto: InboxSeq,         // the last image that came to this process
     confirmed: InboxSeq,         // last acknowledgement that was confirmed
@@ -182,7 +184,9 @@ impl UserConnections {
 
     /// All connections break, at both ends.
     pub fn break_all(&mut self, world: &mut World) {
-        self.by_conn.keys().for_each(|&conn| world.break_conn(conn));
+        for &conn in self.by_conn.keys() {
+            world.break_conn(conn);
+        }
     }
 
     pub fn close(&mut self, world: &mut World, connection_id: ConnectionId) {
@@ -193,8 +197,8 @@ impl UserConnections {
     }
 
     /// Turns something heard into an input of the session, if it concerns one of its connections.
-    pub fn hear(&mut self, client_events: &ClientEvent) -> Option<ConnectionInput> {
-        match client_events {
+    pub fn hear(&mut self, event: &ClientEvent) -> Option<ConnectionInput> {
+        match event {
             ClientEvent::Reply(conn, reply, facts) => {
                 let (connection_id, ready) = self.by_conn.get_mut(conn)?;
                 let connection_id = *connection_id;
@@ -314,7 +318,8 @@ impl SenderUser {
         }
         let is_detailed = content.is_multiple_of(3);
         let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
-        let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
+        let fingerprint = fingerprint(content, length);
+        let details = details_of(&name);
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
         let input = match (&mut self.chain, self.input.take()) {
             (Some(chain), _) => chain.open(job, details),
@@ -389,7 +394,9 @@ impl SenderUser {
         self.outcomes.extend(self.images.keys().map(|key| SendOutcome::Unknown(key.0)));
         self.images.clear();
         self.begun.clear();
-        self.chain.iter_mut().for_each(|chain| *chain = KeyedImages::default());
+        if let Some(chain) = &mut self.chain {
+            *chain = KeyedImages::default();
+        }
         self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
         if self.ignores_queues {
             self.session.ignore_queues();
@@ -398,15 +405,15 @@ impl SenderUser {
     }
 
     /// Passes on to the session what concerns it.
-    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
-        if let Some(input) = self.connections.hear(client_events) {
+    pub fn hear(&mut self, world: &mut World, event: &ClientEvent) {
+        if let Some(input) = self.connections.hear(event) {
             self.step(world, SenderInput::Connection(input));
         }
     }
 
     /// Time passed.
     pub fn tick(&mut self, world: &mut World) {
-        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
             self.step(world, SenderInput::Tick);
         }
     }
@@ -414,7 +421,7 @@ impl SenderUser {
     fn step(&mut self, world: &mut World, input: SenderInput) {
         let mut is_over = false;
         let mut actions = Vec::new();
-        self.session.step(world.now_us, input, &mut actions);
+        self.session.step(world.now.as_micros(), input, &mut actions);
         for action in actions {
             if let (Some(chain), SessionAction::Event(event)) = (&mut self.chain, &action) {
                 chain.on_event(event);
@@ -452,13 +459,16 @@ impl SenderUser {
                     world.request(conn, chunk, Some(facts));
                 }
                 SessionAction::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
-                    records.iter().for_each(|&index| world.checks.accepted(index));
+                    for &index in records.iter() {
+                        world.checks.accepted(index);
+                    }
                     self.begun.remove(&key).inspect(|begin| world.checks.routes.check_answer(begin, Ok(records[0])));
                     self.accepted = Some((key.0, records));
                     let nodes: BTreeSet<NodeId> = holders.iter().map(|holder| holder.address.node).collect();
                     let copies = world.checks.copies_min;
-                    // No holders: everything was acknowledged. A retry may be told of a record whose copies were lost since
-                    // with a whole disk; `Checks` verifies that each record names enough holders when it is committed.
+                    // No holders: everything was acknowledged. A retry may be told of a record whose copies were lost
+                    // since with a whole disk; `Checks` verifies that each record names enough holders when it is
+                    // committed.
                     let has_lost_copies =
                         world.checks.lost > 0 || world.rejoined > 0 || world.counts.of(Fault::Leave) > 0;
                     let is_enough = nodes.is_empty() || nodes.len() >= copies || has_lost_copies;
@@ -512,7 +522,7 @@ impl InboxUser {
             inbox: None,
             orders: BTreeMap::new(),
             heads: BTreeMap::new(),
-            asked_us: None,
+            asked_at: None,
             remembered: InboxSeq(0),
             came_upto: InboxSeq(0),
             confirmed: InboxSeq(0),
@@ -548,21 +558,22 @@ impl InboxUser {
         self.connections.close_all(world);
         self.session = InboxSession::new(options(world, Routing::Any), &self.name, self.inbox).expect("a valid name");
         (self.remembered, self.came_upto) = (remembered, InboxSeq(0));
-        (self.current, self.asked_us) = (None, None);
+        (self.current, self.asked_at) = (None, None);
         self.step(world, InboxInput::Start, None);
     }
 
     /// Asks whether more images wait, unless it is already asking.
     pub fn ask(&mut self, world: &mut World) {
-        if self.asked_us.is_none() {
-            self.asked_us = Some(world.now_us);
+        if self.asked_at.is_none() {
+            self.asked_at = Some(world.now);
             self.step(world, InboxInput::AskCaughtUp, None);
         }
     }
 
-    /// If it was told that no more images wait: when it asked. The caller checks that it has all images accepted before.
-    pub fn take_caught_up(&mut self) -> Option<u64> {
-        self.asked_us.take_if(|_| self.session.is_caught_up())
+    /// If it was told that no more images wait: when it asked. The caller checks that it has all images accepted
+    /// before.
+    pub fn take_caught_up(&mut self) -> Option<Timestamp> {
+        self.asked_at.take_if(|_| self.session.is_caught_up())
     }
 
     /// Ends abruptly; `vanish` makes it come back.
@@ -570,14 +581,16 @@ impl InboxUser {
         self.connections.close_all(world);
     }
 
-    /// Whether everything stored is acknowledged and committed, and its question was answered.
+    /// Whether everything stored is acknowledged and committed, and its query was answered.
     pub fn is_settled(&self) -> bool {
-        self.session.acked_upto() >= self.last && self.asked_us.is_none()
+        self.session.acked_upto() >= self.last && self.asked_at.is_none()
     }
 
     /// Where it stands, for reports.
     pub fn progress(&self) -> String {
-        let (stored, last, asked) = (self.stored.len(), self.last, self.asked_us);
+        let stored = self.stored.len();
+        let last = self.last;
+        let asked = self.asked_at;
         format!(
             "{stored} stored, last {last}, acknowledged {}, asked at {asked:?}; {:?}",
             self.session.acked_upto(),
@@ -586,12 +599,12 @@ impl InboxUser {
     }
 
     /// Passes on to the session what concerns it.
-    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
-        let facts = match client_events {
+    pub fn hear(&mut self, world: &mut World, event: &ClientEvent) {
+        let facts = match event {
             ClientEvent::Reply(_, _, facts) => *facts,
             ClientEvent::Closed(_) => None,
         };
-        if let Some(input) = self.connections.hear(client_events) {
+        if let Some(input) = self.connections.hear(event) {
             self.step(world, InboxInput::Connection(input), facts);
         }
         let was_confirmed = self.confirmed;
@@ -605,13 +618,13 @@ impl InboxUser {
 
     /// Time passed.
     pub fn tick(&mut self, world: &mut World) {
-        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
             self.step(world, InboxInput::Tick, None);
         }
     }
 
-    /// Checks an image that arrives: it is the next one that was not deleted, or one that came before and whose acknowledgement
-    /// was not confirmed.
+    /// Checks an image that arrives: it is the next one that was not deleted, or one that came before and whose
+    /// acknowledgement was not confirmed.
     fn note_head(&mut self, head: &ImageHead) {
         let seq = head.seq;
         assert!(head.index.0 > head.inbox.0, "{head:?} was sent before the name had this inbox");
@@ -642,7 +655,7 @@ impl InboxUser {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
-            self.session.step(world.now_us, input, &mut actions);
+            self.session.step(world.now.as_micros(), input, &mut actions);
             for mut action in actions {
                 if let SessionAction::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head }) = &mut action
                     && let Some(name) = world.checks.history.check_head(head)
@@ -765,7 +778,8 @@ pub fn impostor(world: &mut World, begin: Begin, content: u64) -> ConnId {
     let conn = world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
     let length = begin.fingerprint.length;
     let image = begin.image;
-    let (fingerprint, description) = (fingerprint(content, length), Description::named(&format!("{content}.img")));
+    let fingerprint = fingerprint(content, length);
+    let description = Description::named(&format!("{content}.img"));
     world.request(conn, ClientRequest::Begin(Begin { fingerprint, description, resumes: false, ..begin }), None);
     for offset in (0..length.min(UPLOAD_CREDIT_BYTES)).step_by(CHUNK_BYTES_MAX) {
         let part = (length - offset).min(CHUNK_BYTES_MAX as u64) as u32;
@@ -801,11 +815,11 @@ pub fn ask_once(world: &mut World, request: ClientRequest) -> Result<ClientReply
 pub fn ask_at(world: &mut World, node: NodeId, request: ClientRequest) -> Result<ClientReply, Option<Refusal>> {
     let conn = world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
     world.request(conn, request, None);
-    let deadline_us = world.now_us + 3_000_000;
+    let deadline = world.now + Duration::from_secs(3);
     let mut refusal = None;
-    'waiting: while world.now_us < deadline_us {
-        for client_events in world.run() {
-            match client_events {
+    'waiting: while world.now < deadline {
+        for event in world.run() {
+            match event {
                 ClientEvent::Reply(from, ClientReply::Welcome { .. }, _) if from == conn => {}
                 ClientEvent::Reply(from, ClientReply::Failure { refusal: found, .. }, _) if from == conn => {
                     refusal = Some(found);
@@ -818,8 +832,8 @@ pub fn ask_at(world: &mut World, node: NodeId, request: ClientRequest) -> Result
         }
     }
     world.hang_up(conn);
-    let wait_us = world.now_us + 100_000;
-    while world.now_us < wait_us {
+    let retry_at = world.now + Duration::from_millis(100);
+    while world.now < retry_at {
         world.run();
     }
     Err(refusal)

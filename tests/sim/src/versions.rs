@@ -1,12 +1,16 @@
 //! Clusters of mixed versions: which program a node runs at each start, and an operator who finishes the upgrade.
 //!
-//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by `tests/sim/tests/logs.rs`.
+//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by
+//! `tests/sim/tests/logs.rs`.
+
+use std::time::Duration;
 
 use logic::group::membership::identity::NodeIdentity;
 use proto::client::ClientRequest;
 use proto::cluster_change::ClusterChange;
 use proto::ids::{NodeId, RequestId};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::faults::Fault;
@@ -28,7 +32,7 @@ pub(crate) struct Programs {
 
 impl Programs {
     pub fn new(plan: &WorldPlan) -> Programs {
-        Programs { random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
+        Programs { random: if plan.is_mixed { Some(Random::new(plan.seed ^ 0x0001_de57)) } else { None }, next: None }
     }
 
     /// The program for this start of a node.
@@ -49,7 +53,8 @@ impl SimNode {
 }
 
 impl World {
-    /// From now on every start is with today's program. Older nodes that wait to be admitted are ended, and with `is_all` the others.
+    /// From now on every start is with today's program. Older nodes that wait to be admitted are ended, and with
+    /// `is_all` the others.
     pub(crate) fn upgrade(&mut self, is_all: bool) {
         self.programs.random = None;
         for id in self.nodes() {
@@ -77,7 +82,7 @@ impl Run {
         assert!(self.world.start(id));
         assert_eq!(self.world.nodes[&id].version, version, "{id} cannot go back");
         self.submit(4);
-        self.pass(8_000_000);
+        self.pass(Duration::from_secs(8));
     }
 
     /// Asks for today's version, until the answer is final.
@@ -92,8 +97,8 @@ impl Run {
         last.expect("a healthy cluster decides")
     }
 
-    /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the seed did
-    /// not draw a cluster whose third node runs 0.6.0.
+    /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the
+    /// seed did not draw a cluster whose third node runs 0.6.0.
     pub fn upgrade_with_second_thoughts(&mut self) -> bool {
         let [first, second, third] = [1, 2, 3].map(NodeId);
         if self.world.nodes[&third].version != Version::BASE {
@@ -106,8 +111,8 @@ impl Run {
         self.run_as(third, Version::BASE);
         self.run_as(first, Version::CURRENT);
         self.world.crash(third, Fault::End);
-        self.restarts.insert(third, u64::MAX);
-        self.pass(20_000_000);
+        self.restarts.insert(third, Timestamp::MAX);
+        self.pass(Duration::from_secs(20));
         assert_eq!(self.require(), Err(Refusal::VersionUnsupported));
         self.run_as(third, Version::CURRENT);
         assert_eq!((self.require(), self.world.checks.enabled()), (Ok(()), Version::CURRENT));

@@ -3,6 +3,7 @@
 //! No image may lose its last readable copy unless an operator insists, and then the former volumes bring it back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logic::io::limits::CACHE_TTL;
 use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode};
@@ -13,8 +14,7 @@ use crate::faults::{Fault, FaultMask};
 use crate::rejoin::DirectoryHistory;
 use crate::scenario::{Run, RunSummary};
 
-const SECOND_US: u64 = 1_000_000;
-/// What else goes wrong while the leader judges.
+/// What else goes wrong while the leader checks.
 const MEANWHILE: [Fault; 7] =
     [Fault::Loss, Fault::Duplicate, Fault::Reorder, Fault::LinkBreak, Fault::Isolate, Fault::Stop, Fault::End];
 
@@ -26,11 +26,14 @@ struct Volume {
 }
 
 impl Run {
-    /// Restarts nodes on empty volumes. The seed draws the copies, the nodes, the failed drive, and what the operator does.
+    /// Restarts nodes on empty volumes. The seed draws the copies, the nodes, the failed drive, and what the operator
+    /// does.
     pub fn volumes_go_missing(&mut self, mask: FaultMask) -> RunSummary {
         self.world.upgrade(true);
         if self.world.nodes().len() == 3 && self.fault_random.chance(60) {
-            (0..2).for_each(|_| assert!(self.world.join()));
+            for _ in 0..2 {
+                assert!(self.world.join());
+            }
         }
         let copies = if self.fault_random.chance(15) { 1 } else { 2 };
         self.set_copies(copies);
@@ -40,9 +43,9 @@ impl Run {
             self.set_receivers_away(true);
             self.submit(8);
             self.eventually("the images are accepted", |run| run.oracle.open() == 0);
-            let pause_us = self.fault_random.within(0, 10 * SECOND_US)
-                + if self.fault_random.chance(50) { proto::time::micros(CACHE_TTL) } else { 0 };
-            self.pass(pause_us);
+            let pause = self.fault_random.duration(Duration::ZERO, Duration::from_secs(10))
+                + if self.fault_random.chance(50) { CACHE_TTL } else { Duration::ZERO };
+            self.pass(pause);
             self.lose_volumes(meanwhile);
             self.set_receivers_away(false);
             assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
@@ -54,7 +57,9 @@ impl Run {
     pub fn holder_leaves_beside_a_failed_drive(&mut self) {
         let leaving = self.keep_images(4);
         self.set_copies(1);
-        self.world.nodes().into_iter().filter(|node| *node != leaving).for_each(|node| self.break_drives(node));
+        for node in self.world.nodes().into_iter().filter(|node| *node != leaving) {
+            self.break_drives(node);
+        }
         self.change(ClusterChange::Leave(leaving, LeaveMode::Safely));
         self.eventually("it is removed", |run| run.world.is_removed(leaving));
         assert!(self.sound_copies().values().all(|nodes| !nodes.is_empty()), "{leaving} has left with last copies");
@@ -68,7 +73,7 @@ impl Run {
         let volumes: BTreeMap<NodeId, Volume> = emptied.iter().map(|&node| (node, self.start_empty(node))).collect();
         self.inject_faults(meanwhile, FaultMask::NONE, 1);
         self.world.rates = Default::default();
-        self.pass(4 * SECOND_US);
+        self.pass(Duration::from_secs(4));
         self.eventually("each is admitted or refused", |run| {
             emptied.iter().all(|node| run.world.is_lost(*node) || !run.world.nodes[node].directory_history.is_new)
         });
@@ -80,7 +85,9 @@ impl Run {
             assert!(!readable[&record].is_disjoint(&refused), "{emptied:?} have given up the last copy of {record}");
             assert!(readable[&record].is_subset(&refused), "one of {emptied:?} has relied on another for {record}");
         }
-        emptied.iter().for_each(|&node| self.node(node).is_lost = false);
+        for &node in emptied.iter() {
+            self.node(node).is_lost = false;
+        }
         if self.fault_random.chance(40) {
             // They start again, and insist.
             self.until_all_take_part();
@@ -121,7 +128,9 @@ impl Run {
     }
 
     fn break_drives(&mut self, node: NodeId) {
-        self.node(node).cores.iter_mut().for_each(|core| core.break_sectors(|_| true));
+        for core in &mut self.node(node).cores {
+            core.break_sectors(|_| true);
+        }
     }
 
     fn start_empty(&mut self, id: NodeId) -> Volume {

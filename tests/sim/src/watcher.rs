@@ -1,8 +1,11 @@
-//! A watched folder sends numbered files on a track, and is killed at any moment. Its receiver keeps changing its public key.
+//! A watched folder sends numbered files on a track, and is killed at any moment. Its receiver keeps changing its
+//! public key.
 //!
 //! - Each file arrives once and in order, although only the track tells what became of the last one.
 //! - A track lasts until it is closed.
 //! - No image arrives that is plain, or sealed for a key whose replacement was confirmed before the image was sent.
+
+use std::time::Duration;
 
 use heliograph::connecting::actions::{RequestKey, Routing, SessionAction};
 use heliograph::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
@@ -11,6 +14,7 @@ use proto::client::{ChunkHead, ClientReply, ClientRequest};
 use proto::description::Details;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};
 use proto::seals::digest;
+use proto::time::Timestamp;
 use proto::tracks::track_secret;
 
 use crate::random::Random;
@@ -28,7 +32,7 @@ pub(crate) struct FolderWatcher {
     journal: WatcherJournal,
     process: Option<SenderSession>,
     connections: UserConnections,
-    switch_us: u64,                // when the process starts, or is killed
+    switch_at: Timestamp,          // when the process starts, or is killed
     seal: String,                  // the public key that it looked up last
     attempts: Vec<SealingAttempt>, // by content, from 1
     receiver: RekeyingReceiver,
@@ -56,7 +60,7 @@ struct RekeyingReceiver {
     inbox: Option<InboxUser>, // once it is registered
     checked: usize,
     registering: Option<(ConnId, String)>,
-    register_us: u64,
+    register_at: Timestamp,
     retired: usize, // so many of its keys are confirmed as replaced
 }
 
@@ -67,7 +71,7 @@ impl FolderWatcher {
             journal: WatcherJournal::default(),
             process: None,
             connections: UserConnections::default(),
-            switch_us: 0,
+            switch_at: Timestamp::ZERO,
             seal: String::new(),
             attempts: Vec::new(),
             receiver: RekeyingReceiver::default(),
@@ -96,49 +100,49 @@ impl FolderWatcher {
         format!("watcher: {:?}, {} files arrived;", self.journal, self.files())
     }
 
-    /// Kills the process. The next one starts after `pause_us`.
-    pub fn kill(&mut self, world: &mut World, pause_us: u64) {
+    /// Kills the process. The next one starts after `pause`.
+    pub fn kill(&mut self, world: &mut World, pause: Duration) {
         self.connections.close_all(world);
         self.process = None;
-        self.switch_us = world.now_us + pause_us;
+        self.switch_at = world.now + pause;
     }
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
-        if !self.is_ending && world.now_us >= self.receiver.register_us {
+        if !self.is_ending && world.now >= self.receiver.register_at {
             self.receiver.change_key(world, &mut self.random);
         }
-        for client_events in client_events {
-            self.receiver.hear(world, client_events);
-            if let Some(input) = self.connections.hear(client_events) {
+        for event in client_events {
+            self.receiver.hear(world, event);
+            if let Some(input) = self.connections.hear(event) {
                 self.step(world, SenderInput::Connection(input));
             }
         }
         self.receiver.check(world, &self.attempts);
-        if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now_us >= at) {
+        if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now.as_micros() >= at) {
             self.step(world, SenderInput::Tick);
         }
-        if world.now_us < self.switch_us || self.receiver.inbox.is_none() {
+        if world.now < self.switch_at || self.receiver.inbox.is_none() {
             return;
         }
         if self.process.is_some() && !self.is_ending {
             self.restart(world);
         } else if self.process.is_none() && (!self.is_ending || self.journal.unsure.is_some()) {
             self.process = Some(SenderSession::new(options(world, Routing::Any), SENDER).expect("a valid name"));
-            self.switch_us = world.now_us + 2_000_000;
+            self.switch_at = world.now + Duration::from_secs(2);
             self.step(world, SenderInput::Start);
             self.step(world, SenderInput::OpenKey { key: OPENING, secret: secret() });
         }
     }
 
     fn restart(&mut self, world: &mut World) {
-        let pause_us = *self.random.pick(&[1_000, 50_000, 600_000]);
-        self.kill(world, pause_us);
+        let pause = Duration::from_millis(*self.random.pick(&[1, 50, 600]));
+        self.kill(world, pause);
     }
 
     fn step(&mut self, world: &mut World, input: SenderInput) {
         let Some(session) = &mut self.process else { return };
         let mut actions = Vec::new();
-        session.step(world.now_us, input, &mut actions);
+        session.step(world.now.as_micros(), input, &mut actions);
         let mut events = Vec::new();
         for action in actions {
             match action {
@@ -159,7 +163,9 @@ impl FolderWatcher {
                 SessionAction::Event(event) => events.push(event),
             }
         }
-        events.iter().for_each(|event| self.on_event(world, event));
+        for event in events.iter() {
+            self.on_event(world, event);
+        }
     }
 
     fn on_event(&mut self, world: &mut World, event: &SenderEvent) {
@@ -200,7 +206,7 @@ impl FolderWatcher {
             seals: digest([self.seal.as_str()]),
         };
         if self.random.chance(50) {
-            self.switch_us = world.now_us + self.random.within(0, 5_000);
+            self.switch_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(5));
         }
         let keyed = KeyedId { image, secret: secret(), is_recall: false };
         self.step(world, SenderInput::SubmitKeyed(job, Details::default(), keyed));
@@ -209,7 +215,7 @@ impl FolderWatcher {
 
 impl RekeyingReceiver {
     fn change_key(&mut self, world: &mut World, random: &mut Random) {
-        self.register_us = world.now_us + random.within(100_000, 2_000_000);
+        self.register_at = world.now + random.duration(Duration::from_millis(100), Duration::from_secs(2));
         let seal = format!("age1{:x}", random.draw());
         let (_, conn) = connect_anywhere(world, random, &[]);
         let request = ClientRequest::Register { request: RequestId(1), name: RECEIVER.to_owned(), seal: seal.clone() };
@@ -219,9 +225,11 @@ impl RekeyingReceiver {
         }
     }
 
-    fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
-        self.inbox.iter_mut().for_each(|inbox| inbox.hear(world, client_events));
-        if let ClientEvent::Reply(from, ClientReply::Registered { .. }, _) = client_events
+    fn hear(&mut self, world: &mut World, event: &ClientEvent) {
+        if let Some(inbox) = &mut self.inbox {
+            inbox.hear(world, event);
+        }
+        if let ClientEvent::Reply(from, ClientReply::Registered { .. }, _) = event
             && let Some((conn, seal)) = self.registering.take_if(|(conn, _)| conn == from)
         {
             let position = world.checks.queries.seals_of(RECEIVER).iter().position(|known| *known == seal);

@@ -1,6 +1,7 @@
 //! The world: time, events, and the effects of logic. Nodes and their disks are in `node`, messages in `network`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use logic::group::consensus::RaftManager;
 use logic::group::membership::identity::NodeIdentity;
@@ -12,6 +13,7 @@ use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
 use proto::links::RelayTask;
 use proto::peer::{Lane, LeaderReply, PeerMessage};
+use proto::time::Timestamp;
 
 use crate::black_holes::{BlackHoles, Connection};
 use crate::checks::Checks;
@@ -30,11 +32,11 @@ use crate::versions::Programs;
 
 /// Maximum events and inputs within a millisecond.
 const STEPS_MAX: u64 = 100_000;
-pub(crate) const START_US: u64 = 1_000_000;
+pub(crate) const START: Timestamp = Timestamp::from_micros(1_000_000);
 /// Voters of a cluster from which nodes were removed.
 const VOTERS_LEFT: usize = 3;
-/// Time between two pulses.
-const KEEPALIVE_US: u64 = 5_000;
+/// Time between two keepalives.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What happens at some time.
 #[derive(Debug)]
@@ -152,9 +154,9 @@ pub(crate) struct Disks<'a> {
 }
 
 impl Disks<'_> {
-    /// Whether a majority has an entry, or had it and cannot vote before it has it again: what such a node acknowledged before
-    /// its log was damaged may arrive late. The majority is one of `voters`, or of those that vote by some node's log: while they
-    /// change, the leader's log counts.
+    /// Whether a majority has an entry, or had it and cannot vote before it has it again: what such a node acknowledged
+    /// before its log was damaged may arrive late. The majority is one of `voters`, or of those that vote by some
+    /// node's log: while they change, the leader's log counts.
     pub fn has_majority(&self, index: u64, term: u64, voters: &BTreeSet<NodeId>) -> bool {
         let has = |id: &&NodeId| {
             let node = self.nodes.get(id);
@@ -192,7 +194,7 @@ impl Disks<'_> {
         self.nodes[&node].arrival_times.has_flapped
     }
 
-    /// Whether that node has ever lacked room for a chunk file.
+    /// Whether that node has ever lacked space for a chunk file.
     pub fn was_full(&self, node: NodeId) -> bool {
         self.nodes[&node].drives.was_full
     }
@@ -230,7 +232,7 @@ pub struct WorldPlan {
     /// Whether nodes start with the first release now and then.
     pub is_mixed: bool,
     /// How long the bytes of an abandoned upload are kept, in microseconds.
-    pub upload_idle_us: u64,
+    pub upload_idle: Duration,
     /// Bytes of a log segment.
     pub segment_bytes: u32,
     /// How many of the last events are kept for people.
@@ -249,7 +251,7 @@ impl WorldPlan {
             is_busy: false,
             is_mixed: false,
             is_unequal: false,
-            upload_idle_us: 60_000_000,
+            upload_idle: Duration::from_secs(60),
             segment_bytes: 1 << 20,
             trace_lines: 0,
             session_idle_ms: SESSION_IDLE_MS,
@@ -264,7 +266,7 @@ pub struct World {
     /// The source of chance.
     pub random: Random,
     /// Microseconds.
-    pub now_us: u64,
+    pub now: Timestamp,
     /// Faults that happened.
     pub counts: FaultCounts,
     /// Rates of message faults between nodes.
@@ -275,7 +277,7 @@ pub struct World {
     pub trace: EventTrace,
     pub(crate) plan: WorldPlan,
     pub(crate) nodes: BTreeMap<NodeId, SimNode>,
-    /// How slow and long the lines are.
+    /// How slow and long the network paths are.
     pub lines: NetworkPaths,
     /// Whether the system refuses a read of a chunk now and then. Another holder then sends the chunk.
     pub refuses_reads: bool,
@@ -284,18 +286,18 @@ pub struct World {
     pub(crate) black_holes: BlackHoles,
     pub(crate) programs: Programs,
     pub(crate) credit: CreditLedger,
-    pub(crate) events: BTreeMap<(u64, u64), WorldEvent>,
+    pub(crate) events: BTreeMap<(Timestamp, u64), WorldEvent>,
     next_event: u64,
     next_buf: u64,
     steps: u64, // within this millisecond
     pub(crate) client_events: Vec<ClientEvent>,
     /// What cores want relayed from now on: which core of which process.
     pub relays: Vec<(CoreAddress, u64, Vec<RelayTask>)>,
-    /// How often a node finished healing.
+    /// How often a node finished repairing its log.
     pub repaired_logs: u64,
     /// Images that came to a receiver without bytes, because nobody had them any more.
     pub damaged: u64,
-    /// Nodes that began a new life with a new directory.
+    /// Nodes that began a new incarnation with a new directory.
     pub rejoined: u64,
     /// Rejoins that the leader refused.
     pub refused_rejoins: u64,
@@ -310,7 +312,7 @@ pub struct World {
     /// How often a node installed a snapshot of another node.
     pub caught_up: u64,
     /// When each node last told a core to drop bytes that it has no claim for.
-    pub(crate) finished_us: BTreeMap<NodeId, u64>,
+    pub(crate) finished_at: BTreeMap<NodeId, Timestamp>,
     /// No core hears what waits in the inboxes that it delivers.
     pub(crate) loses_entries: bool,
 }
@@ -321,7 +323,7 @@ impl World {
         let mut world = World {
             astray: None,
             random: Random::new(plan.seed),
-            now_us: START_US,
+            now: START,
             counts: FaultCounts::default(),
             rates: FaultRates::default(),
             checks: Checks::new(plan.nodes),
@@ -350,10 +352,10 @@ impl World {
             torn_rounds: 0,
             snapshots: 0,
             caught_up: 0,
-            finished_us: BTreeMap::new(),
+            finished_at: BTreeMap::new(),
             loses_entries: false,
         };
-        world.after(KEEPALIVE_US, WorldEvent::Keepalive);
+        world.after(KEEPALIVE_INTERVAL, WorldEvent::Keepalive);
         for node in 1..=plan.nodes {
             let is_mapped = world.random.chance(50);
             let mut new = SimNode::new(plan.cores, is_mapped);
@@ -380,7 +382,10 @@ impl World {
 
     /// Cores of a node, with its present data directory.
     pub fn cores_of(&self, id: NodeId) -> u16 {
-        let Some(node) = self.nodes.get(&id).filter(|_| self.plan.is_unequal) else { return self.plan.cores };
+        if !self.plan.is_unequal {
+            return self.plan.cores;
+        }
+        let Some(node) = self.nodes.get(&id) else { return self.plan.cores };
         // Each new directory has fewer cores than the last one, or the most again.
         let fewer = (self.plan.seed + id.0 + node.directory_history.directory) % u64::from(self.plan.cores);
         self.plan.cores.min(self.plan.cores - fewer as u16 + node.directory_history.added_cores)
@@ -388,19 +393,19 @@ impl World {
 
     /// Lets the next event happen and returns what users heard.
     pub fn run(&mut self) -> Vec<ClientEvent> {
-        let Some(((at_us, _), event)) = self.events.pop_first() else { return Vec::new() };
-        if at_us / 1000 > self.now_us / 1000 {
+        let Some(((due, _), event)) = self.events.pop_first() else { return Vec::new() };
+        if due.as_micros() / 1000 > self.now.as_micros() / 1000 {
             self.steps = 0;
         }
-        self.now_us = self.now_us.max(at_us);
+        self.now = self.now.max(due);
         self.step_made();
         if let Some((node, start)) = event.required_process() {
             if !self.is_running(node, start) {
                 return Vec::new();
             }
-            let until_us = self.nodes[&node].stopped_until_us;
-            if until_us > self.now_us {
-                self.after(until_us - self.now_us, event);
+            let until = self.nodes[&node].stopped_until;
+            if until > self.now {
+                self.after(until - self.now, event);
                 return Vec::new();
             }
         }
@@ -414,10 +419,10 @@ impl World {
             event,
             WorldEvent::Keepalive | WorldEvent::Packet(_) | WorldEvent::Tick { .. } | WorldEvent::Closed { .. }
         ) {
-            self.trace.add(self.now_us, || format!("{event:?}"));
+            self.trace.add(self.now, || format!("{event:?}"));
         }
         match event {
-            WorldEvent::Keepalive => self.after(KEEPALIVE_US, WorldEvent::Keepalive),
+            WorldEvent::Keepalive => self.after(KEEPALIVE_INTERVAL, WorldEvent::Keepalive),
             WorldEvent::Pause(node) => self.pause(node),
             WorldEvent::Moving(keepalive) => self.on_keepalive(keepalive),
             WorldEvent::Packet(way) => self.on_packet(way),
@@ -432,7 +437,7 @@ impl World {
                         self.input(CoreAddress { node, core: CoreId(core) }, Input::Tick);
                     }
                 }
-                let wait = self.nodes[&node].clock.real_us(proto::time::micros(TICK));
+                let wait = self.nodes[&node].clock.real_duration(TICK);
                 self.after(wait, WorldEvent::Tick { node, start });
             }
             WorldEvent::Input { to, input, start } => self.on_arrival(to, start, *input),
@@ -476,14 +481,16 @@ impl World {
         let start = self.nodes[&to.node].start;
         self.input(to, Input::Peer { from, incarnation, connection, message, body });
         if taken.is_some() && taken < self.raft_messages_taken(to) {
-            self.checks.check_message_order((to.node, start), from.node, connection);
+            self.checks.check_message_order(to.node, start, from.node, connection);
         }
     }
 
     /// The leader that most cores know.
     pub fn leader(&self) -> Option<NodeId> {
         let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
-        self.up_cores().for_each(|core| *counts.entry(core.shard.leader()).or_default() += 1);
+        for core in self.up_cores() {
+            *counts.entry(core.shard.leader()).or_default() += 1;
+        }
         counts.into_iter().filter(|(node, _)| node.0 != 0).max_by_key(|&(_, count)| count).map(|(node, _)| node)
     }
 
@@ -542,9 +549,9 @@ impl World {
         node.start == start && node.process.is_some()
     }
 
-    pub(crate) fn after(&mut self, wait_us: u64, event: WorldEvent) {
+    pub(crate) fn after(&mut self, wait: Duration, event: WorldEvent) {
         self.next_event += 1;
-        self.events.insert((self.now_us + wait_us, self.next_event), event);
+        self.events.insert((self.now + wait, self.next_event), event);
     }
 
     /// Gives a core an input and a turn. Its messages to itself and to other cores of its node are delivered at once.
@@ -581,7 +588,8 @@ impl World {
         }
         if !self.core(at).is_turn_due {
             self.core(at).is_turn_due = true;
-            let (wait, start) = (self.random.within(10, 300), self.nodes[&at.node].start);
+            let wait = self.random.duration(Duration::from_micros(10), Duration::from_micros(300));
+            let start = self.nodes[&at.node].start;
             self.after(wait, WorldEvent::Turn { at, start });
         }
         true
@@ -596,7 +604,7 @@ impl World {
 
     fn step(&mut self, at: CoreAddress, input: Input) -> Vec<Effect> {
         self.step_made();
-        let now = self.nodes[&at.node].clock.now(self.now_us);
+        let now = self.nodes[&at.node].clock.now(self.now);
         let mut effects = Vec::new();
         self.core(at).shard.step(now, input, &mut effects);
         effects
@@ -656,17 +664,20 @@ impl World {
             }
             if let Effect::Send { message: PeerMessage::AcceptedBatch(accepted), .. } = &effect {
                 let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
-                accepted.iter().for_each(|(_, index, _)| self.checks.reported_ready(at, index, leader));
+                for (_, index, _) in accepted.iter() {
+                    self.checks.reported_ready(at, index, leader);
+                }
             }
             match effect {
                 Effect::Notify { note: CoreNote::ClaimsReady, .. } => {
-                    let wait_us = self.random.within(10, sized(300, 40_000));
-                    self.after(wait_us, WorldEvent::ClaimsTaken { at, start: self.nodes[&at.node].start });
+                    let wait =
+                        self.random.duration(Duration::from_micros(10), Duration::from_micros(sized(300, 40_000)));
+                    self.after(wait, WorldEvent::ClaimsTaken { at, start: self.nodes[&at.node].start });
                 }
                 Effect::Notify { note: CoreNote::InboxEntries { .. }, .. } if self.loses_entries => {}
                 Effect::Notify { core, note } => {
                     if matches!(note, CoreNote::Finished { .. }) {
-                        self.finished_us.insert(at.node, self.now_us);
+                        self.finished_at.insert(at.node, self.now);
                     }
                     inputs.push_back((CoreAddress { node: at.node, core }, Input::Core { from: at.core, note }));
                 }
@@ -717,7 +728,7 @@ impl World {
             Effect::ChunkRead { ticket, extent, .. } => {
                 let node = self.nodes.get_mut(&at.node).expect("a known node");
                 if !(self.refuses_reads && is_refused(ticket)) {
-                    node.cores[usize::from(at.core.0)].note_read(self.now_us, extent);
+                    node.cores[usize::from(at.core.0)].note_read(self.now, extent);
                 }
                 DiskOperation::ChunkRead { ticket, extent }
             }

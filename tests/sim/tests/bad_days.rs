@@ -1,5 +1,7 @@
 //! Lasting cuts, a node that is rolled back, what health says, unequal nodes, history, and routes.
 
+use std::time::Duration;
+
 use logic::io::mutant::with_tiny_pages;
 use sim::cuts::NetworkCut;
 use sim::faults::{Fault, FaultMask};
@@ -21,7 +23,9 @@ pub fn runs(count: u64) -> impl Iterator<Item = Run> {
 fn cluster_settles_with_any_one_connection_cut() {
     for cut in NetworkCut::ALL {
         println!("{cut:?}");
-        runs(3).for_each(|mut run| _ = run.cut_lasts(cut));
+        for mut run in runs(3) {
+            run.cut_lasts(cut);
+        }
     }
 }
 
@@ -53,42 +57,68 @@ fn cluster_that_is_called_healthy_survives_any_one_node() {
 
 #[test]
 fn copies_follow_when_zones_are_named() {
-    runs(2).for_each(|mut run| _ = run.zones_are_named_while_images_wait());
+    for mut run in runs(2) {
+        run.zones_are_named_while_images_wait();
+    }
 }
 
 #[test]
 fn new_copy_counts_only_once_its_slow_drive_has_it() {
-    runs(10).filter(|run| run.world.nodes().len() == 5).for_each(|mut run| run.new_holder_has_a_slow_drive());
+    for mut run in runs(10).filter(|run| run.world.nodes().len() == 5) {
+        run.new_holder_has_a_slow_drive();
+    }
 }
 
 #[test]
 fn retained_and_forwarded_images_get_new_copies() {
-    with_tiny_pages(|| runs(2).for_each(|mut run| run.history_outlasts_its_holders()));
+    with_tiny_pages(|| {
+        for mut run in runs(2) {
+            run.history_outlasts_its_holders();
+        }
+    });
 }
 
 #[test]
 fn jumping_clocks_neither_end_nor_hide_history() {
-    with_tiny_pages(|| runs(2).for_each(|mut run| run.clocks_jump_over_history()));
+    with_tiny_pages(|| {
+        for mut run in runs(2) {
+            run.clocks_jump_over_history();
+        }
+    });
 }
 
 #[test]
 fn repeated_replay_forwards_each_place_once_and_in_order() {
-    with_tiny_pages(|| runs(2).for_each(|mut run| run.replay_is_stopped_and_repeated()));
+    with_tiny_pages(|| {
+        for mut run in runs(2) {
+            run.replay_is_stopped_and_repeated();
+        }
+    });
 }
 
 #[test]
 fn undo_returns_its_image_once_and_withdraws_only_its_result() {
-    with_tiny_pages(|| runs(2).for_each(|mut run| run.decisions_are_undone()));
+    with_tiny_pages(|| {
+        for mut run in runs(2) {
+            run.decisions_are_undone();
+        }
+    });
 }
 
 #[test]
 fn erasing_reaches_one_inbox_or_all_forwards() {
-    with_tiny_pages(|| runs(2).for_each(|mut run| run.forwarded_image_is_erased()));
+    with_tiny_pages(|| {
+        for mut run in runs(2) {
+            run.forwarded_image_is_erased();
+        }
+    });
 }
 
 #[test]
 fn erased_bytes_leave_every_disk_and_their_neighbours_outlast_crashes() {
-    runs(4).for_each(|mut run| run.erased_bytes_go_despite_crashes());
+    for mut run in runs(4) {
+        run.erased_bytes_go_despite_crashes();
+    }
 }
 
 #[test]
@@ -99,9 +129,15 @@ fn images_that_a_change_of_their_route_overtakes_are_proposed_anew() {
 
 #[test]
 fn images_that_do_not_get_through_are_a_health_issue_although_all_nodes_are_up() {
-    runs(4).for_each(|mut run| _ = run.uploads_stall());
-    runs(4).for_each(|mut run| _ = run.deliveries_stall());
-    (1..=2).for_each(|seed| LinkedClusters::new(4 * seed, RunLimits { links: true, ..RunLimits::FULL }).relays_stall());
+    for mut run in runs(4) {
+        run.uploads_stall();
+    }
+    for mut run in runs(4) {
+        run.deliveries_stall();
+    }
+    for seed in 1..=2 {
+        LinkedClusters::new(4 * seed, RunLimits { links: true, ..RunLimits::FULL }).relays_stall();
+    }
 }
 
 #[test]
@@ -118,8 +154,8 @@ fn nodes_have_different_cores_and_rejoin_with_others() {
 #[test]
 fn listeners_at_every_node_hear_of_an_image_long_before_the_next_tick() {
     for seed in 1..=3 {
-        let spread_us = sim::listening::spread_us(5, seed);
-        assert!(spread_us < 10_000, "seed {seed}: {spread_us} us");
+        let spread = sim::listening::spread(5, seed);
+        assert!(spread < Duration::from_millis(10), "seed {seed}: {spread:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Full disks: operations that free space always have room.
+//! Full disks: operations that free space always have space.
 
 use proto::client::ClientRequest;
 use proto::ids::RequestId;
@@ -19,7 +19,7 @@ fn full_disks_leave_space_for_elections_and_acknowledgements() {
     }
 }
 
-/// A full disk had no room for a snapshot, and without one no segment of the log can be reused.
+/// A full disk had no space for a snapshot, and without one no segment of the log can be reused.
 #[test]
 fn full_disks_do_not_stop_the_log() {
     for seed in 1..=5 {

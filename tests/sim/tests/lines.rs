@@ -1,4 +1,6 @@
-//! Clusters and senders on slow and long lines.
+//! Clusters and senders on slow and long network paths.
+
+use std::time::Duration;
 
 use proto::ids::NodeId;
 use sim::faults::{Fault, FaultMask};
@@ -7,14 +9,14 @@ use sim::scenario::{Run, RunLimits, plan};
 use sim::world::WorldPlan;
 
 const MIB: u64 = 1 << 20;
-const FAR: NetworkPath = NetworkPath { delay_us: 150_000, bytes_per_second: 0 };
-const SATELLITE: NetworkPath = NetworkPath { delay_us: 300_000, bytes_per_second: 16_000 };
+const FAR: NetworkPath = NetworkPath { delay: Duration::from_millis(150), bytes_per_second: 0 };
+const SATELLITE: NetworkPath = NetworkPath { delay: Duration::from_millis(300), bytes_per_second: 16_000 };
 
-/// Three nodes that have run on these lines for a while.
+/// Three nodes that have run on these network paths for a while.
 fn run_on(seed: u64, nodes: NetworkPath, clients: NetworkPath) -> Run {
     let mut run = Run::new(WorldPlan { nodes: 3, is_mixed: false, ..plan(seed, RunLimits::FULL) });
     (run.world.lines.nodes, run.world.lines.clients) = (nodes, clients);
-    run.pass(5_000_000);
+    run.pass(Duration::from_secs(5));
     run
 }
 
@@ -25,7 +27,9 @@ fn distant_nodes_take_a_late_packet_neither_for_a_dead_leader_nor_for_a_dead_fol
         run.carry(&[3 * MIB, 1, 5 * MIB], 30);
         let term = |run: &Run| run.world.raft_status(NodeId(1)).map(|raft_status| raft_status.term);
         let before = (term(&run), run.world.checks.marked_down);
-        (1..=3).for_each(|node| run.hold_up(NodeId(node), 1_100_000));
+        for node in 1..=3 {
+            run.hold_up(NodeId(node), Duration::from_millis(1100));
+        }
         assert_eq!((term(&run), run.world.checks.marked_down), before, "seed {seed}");
     }
 }
@@ -50,10 +54,12 @@ fn each_byte_crosses_a_slow_network_once() {
         [(0, NetworkPath::default(), SATELLITE), (1, FAR, SATELLITE), (4, slow, NetworkPath::default())]
     {
         let mut run = run_on(seed, nodes, clients);
-        let (lengths, before) = ([3 * MIB + 5, 100_000, 2 * MIB], run.world.lines);
+        let lengths = [3 * MIB + 5, 100_000, 2 * MIB];
+        let before = run.world.lines;
         run.world.refuses_reads = false;
         run.carry(&lengths, 400);
-        let (bytes, lines) = (lengths.iter().sum::<u64>(), run.world.lines);
+        let bytes = lengths.iter().sum::<u64>();
+        let lines = run.world.lines;
         assert_eq!(lines.client_bytes - before.client_bytes, bytes, "seed {seed}");
         assert_eq!(lines.node_bytes - before.node_bytes, bytes, "seed {seed}: one copy is made at the home");
         assert!(!run.world.checks.has_stalled, "seed {seed}: slow is not stalled");
@@ -63,8 +69,13 @@ fn each_byte_crosses_a_slow_network_once() {
 #[test]
 fn saturated_network_between_nodes_carries_each_image_once() {
     for seed in 0..4 {
-        let mut run = run_on(seed, NetworkPath { delay_us: 100, bytes_per_second: 2 * MIB }, NetworkPath::default());
-        let (lengths, before) = ([100_000; 200], run.world.lines.node_bytes);
+        let mut run = run_on(
+            seed,
+            NetworkPath { delay: Duration::from_micros(100), bytes_per_second: 2 * MIB },
+            NetworkPath::default(),
+        );
+        let lengths = [100_000; 200];
+        let before = run.world.lines.node_bytes;
         run.world.refuses_reads = false;
         run.carry(&lengths, 60);
         assert_eq!(run.world.lines.node_bytes - before, lengths.iter().sum::<u64>(), "seed {seed}");

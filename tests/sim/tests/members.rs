@@ -16,38 +16,52 @@ fn world(seed: u64, nodes: u64) -> Run {
 
 #[test]
 fn first_node_of_a_cluster_that_grew_does_not_lead_alone() {
-    (1..=20).for_each(|seed| world(seed, 1).founder_starts_alone());
+    for seed in 1..=20 {
+        world(seed, 1).founder_starts_alone();
+    }
 }
 
 #[test]
 fn first_node_of_a_cluster_that_grew_recovers_its_log_from_the_others() {
-    (1..=20).for_each(|seed| world(seed, 1).log_of_founder_is_corrupted());
+    for seed in 1..=20 {
+        world(seed, 1).log_of_founder_is_corrupted();
+    }
 }
 
 /// O6 (`docs/design/scaling.md#observers`).
 #[test]
 fn receivers_of_a_node_whose_disk_hangs_go_elsewhere() {
-    (1..=10).for_each(|seed| world(seed, 3 + 2 * (seed % 2)).disk_hangs());
+    for seed in 1..=10 {
+        world(seed, 3 + 2 * (seed % 2)).disk_hangs();
+    }
 }
 
 #[test]
 fn only_holder_that_dies_while_it_leaves_stays_a_member() {
-    (1..=10).for_each(|seed| world(seed, 5).only_holder_dies_while_it_leaves());
+    for seed in 1..=10 {
+        world(seed, 5).only_holder_dies_while_it_leaves();
+    }
 }
 
 #[test]
 fn nodes_are_replaced_by_new_ones_with_their_numbers_and_all_images_arrive() {
-    (1..=10).for_each(|seed| world(seed, 5).nodes_are_replaced_while_images_wait());
+    for seed in 1..=10 {
+        world(seed, 5).nodes_are_replaced_while_images_wait();
+    }
 }
 
 #[test]
 fn leader_hands_over_and_leaves_even_if_only_one_other_voter_is_left() {
-    (1..=4).for_each(|seed| world(seed, 3).leaders_leave());
+    for seed in 1..=4 {
+        world(seed, 3).leaders_leave();
+    }
 }
 
 #[test]
 fn node_joins_a_cluster_whose_leader_it_does_not_know() {
-    (1..=4).for_each(|seed| world(seed, 1).leader_is_newer_than_a_joining_node());
+    for seed in 1..=4 {
+        world(seed, 1).leader_is_newer_than_a_joining_node();
+    }
 }
 
 #[test]
@@ -59,12 +73,16 @@ fn nodes_on_empty_volumes_give_up_no_last_copy() {
 
 #[test]
 fn node_that_leaves_keeps_its_copies_until_others_can_be_read() {
-    (1..=4).for_each(|seed| world(seed, 3).holder_leaves_beside_a_failed_drive());
+    for seed in 1..=4 {
+        world(seed, 3).holder_leaves_beside_a_failed_drive();
+    }
 }
 
 #[test]
 fn take_back_waits_until_the_cluster_knows_what_it_has_lost() {
     for loss in [CopyLoss::Rejoin, CopyLoss::ChunkFiles] {
-        (1..=20).for_each(|seed| world(seed, 3 + seed % 2 * 2).take_back_follows_at_once(loss));
+        for seed in 1..=20 {
+            world(seed, 3 + seed % 2 * 2).take_back_follows_at_once(loss);
+        }
     }
 }

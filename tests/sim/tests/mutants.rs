@@ -21,7 +21,8 @@ fn is_caught(mutant: Mutant) -> bool {
 
 #[test]
 fn every_mutant_is_caught() {
-    let (next, missed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let missed = Mutex::new(Vec::new());
     let work = || {
         while let Some(&mutant) = Mutant::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
             if !CAUGHT_BY_LOGIC.contains(&mutant) && !is_caught(mutant) {
@@ -36,6 +37,8 @@ fn every_mutant_is_caught() {
     });
     let missed = missed.into_inner().unwrap();
     // `hunt` silences what a panic says.
-    missed.iter().for_each(|mutant| eprintln!("not caught within {SEEDS_MAX} seeds: {mutant}"));
+    for mutant in missed.iter() {
+        eprintln!("not caught within {SEEDS_MAX} seeds: {mutant}");
+    }
     assert!(missed.is_empty());
 }

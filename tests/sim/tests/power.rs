@@ -9,7 +9,10 @@ const CUTS: u64 = 40;
 #[test]
 fn a_cluster_comes_back_by_itself_from_power_cuts() {
     let worlds: u64 = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
-    let (mut torn, mut healed, mut snapshots, mut images) = (0, 0, 0, 0);
+    let mut torn = 0;
+    let mut healed = 0;
+    let mut snapshots = 0;
+    let mut images = 0;
     for seed in 1..=worlds {
         let mut run = Run::new(WorldPlan {
             cores: 1 + (seed % 2) as u16,

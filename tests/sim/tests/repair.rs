@@ -1,4 +1,4 @@
-//! Stored bytes that rot and drives that fail, in whole worlds.
+//! Stored bytes that get corrupted and drives that fail, in whole worlds.
 
 use sim::faults::Fault;
 use sim::scenario::{Run, RunLimits, plan};
@@ -38,7 +38,8 @@ fn images_survive_the_loss_of_as_many_nodes_as_they_have_copies() {
 
 #[test]
 fn an_image_without_a_good_copy_is_delivered_as_damaged() {
-    let (mut images, mut damaged) = (0, 0);
+    let mut images = 0;
+    let mut damaged = 0;
     for seed in 1..=8 {
         let found = world(seed).corrupt_everything();
         (images, damaged) = (images + found.0, damaged + found.1);

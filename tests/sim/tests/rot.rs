@@ -1,4 +1,4 @@
-//! Logs and snapshots that rot on disk while their node runs.
+//! Logs and snapshots that get corrupted on disk while their node runs.
 
 use logic::io::mutant::with_tiny_pages;
 use sim::scenario::{Run, RunLimits, plan};

@@ -1,5 +1,7 @@
 //! The walk of images through whole worlds.
 
+use std::time::Duration;
+
 use sim::census;
 use sim::faults::{Fault, FaultMask};
 use sim::links::LinkedClusters;
@@ -68,7 +70,9 @@ fn every_kind_of_record_and_request_occurs() {
         healthy(1, 3).refusals_are_shown_and_forgotten();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();
-        (1..=4).for_each(|seed| _ = healthy(seed, 5).volumes_go_missing(FaultMask::NONE));
+        for seed in 1..=4 {
+            healthy(seed, 5).volumes_go_missing(FaultMask::NONE);
+        }
     });
     let declared = census::declared();
     for seed in 1..=100 {
@@ -86,7 +90,8 @@ fn the_same_seed_does_the_same() {
     assert_eq!(run(42, RunLimits::FULL), run(42, RunLimits::FULL));
 }
 
-/// A node that had lost its log, but not its identity and vote, began a new log and voted for one that lacked accepted images.
+/// A node that had lost its log, but not its identity and vote, began a new log and voted for one that lacked accepted
+/// images.
 #[test]
 fn a_member_without_its_log_refuses_to_start() {
     let mut run = healthy(5, 3);
@@ -146,7 +151,7 @@ fn a_node_that_lost_its_log_or_all_data_rejoins_when_its_operator_says_so() {
         let node = run.world.nodes()[1];
         run.world.empty(node, is_all);
         run.submit(4);
-        run.pass(1_000_000 + seed * 100_000);
+        run.pass(Duration::from_millis(1000 + seed * 100));
         assert!(run.world.rejoin(node) && !run.world.rejoin(node), "seed {seed}");
         run.submit(4);
         run.settle();
@@ -154,7 +159,8 @@ fn a_node_that_lost_its_log_or_all_data_rejoins_when_its_operator_says_so() {
     }
 }
 
-/// A node that had lost everything still greeted the others, so they took it for alive: it stayed the home of its receivers.
+/// A node that had lost everything still greeted the others, so they took it for alive: it stayed the home of its
+/// receivers.
 #[test]
 fn a_node_that_lost_everything_is_passed_over() {
     for seed in 1..=6 {
@@ -169,7 +175,8 @@ fn a_node_that_lost_everything_is_passed_over() {
     }
 }
 
-/// An impostor that begins the next image of a sender with other bytes, and then stops, does not keep the sender waiting.
+/// An impostor that begins the next image of a sender with other bytes, and then stops, does not keep the sender
+/// waiting.
 #[test]
 fn an_incomplete_upload_of_other_bytes_keeps_nobody_waiting() {
     for seed in 1..=8 {

@@ -1,4 +1,4 @@
-//! Damage to a log's files: rot, as disks and people cause it, and forgeries with correct checksums.
+//! Damage to a log's files: corruption, as disks and people cause it, and forgeries with correct checksums.
 
 use logic::group::log::layout::{
     ENTRY_HEADER_BYTES, EntryHeader, EntryKind, Position, SEGMENT_HEADER_BYTES, SegmentHeader, encode_entry,
@@ -78,7 +78,8 @@ pub fn rot(script: &mut Script<'_>, disk: &mut Disk, clean: &Disk) {
             // Entries repeated, or moved over others.
             let bytes = some_file(script, disk);
             let eighths = (bytes.len() / 8).max(1);
-            let (from, to) = (script.below(eighths) * 8, script.below(eighths) * 8);
+            let from = script.below(eighths) * 8;
+            let to = script.below(eighths) * 8;
             let count = script.below(1 << 12).min(bytes.len() - from.max(to));
             bytes.copy_within(from..from + count, to);
         }

@@ -1,4 +1,5 @@
-//! The files of a log in memory, with the crash model: after a power cut during a flush any subset of its sectors is new.
+//! The files of a log in memory, with the crash model: after a power cut during a flush any subset of its sectors is
+//! new.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -37,8 +38,8 @@ impl Disk {
         Disk { segments: BTreeMap::new(), rounds: vec![0; ROUNDS_BYTES as usize], segment_bytes }
     }
 
-    /// A log with one small entry of term 1, whose ring is full: every earlier flush was torn and nothing of it kept. No slot
-    /// is zero, so reading the ring takes a tenth of the time (libFuzzer traces every comparison of zeros).
+    /// A log with one small entry of term 1, whose ring is full: every earlier flush was torn and nothing of it kept.
+    /// No slot is zero, so reading the ring takes a tenth of the time (libFuzzer traces every comparison of zeros).
     pub fn aged(segment_bytes: u32) -> Disk {
         static RING: OnceLock<Vec<u8>> = OnceLock::new();
         let void = |round| {
@@ -71,8 +72,8 @@ impl Disk {
         self.write_some(writes, || true);
     }
 
-    /// Files that were cut off get their old length when they are opened, before anything is written. The missing part of the
-    /// ring is unreadable from then on; a ring that is missing completely is made anew.
+    /// Files that were cut off get their old length when they are opened, before anything is written. The missing part
+    /// of the ring is unreadable from then on; a ring that is missing completely is made anew.
     fn fixup_lengths(&mut self) {
         for bytes in self.segments.values_mut() {
             let stated = Reader::new(bytes).map_or(0, |reader| reader.header().segment_bytes as usize);

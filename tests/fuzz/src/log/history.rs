@@ -70,7 +70,8 @@ impl History {
                 if is_record {
                     put(&mut replayed, &found);
                 }
-                let (index, term) = (found.header.index.0, found.header.term.0);
+                let index = found.header.index.0;
+                let term = found.header.term.0;
                 written.push(Written {
                     segment: *segment,
                     offset: found.offset,
@@ -84,8 +85,8 @@ impl History {
         History { written, clean: disk.clone() }
     }
 
-    /// Checks `content`, which was recovered from `rotten`. It must be what was written up to some point, and that point must
-    /// not be before the last round of which anything is intact (that round proves all rounds before it).
+    /// Checks `content`, which was recovered from `rotten`. It must be what was written up to some point, and that
+    /// point must not be before the last round of which anything is intact (that round proves all rounds before it).
     pub fn check(&self, content: &Content, rotten: &Disk) {
         let proven = self.written.iter().filter(|written| self.is_intact(written, rotten)).map(|written| written.round);
         let proven = proven.max().unwrap_or(0);

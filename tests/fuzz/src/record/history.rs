@@ -1,4 +1,5 @@
-//! Scripts about history and routes, in a new cluster with two ordered inboxes and a pool. The simulator's models judge each record.
+//! Scripts about history and routes, in a new cluster with two ordered inboxes and a pool. The simulator's models judge
+//! each record.
 
 #[allow(dead_code)]
 #[path = "../../../sim/src/history/model.rs"]

@@ -1,4 +1,4 @@
-//! Judges a real worker's requests by what its function has done, with a memory of its own.
+//! Checks a real worker's requests by what its function has done, with an independent model.
 //!
 //! - It finishes an image only if the function has returned without a result, and names the image that it saw.
 //! - It reports a job as done only once the cluster has confirmed that.
@@ -31,7 +31,9 @@ struct ObservedLease {
 
 impl WorkerChecks {
     pub fn on_tried(&mut self, job: &Job) {
-        self.leases.values_mut().for_each(|lease| lease.is_tried |= lease.place == job.head.seq);
+        for lease in self.leases.values_mut() {
+            lease.is_tried |= lease.place == job.head.seq;
+        }
     }
 
     pub fn on_done(&mut self, job: &Job) {
@@ -44,7 +46,11 @@ impl WorkerChecks {
 
     pub fn on_request(&mut self, request: &PoolRequest) {
         match request.action {
-            InboxAction::Done { ref places } => places.iter().for_each(|place| self.on_finish(*place, request)),
+            InboxAction::Done { ref places } => {
+                for place in places.iter() {
+                    self.on_finish(*place, request);
+                }
+            }
             InboxAction::Lease { done, .. } if done.0 > 0 => self.on_finish(done, request),
             InboxAction::GiveBack { lease, how, .. } => {
                 for lease in lease_ids(lease, request.worker.batch).filter_map(|id| self.leases.remove(&id)) {

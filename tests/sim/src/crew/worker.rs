@@ -116,8 +116,10 @@ impl SimWorker {
     }
 
     pub fn step_with(&mut self, world: &mut World, common: &mut PipelineShared, client_events: &[ClientEvent]) {
-        self.now = Duration::from_micros(world.now_us);
-        client_events.iter().for_each(|client_events| self.sender.hear(world, client_events));
+        self.now = Duration::from_micros(world.now.as_micros());
+        for event in client_events.iter() {
+            self.sender.hear(world, event);
+        }
         self.sender.tick(world);
         self.process.sent.extend(self.sender.outcomes.drain(..).map(|outcome| match outcome {
             SendOutcome::Accepted(content) => (content, Ok(())),
@@ -161,7 +163,9 @@ impl SimWorker {
             WorkerStage::Admitting => self.admit(world, common),
             WorkerStage::Reading => {
                 process.session.on_admission(self.now, &process.jobs, true);
-                process.jobs.iter().for_each(|job| process.checks.on_tried(job));
+                for job in &process.jobs {
+                    process.checks.on_tried(job);
+                }
                 let is_slow = !common.is_ending && common.random.chance(15);
                 let time_ms = common.random.within(0, if is_slow { ATTEMPT_MS * 4 / 3 } else { 30 });
                 common.isolation.on_call(self.now, Duration::from_millis(time_ms), process.suspect_since);
@@ -182,9 +186,10 @@ impl SimWorker {
     /// It stays away for a while, so that images gather.
     fn start(&mut self, world: &World, common: &mut PipelineShared) {
         let inbox = common.pools[self.pool];
-        let is_due = match common.is_ending {
-            true => !world.checks.pools.is_drained(),
-            false => self.now >= self.process.stops_at + Duration::from_secs(3),
+        let is_due = if common.is_ending {
+            !world.checks.pools.is_drained()
+        } else {
+            self.now >= self.process.stops_at + Duration::from_secs(3)
         };
         if !is_due || inbox.0 == 0 || self.process.calls.iter().any(|calls| !calls.is_empty()) {
             return;
@@ -232,7 +237,7 @@ impl SimWorker {
             WorkerAction::Confirm => process.stage = WorkerStage::Confirming,
             WorkerAction::Wait(_) => {}
             WorkerAction::Admit(jobs) => {
-                process.suspect_since = jobs[0].is_suspect.then_some(self.now);
+                process.suspect_since = if jobs[0].is_suspect { Some(self.now) } else { None };
                 process.jobs = jobs;
                 process.stage = WorkerStage::Admitting;
             }
@@ -294,7 +299,9 @@ impl SimWorker {
         } else {
             process.checks.on_done(&job);
             process.session.defer(self.now, &job, None);
-            process.deferred.extend(may_defer.then_some((job, None)));
+            if may_defer {
+                process.deferred.push_back((job, None));
+            }
         }
         self.process.jobs.remove(0);
     }

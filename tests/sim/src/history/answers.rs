@@ -14,7 +14,8 @@ impl HistoryModel {
         self.forwarded.values().map(|places| places.len() as u64).sum()
     }
 
-    /// Checks the head of an image that shares its bytes, has an ETag or is erased, and returns the name that its bytes were first sent with.
+    /// Checks the head of an image that shares its bytes, has an ETag or is erased, and returns the name that its bytes
+    /// were first sent with.
     pub fn check_head(&self, head: &ImageHead) -> Option<&str> {
         let image = self.images.get(&head.index)?;
         let is_erased = self.erased.contains_key(&image.owner);
@@ -34,7 +35,8 @@ impl HistoryModel {
         Some(self.images[&image.owner].description.name())
     }
 
-    /// Checks one answer of a search. Its node had applied at least `from` when it began, and may have applied more while it read.
+    /// Checks one answer of a search. Its node had applied at least `from` when it began, and may have applied more
+    /// while it read.
     pub fn check_findings(&self, query: &Query, from: LogIndex, page: &Findings) {
         assert!(page.applied >= from && page.images.len() <= query.limit as usize, "{page:?} answers {query:?}");
         let is_covered = |position: u64| {
@@ -99,7 +101,7 @@ impl Stay {
     /// After this record; `None` if the image was not at its place.
     fn is_received(&self, applied: LogIndex) -> Option<bool> {
         let is_there = self.record <= applied && self.gone.is_none_or(|gone| applied < gone);
-        is_there.then(|| self.retained.is_some_and(|retained| retained <= applied))
+        if is_there { Some(self.retained.is_some_and(|retained| retained <= applied)) } else { None }
     }
 }
 

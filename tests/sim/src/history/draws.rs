@@ -1,4 +1,5 @@
-//! What the historian does in a seed. Each task is made for an image that the cluster has, so that few come to nothing.
+//! What the history user does in a seed. Each task is made for an image that the cluster has, so that few come to
+//! nothing.
 //!
 //! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Oracle`.
 
@@ -32,7 +33,10 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
     let with_galleries = random.chance(40);
     let places: Vec<(&str, Place)> =
         named.filter(|(name, _)| is_open(name) || with_galleries && name.starts_with("gallery")).collect();
-    let &(name, place @ (inbox, upto)) = (!places.is_empty()).then(|| random.pick(&places))?;
+    if places.is_empty() {
+        return None;
+    }
+    let &(name, place @ (inbox, upto)) = random.pick(&places);
     let image = model.image_at(place);
     let owner = &model.images[&image.owner];
     let may_delete =
@@ -43,9 +47,9 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
             HistoryTask::change_cluster(HistoryAction::RetainByDefault { for_ms })
         }
         1..=3 => {
-            let for_ms = random.chance(60).then(|| random.within(0, 10) * 1000);
-            let bytes = random.chance(40).then(|| random.within(0, 6) * image.fingerprint.length);
-            let retention = random.chance(80).then_some(Retention::new(for_ms, bytes));
+            let for_ms = if random.chance(60) { Some(random.within(0, 10) * 1000) } else { None };
+            let bytes = if random.chance(40) { Some(random.within(0, 6) * image.fingerprint.length) } else { None };
+            let retention = if random.chance(80) { Some(Retention::new(for_ms, bytes)) } else { None };
             let retention = retention.map(|own| own.check_consistent(None).map_or(Retention::OFF, |()| own));
             HistoryTask::change(name, inbox, HistoryAction::Retain { retention })
         }
@@ -69,13 +73,14 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
         22..=24 => HistoryTask::Find(draw_query(random, name, inbox, image), None),
         31 | 32 => {
             let takes_derived = random.chance(70);
-            let record = owner.parent.filter(|_| takes_derived).unwrap_or(image.owner);
+            let record = if takes_derived { owner.parent.unwrap_or(image.owner) } else { image.owner };
             let mut places = model.family_of(record).into_iter().flat_map(|member| &model.images[&member].places);
             let originals = vec![OriginalImage { record, image: model.images[&record].id }];
             let order = format!("order {}", random.within(0, 2));
-            places
-                .all(may_delete)
-                .then(|| HistoryTask::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order }))?
+            if !places.all(may_delete) {
+                return None;
+            }
+            HistoryTask::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order })
         }
         33 | 34 if name == TRIAGE => HistoryTask::review(name, place, random.draw() | 1),
         35 if random.chance(50) => {
@@ -85,9 +90,10 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
         35 if POOLS.contains(&name) => {
             let id = random.within(0, 3);
             let address = format!("s3://plant/{id}");
-            match random.chance(70) {
-                true => HistoryTask::change(name, inbox, HistoryAction::NoteArchive { address, id }),
-                false => HistoryTask::change_cluster(HistoryAction::ForgetArchive { address }),
+            if random.chance(70) {
+                HistoryTask::change(name, inbox, HistoryAction::NoteArchive { address, id })
+            } else {
+                HistoryTask::change_cluster(HistoryAction::ForgetArchive { address })
             }
         }
         35 => HistoryTask::Ask(Rpc::Audit(LogIndex(0))),
@@ -99,7 +105,9 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
         25..=30 => {
             let same = if is_open(name) { name } else { ARCHIVE };
             let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];
-            receivers.extend(random.chance(30).then_some(ARCHIVE));
+            if random.chance(30) {
+                receivers.push(ARCHIVE);
+            }
             receivers.dedup();
             HistoryTask::replay(draw_query(random, name, inbox, image), random.draw(), &receivers)
         }
@@ -130,11 +138,12 @@ pub(super) fn draw_review(random: &mut Random, checks: &Checks) -> Option<Histor
     }
     let mut sent_to = decision.result.iter().flat_map(|result| &model.images[result].places);
     let is_own = sent_to.all(|place| inboxes.name_of(place.0).is_some_and(|name| OWN.contains(&name)));
-    is_own.then(|| HistoryTask::change(TRIAGE, pool, undo))
+    if is_own { Some(HistoryTask::change(TRIAGE, pool, undo)) } else { None }
 }
 
 /// Receives an image, if nobody else does.
-pub(super) fn receive(name: &str, (inbox, upto): Place) -> Option<HistoryTask> {
+pub(super) fn receive(name: &str, at: Place) -> Option<HistoryTask> {
+    let (inbox, upto) = at;
     let body = InboxAction::Discard { places: vec![upto], is_received: true, lease: 0 };
     Some(HistoryTask::Ask(match name {
         ATTIC => Rpc::Drop(InboxDrop { name: name.to_owned(), inbox, upto, unregister: false }),
@@ -160,8 +169,8 @@ fn draw_query(random: &mut Random, name: &str, inbox: InboxId, like: &ModelImage
     query.is_backwards = random.chance(50);
     query.limit = random.within(1, 9) as u32;
     let accepted_ms = like.accepted_s.cast_signed() * 1000;
-    query.since_ms = random.chance(50).then(|| accepted_ms - random.pick(&[0, 2000, 60_000]));
-    query.until_ms = random.chance(50).then(|| accepted_ms + random.pick(&[1000, 3000, 60_000]));
+    query.since_ms = if random.chance(50) { Some(accepted_ms - random.pick(&[0, 2000, 60_000])) } else { None };
+    query.until_ms = if random.chance(50) { Some(accepted_ms + random.pick(&[1000, 3000, 60_000])) } else { None };
     match random.within(0, 14) {
         0 => query.sender.clone_from(&like.sender),
         1 => query.image = Some(like.id),

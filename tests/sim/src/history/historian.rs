@@ -1,12 +1,14 @@
-//! An operator who finds, reads, replays, deletes and erases images, with two processes at once. He has a sender, and a receiver
-//! that comes and goes. He also reviews images, and undoes that.
+//! An operator who finds, reads, replays, deletes and erases images, with two processes at once. He has a sender, and a
+//! receiver that comes and goes. He also reviews images, and undoes that.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use heliograph::connecting::actions::Routing;
 use proto::ids::LogIndex;
 use proto::pools::{PoolPlace, PoolStage};
 use proto::rules::Rules;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use super::draws::{ARCHIVE, OWN, TRIAGE, draw_review, draw_task, receive};
@@ -19,7 +21,7 @@ use crate::routes::administrator::ROUTE;
 use crate::user::{InboxUser, SenderUser};
 use crate::world::{ClientEvent, World};
 
-/// Above the contents of the crew's images.
+/// Above the contents of the pipeline's images.
 const CONTENT_FIRST: u64 = 1 << 24;
 
 /// Where new tasks come from.
@@ -39,7 +41,7 @@ pub(crate) struct HistoryUser {
     /// Each replay as it was planned, for repeating it.
     pub(super) replays: Vec<HistoryTask>,
     random: Random,
-    next_us: u64,
+    next_at: Timestamp,
     processes: [HistoryProcess; 2],
     sender: SenderUser,
     reviewer: Option<SenderUser>,
@@ -62,7 +64,7 @@ impl HistoryUser {
             tasks: VecDeque::new(),
             replays: Vec::new(),
             random: Random::new(world.plan.seed ^ 0x6869_7374),
-            next_us: 0,
+            next_at: Timestamp::ZERO,
             processes: [(); 2].map(|()| HistoryProcess {
                 caller: SimCaller::new(world),
                 task: None,
@@ -102,20 +104,24 @@ impl HistoryUser {
 
     pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         for sender in std::iter::once(&mut self.sender).chain(&mut self.reviewer) {
-            client_events.iter().for_each(|client_events| sender.hear(world, client_events));
+            for event in client_events.iter() {
+                sender.hear(world, event);
+            }
             sender.tick(world);
             sender.outcomes.clear();
         }
-        if let Some(receiver) = self.receiver.as_mut().filter(|_| !self.is_away) {
-            for client_events in client_events {
+        if !self.is_away
+            && let Some(receiver) = &mut self.receiver
+        {
+            for event in client_events {
                 let (inbox, _) = world.checks.state().inboxes().inbox_of(ARCHIVE).expect("it stays registered");
                 receiver.dropped_upto = world.checks.history.deleted_upto.get(&inbox).copied().unwrap_or_default();
-                receiver.hear(world, client_events);
+                receiver.hear(world, event);
             }
             receiver.tick(world);
         }
-        if world.now_us >= self.next_us && world.checks.enabled() >= Version::BASE {
-            self.next_us = world.now_us + self.random.within(0, 50_000);
+        if world.now >= self.next_at && world.checks.enabled() >= Version::BASE {
+            self.next_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(50));
             self.decide(world);
         }
         for process in &mut self.processes {
@@ -138,7 +144,8 @@ impl HistoryUser {
     }
 
     /// Sends on an image that he reviews. With a new seal, it has other bytes.
-    pub(super) fn send_on(&mut self, world: &mut World, (inbox, place): Place, receiver: &str, is_resealed: bool) {
+    pub(super) fn send_on(&mut self, world: &mut World, at: Place, receiver: &str, is_resealed: bool) {
+        let (inbox, place) = at;
         let reviewer = self.reviewer.get_or_insert_with(|| SenderUser::new(world, "reviewer", Routing::Any));
         let input = PoolPlace { name: TRIAGE.to_owned(), inbox, place };
         if !is_resealed {

@@ -1,4 +1,5 @@
-//! Where each image waits or is retained, by a memory of its own that forgets nothing. The fuzz target `record` includes this file.
+//! Where each image waits or is retained, by an independent model that forgets nothing. The fuzz target `record`
+//! includes this file.
 //!
 //! - A received image is retained if and only if its inbox says so and can keep it. A deleted one never is.
 //! - It goes only when a limit says so, by log time, or when a record names it. Then it does go.
@@ -426,7 +427,8 @@ impl HistoryModel {
     }
 
     /// Whether a change deletes the image at a place, whatever the limits are.
-    fn is_named(&self, place @ (inbox, seq): Place, change: &HistoryChange, is_waiting: bool) -> bool {
+    fn is_named(&self, place: Place, change: &HistoryChange, is_waiting: bool) -> bool {
+        let (inbox, seq) = place;
         let owner = self.image_at(place).owner;
         let is_erased = self.erased.contains_key(&owner);
         match change.body {
@@ -467,7 +469,8 @@ impl HistoryModel {
         (wanted_bytes > 0 || free_space.sum::<u64>() > room_max) && is_oldest(place, yielding)
     }
 
-    fn is_over_limit(&self, place @ (inbox, _): Place, state: &State) -> bool {
+    fn is_over_limit(&self, place: Place, state: &State) -> bool {
+        let (inbox, _) = place;
         let retention = self.retentions.get(&inbox).copied().unwrap_or(Retention::new(self.default_ms, None));
         let of_inbox = self.retained.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX)));
         let lengths = of_inbox.clone().map(|(&other, _)| self.image_at(other).fingerprint.length);

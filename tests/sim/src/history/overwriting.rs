@@ -1,9 +1,11 @@
 //! The bytes of erased images leave every disk, and their neighbours stay.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::history::HistoryAction;
 use proto::ids::{CoreAddress, CoreId, InboxId, InboxSeq, NodeId, ObjectId};
+use proto::time::Timestamp;
 
 use super::draws::{ATTIC, receive};
 use super::tasks::HistoryTask;
@@ -12,19 +14,18 @@ use crate::node::DiskOperation;
 use crate::scenario::Run;
 use crate::world::{WorldEvent, WorldPlan};
 
-const SECOND_US: u64 = 1_000_000;
 /// What a running node is allowed.
-const DEADLINE_US: u64 = 60 * SECOND_US;
+const DEADLINE: Duration = Duration::from_secs(60);
 /// Small images that are written together, and one of several chunks. Every other one is erased.
 const LENGTHS: [u64; 7] = [100, 5000, 100, 3 << 20, 70_000, 100, 5000];
 
 impl Run {
     /// Within a minute, no drive that works has a byte of an image that was erased everywhere.
     pub(crate) fn check_erased_bytes_go(&mut self) {
-        let deadline_us = self.world.now_us + DEADLINE_US;
+        let deadline = self.world.now + DEADLINE;
         while let Some((at, object)) = self.erased_trace() {
-            assert!(self.world.now_us < deadline_us, "{at} still has bytes of the erased image {}", object.image);
-            self.pass(SECOND_US);
+            assert!(self.world.now < deadline, "{at} still has bytes of the erased image {}", object.image);
+            self.pass(Duration::from_secs(1));
         }
     }
 
@@ -43,17 +44,17 @@ impl Run {
         let struck = holders[1].address.node;
 
         self.world.crash(away, Fault::Kill);
-        self.restarts.insert(away, u64::MAX);
+        self.restarts.insert(away, Timestamp::MAX);
         for place in [2, 6, 4] {
             let task = self.erasure_of(attic, place);
             self.history_user.as_mut().expect("he was hired").tasks.extend([task]);
         }
-        let deadline_us = self.world.now_us + DEADLINE_US;
-        // A torn log could not heal while the other node is down.
+        let deadline = self.world.now + DEADLINE;
+        // A torn log could not repair the log while the other node is down.
         while !self.is_overwriting(struck)
             || self.under_way(struck).any(|done| matches!(done, DiskOperation::Flush { .. }))
         {
-            assert!(self.world.now_us < deadline_us, "{struck} overwrites nothing");
+            assert!(self.world.now < deadline, "{struck} overwrites nothing");
             self.step();
         }
         self.world.crash(struck, Fault::Power);
@@ -68,7 +69,7 @@ impl Run {
         assert_eq!(self.erased_trace().map(|(at, _)| at.node), Some(away));
         // For the other seeds, only the snapshot tells.
         if seed % 4 < 2 {
-            self.pass(8 * SECOND_US);
+            self.pass(Duration::from_secs(8));
             self.world.crash(away, Fault::Power);
             self.eventually("it runs again", |run| run.world.is_up(away));
         }
@@ -80,11 +81,11 @@ impl Run {
 
     /// Once the work is done, neither a start nor received images cause any.
     fn check_starts_overwrite_nothing(&mut self, node: NodeId) {
-        self.pass(DEADLINE_US);
+        self.pass(DEADLINE);
         self.world.crash(node, Fault::Kill);
         self.set_receivers_away(false);
-        let until_us = self.world.now_us + DEADLINE_US / 2;
-        while self.world.now_us < until_us {
+        let until = self.world.now + DEADLINE / 2;
+        while self.world.now < until {
             self.step();
             assert!(!self.is_overwriting(node), "{node} overwrites without a new erasure");
         }

@@ -1,11 +1,14 @@
 //! How history ends in every run, and directed schedules. Those need tiny pages.
 
+use std::time::Duration;
+
 use proto::client::ClientRequest;
 use proto::cluster_change::ClusterChange;
 use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryChange, Retention};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::query::Query;
 use proto::rules::Rules;
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use super::draws::{ARCHIVE, ATTIC, TRIAGE, receive};
@@ -14,7 +17,6 @@ use super::tasks::HistoryTask;
 use crate::faults::Fault;
 use crate::scenario::Run;
 
-const SECOND_US: u64 = 1_000_000;
 const HOUR_MS: i64 = 3_600_000;
 
 impl Run {
@@ -30,7 +32,9 @@ impl Run {
         };
         let mut changes: Vec<HistoryChange> = checks.history.retentions.keys().filter_map(of_inbox).collect();
         changes.push(HistoryChange::for_cluster(HistoryAction::RetainByDefault { for_ms: 0 }));
-        changes.into_iter().for_each(|change| self.change_history(change));
+        for change in changes {
+            self.change_history(change);
+        }
     }
 
     /// A settled cluster gets a small history again.
@@ -40,7 +44,7 @@ impl Run {
                 for_ms: DEFAULT_RETAIN_MS,
             }));
             self.submit_round(3000);
-            self.pass(SECOND_US);
+            self.pass(Duration::from_secs(1));
         }
     }
 
@@ -55,14 +59,14 @@ impl Run {
         let copies = usize::from(self.world.checks.copies());
         for (node, _) in self.world.checks.state().images().stored_per_node() {
             self.world.crash(node, Fault::Kill);
-            self.restarts.insert(node, u64::MAX);
+            self.restarts.insert(node, Timestamp::MAX);
             self.eventually("both images have their copies elsewhere", |run| {
                 run.change(ClusterChange::Gone(node));
                 let sound = run.sound_copies().into_values();
                 sound.filter(|nodes| nodes.len() == copies && !nodes.contains(&node)).count() == 2
             });
             self.restarts.remove(&node);
-            self.pass(5 * SECOND_US);
+            self.pass(Duration::from_secs(5));
         }
         self.carry_out([HistoryTask::read(ATTIC, (attic, InboxSeq(2)))]);
         self.receive_all();
@@ -77,7 +81,9 @@ impl Run {
             HistoryTask::change(TRIAGE, triage, retain(1000)),
         ]);
         for (round, jump_ms) in (1..).zip([0, HOUR_MS, -HOUR_MS]) {
-            self.world.nodes().into_iter().for_each(|node| self.world.jump(node, jump_ms));
+            for node in self.world.nodes() {
+                self.world.jump(node, jump_ms);
+            }
             self.scan(&[ATTIC, TRIAGE], &[100; 5]);
             self.carry_out(receive(ATTIC, (attic, InboxSeq(5 * round))));
             self.carry_out(receive(TRIAGE, (triage, InboxSeq(round))));
@@ -99,13 +105,13 @@ impl Run {
         self.carry_out([HistoryTask::change(ATTIC, attic, HistoryAction::Retain { retention })]);
         self.scan(&[ATTIC], &[100, 100, 70_000]);
         self.carry_out(receive(ATTIC, (attic, InboxSeq(3))));
-        self.pass(SECOND_US);
+        self.pass(Duration::from_secs(1));
         assert_eq!(self.world.checks.state().history().images(), 2);
         self.receive_all();
     }
 
-    /// A replay stops at an image that does not fit, although the next one would. Two processes continue it at once, and a third
-    /// repeats it when its sources are gone.
+    /// A replay stops at an image that does not fit, although the next one would. Two processes continue it at once,
+    /// and a third repeats it when its sources are gone.
     pub fn replay_is_stopped_and_repeated(&mut self) {
         let [_, attic, _] = self.add_history_user();
         let limit =
@@ -117,7 +123,9 @@ impl Run {
         self.carry_out([limit(0)]);
         let replay =
             self.history_user.as_mut().and_then(|history_user| history_user.replays.pop()).expect("it was planned");
-        self.world.nodes().into_iter().for_each(|node| self.world.slow(node, SECOND_US));
+        for node in self.world.nodes() {
+            self.world.slow(node, Duration::from_secs(1));
+        }
         self.carry_out([replay.clone(), replay.clone()]);
         self.carry_out([HistoryTask::change(ATTIC, attic, HistoryAction::DeleteWaiting { upto: InboxSeq(3) })]);
         self.carry_out([replay]);
@@ -125,7 +133,8 @@ impl Run {
         self.receive_all();
     }
 
-    /// An image with many forwards is erased in one inbox, and then everywhere. Only its places behind another image are left.
+    /// An image with many forwards is erased in one inbox, and then everywhere. Only its places behind another image
+    /// are left.
     pub fn forwarded_image_is_erased(&mut self) {
         let [archive, attic, triage] = self.add_history_user();
         self.scan(&[ARCHIVE], &[100]);
@@ -199,7 +208,9 @@ impl Run {
     /// His sender sends images of these lengths.
     pub(crate) fn scan(&mut self, receivers: &[&str], lengths: &[u64]) {
         let history_user = self.history_user.as_mut().expect("he was hired");
-        lengths.iter().for_each(|&length| history_user.send(&mut self.world, receivers, length));
+        for &length in lengths.iter() {
+            history_user.send(&mut self.world, receivers, length);
+        }
         self.carry_out([]);
     }
 

@@ -1,4 +1,4 @@
-//! What the historian does, question by question, and what must hold for each answer.
+//! What the history user does, query by query, and what must hold for each answer.
 
 use heliograph::administering::session::{Rpc, RpcReply};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
@@ -20,7 +20,7 @@ const REPLAY_PLACES_MAX: usize = 7;
 /// One operation of the `HistoryUser`, with its progress.
 #[derive(Clone, Debug)]
 pub(crate) enum HistoryTask {
-    /// The model judges its records.
+    /// The model checks its records.
     Ask(Rpc),
     /// To its end, or until it has enough places for the replay.
     Find(Box<Query>, Option<ReplayTask>),
@@ -53,7 +53,8 @@ impl HistoryTask {
     }
 
     /// A reviewer takes an image by its place. The lease's number says how that ends: see `decision`.
-    pub fn review(name: &str, (inbox, place): Place, lease: u64) -> HistoryTask {
+    pub fn review(name: &str, at: Place, lease: u64) -> HistoryTask {
+        let (inbox, place) = at;
         let body = InboxAction::Lease { lease, lease_ms: 1000, place, done: InboxSeq(0), wait_ms: 0 };
         HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }))
     }
@@ -87,7 +88,7 @@ impl HistoryTask {
         }
     }
 
-    /// Returns what is left to do. `asked_at` was committed before the question.
+    /// Returns what is left to do. `asked_at` was committed before the query.
     pub fn on_answer(
         self,
         answer: RpcReply,
@@ -101,7 +102,13 @@ impl HistoryTask {
             {
                 Some(HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { body: decision(&change.body)?, ..change })))
             }
-            (task @ HistoryTask::Ask(_), RpcReply::InboxChanged(changed)) => changed.is_unfinished.then_some(task),
+            (task @ HistoryTask::Ask(_), RpcReply::InboxChanged(changed)) => {
+                if changed.is_unfinished {
+                    Some(task)
+                } else {
+                    None
+                }
+            }
             (HistoryTask::Ask(_), _) => None,
             (HistoryTask::Plan(mut query, replay), RpcReply::Forwarded(forwarded)) => {
                 query.seen = LogIndex(forwarded.session.0);
@@ -116,14 +123,14 @@ impl HistoryTask {
                 places.extend(page.images.iter().map(|image| image.place()));
                 places.truncate(REPLAY_PLACES_MAX);
                 places.sort_unstable();
-                match rest.filter(|_| places.len() < REPLAY_PLACES_MAX) {
-                    Some(rest) => Some(HistoryTask::Find(rest, Some(replay))),
-                    None => Some(HistoryTask::Replay(replay)),
+                match rest {
+                    Some(rest) if places.len() < REPLAY_PLACES_MAX => Some(HistoryTask::Find(rest, Some(replay))),
+                    _ => Some(HistoryTask::Replay(replay)),
                 }
             }
             (HistoryTask::Replay(mut replay), RpcReply::Forwarded(forwarded)) => {
                 replay.note(forwarded, model);
-                (replay.left().count() > 0).then_some(HistoryTask::Replay(replay))
+                if replay.left().count() > 0 { Some(HistoryTask::Replay(replay)) } else { None }
             }
             (HistoryTask::Read(name, place, mut read), RpcReply::Peeked) => {
                 // The name may have another inbox on that node.

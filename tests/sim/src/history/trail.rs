@@ -1,6 +1,6 @@
 //! What each committed record may do to the audit trail. The nodes' digests show that snapshots keep it.
 //!
-//! - Each erased picture, forward and undo is counted once, under its author.
+//! - Each erased image, forward and undo is counted once, under its author.
 //! - A record without an author changes nothing, unless it changes the members.
 //! - An event goes only by being forgotten, and that is counted.
 
@@ -33,13 +33,13 @@ impl AuditTrailChecks {
             }
             RecordBody::ChangeHistory(change) if change.name.is_empty() => {
                 let is_erasure = matches!(change.body, HistoryAction::Erase { .. } | HistoryAction::EraseAll { .. });
-                (is_erasure && erased() > 0).then(|| (AuditAction::Erase, erased()))
+                if is_erasure && erased() > 0 { Some((AuditAction::Erase, erased())) } else { None }
             }
             RecordBody::ChangeHistory(_) if model.images.contains_key(&index) => Some((AuditAction::Undo, 1)),
             _ => None,
         };
         // The leader may have made the record just before the version was enabled.
-        let expected = expected.filter(|_| record.by.is_some());
+        let expected = if record.by.is_some() { expected } else { None };
         let Some(event) = state.audit_trail().events().rev().take(64).find(|event| event.last_record == index) else {
             return assert_eq!(expected, None, "the trail lacks {record:?}");
         };

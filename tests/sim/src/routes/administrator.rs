@@ -1,11 +1,14 @@
-//! An administrator who makes, changes and removes routes, takes over names in use, and tries to unregister and seal a target.
-//! The images are those that other users send anyway.
+//! An administrator who makes, changes and removes routes, takes over names in use, and tries to unregister and seal a
+//! target. The images are those that other users send anyway.
+
+use std::time::Duration;
 
 use heliograph::administering::session::{Rpc, RpcReply};
 use proto::ids::LogIndex;
 use proto::inboxes::InboxDrop;
 use proto::refusal::Refusal;
 use proto::routes::{Route, RouteChange, RouteRule};
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::caller::SimCaller;
@@ -27,12 +30,12 @@ pub(crate) struct Administrator {
     random: Random,
     caller: SimCaller,
     asked: Option<(Rpc, LogIndex)>, // with the revision at that time
-    next_us: u64,
+    next_at: Timestamp,
 }
 
 impl Administrator {
-    /// Routes take over these inboxes, and lead to them. With a `remote` receiver, each inbox keeps exactly the images that name it,
-    /// and `ROUTE` stands for that receiver.
+    /// Routes take over these inboxes, and lead to them. With a `remote` receiver, each inbox keeps exactly the images
+    /// that name it, and `ROUTE` stands for that receiver.
     pub fn new(world: &mut World, inboxes: Vec<String>, remote: Option<String>) -> Administrator {
         let random = Random::new(world.plan.seed ^ 0x726f_7574_6573);
         Administrator {
@@ -42,7 +45,7 @@ impl Administrator {
             random,
             caller: SimCaller::new(world),
             asked: None,
-            next_us: 0,
+            next_at: Timestamp::ZERO,
         }
     }
 
@@ -55,10 +58,10 @@ impl Administrator {
         if let Some(answer) = self.caller.answer.take() {
             self.check(answer, &world.checks);
         }
-        if self.asked.is_some() || world.now_us < self.next_us || world.checks.enabled() < Version::BASE {
+        if self.asked.is_some() || world.now < self.next_at || world.checks.enabled() < Version::BASE {
             return;
         }
-        self.next_us = world.now_us + self.random.within(0, 200_000);
+        self.next_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(200));
         let query = if self.is_ending { drop_spare(&world.checks, false) } else { self.draw(&world.checks) };
         if let Some(query) = query {
             self.asked = Some((query.clone(), world.checks.routes.revision));
@@ -66,7 +69,7 @@ impl Administrator {
         }
     }
 
-    /// The model judges the records.
+    /// The model checks the records.
     fn check(&mut self, answer: Result<RpcReply, Refusal>, checks: &Checks) {
         let (query, revision) = self.asked.take().expect("an answer has its question");
         match (&query, answer) {
@@ -148,5 +151,9 @@ impl Administrator {
 fn drop_spare(checks: &Checks, unregister: bool) -> Option<Rpc> {
     let (inbox, acked) = checks.state().inboxes().inbox_of(SPARE)?;
     let upto = checks.state().inboxes().last_of(inbox)?;
-    (unregister || acked < upto).then(|| Rpc::Drop(InboxDrop { name: SPARE.to_owned(), inbox, upto, unregister }))
+    if unregister || acked < upto {
+        Some(Rpc::Drop(InboxDrop { name: SPARE.to_owned(), inbox, upto, unregister }))
+    } else {
+        None
+    }
 }

@@ -161,7 +161,9 @@ impl RouteModel {
                 }
             }
             counts.defaulted += u64::from(numbers.is_empty());
-            numbers.into_iter().for_each(|number| *counts.matched.entry(number).or_default() += 1);
+            for number in numbers {
+                *counts.matched.entry(number).or_default() += 1;
+            }
             *counts.senders.entry(sender.clone()).or_default() += 1;
             due.extend(targets);
             self.check_status(name, state);

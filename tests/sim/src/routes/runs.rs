@@ -1,5 +1,7 @@
 //! A directed schedule, which catches all mutants of routes.
 
+use std::time::Duration;
+
 use proto::client::ClientRequest;
 use proto::ids::{LogIndex, RequestId};
 use proto::routes::{Route, RouteChange, RouteRule};
@@ -13,8 +15,8 @@ use crate::scenario::Run;
 const STREAM_IMAGES: usize = 12;
 
 impl Run {
-    /// A route takes over a name and changes, with images under way. Then a change comes late, somebody tries to seal a target, and
-    /// a target is full. Returns how many records the changes have overtaken.
+    /// A route takes over a name and changes, with images under way. Then a change comes late, somebody tries to seal a
+    /// target, and a target is full. Returns how many records the changes have overtaken.
     pub fn route_changes_while_images_are_sent(&mut self) -> u64 {
         let [archive, ..] = self.add_history_user();
         self.scan(&[ARCHIVE], &[100]);
@@ -44,7 +46,7 @@ impl Run {
                 self.send_to_any_node(ClientRequest::ChangeRoute { request: RequestId(1), change: change.clone() });
             }
             self.history_user.as_mut().expect("he was hired").send(&mut self.world, &[ARCHIVE], 100);
-            self.pass(1000);
+            self.pass(Duration::from_millis(1));
         }
         self.carry_out([]);
     }
