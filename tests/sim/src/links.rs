@@ -17,14 +17,14 @@ use proto::refusal::Refusal;
 use proto::time::Timestamp;
 use relay::{RelayEvent, RelayInput, RelaySession};
 
-use crate::disk::ChunkFacts;
+use crate::environment::disk::ChunkFacts;
 use crate::faults::{Fault, FaultPhase};
 use crate::random::Random;
-use crate::readers::Readers;
 use crate::routes::administrator::{Administrator, ROUTE};
 use crate::scenario::{PHASES_MAX, Run, RunLimits, RunSummary, plan};
-use crate::stalls::NOTICE_TIME;
-use crate::user::{InboxUser, SendOutcome, SenderUser, UserConnections, hello, register_as};
+use crate::schedules::stalls::NOTICE_TIME;
+use crate::users::readers::Readers;
+use crate::users::transfers::{InboxUser, SendOutcome, SenderUser, UserConnections, hello, register_as};
 use crate::world::ClientEvent;
 
 /// Receivers of images from other clusters, in each cluster.

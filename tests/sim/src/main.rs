@@ -11,8 +11,8 @@ use clap::Parser;
 use sim::faults::{Fault, FaultMask};
 use sim::mutants::{self, CAUGHT_BY_LOGIC, Caught, Mutant};
 use sim::scenario::{PHASES_MAX, RunLimits, RunSummary};
+use sim::schedules::size::measure;
 use sim::shrink::{Violation, command, shrink, try_run};
-use sim::size::measure;
 
 /// No further seeds are started after this many violations.
 const FAILURES_MAX: usize = 5;

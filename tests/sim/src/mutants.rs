@@ -6,13 +6,13 @@ pub use heliograph::working::WorkerMutant;
 pub use logic::io::mutant::Mutant;
 use logic::io::mutant::with_tiny_pages;
 
-pub use crate::crew::worker::with_worker_mutant;
-use crate::cuts::NetworkCut;
 use crate::faults::{Fault, FaultMask};
-use crate::half_broken::Defect;
 use crate::scenario::{Run, RunLimits, plan};
+use crate::schedules::cuts::NetworkCut;
+use crate::schedules::half_broken::Defect;
+use crate::schedules::take_back::CopyLoss;
 use crate::shrink::{Violation, try_planned, try_run, try_with};
-use crate::taking_back::CopyLoss;
+pub use crate::users::pipeline::worker::with_worker_mutant;
 use crate::world::WorldPlan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.

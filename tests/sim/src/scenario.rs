@@ -14,22 +14,24 @@ use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
 use proto::refusal::Refusal;
 use proto::time::{Timestamp, micros};
 
-use crate::book::{Oracle, WantedDelivery};
-use crate::clerk::{Operator, OperatorTask};
-use crate::crew::{POOLS, Pipeline};
+use crate::environment::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
 use crate::faults::{Fault, FaultCounts, FaultMask, FaultPhase, FaultRates};
-use crate::half_broken::Defect;
 use crate::history::draws::OWN;
 use crate::history::historian::{HistoryUser, TaskSource};
-use crate::keyholders::KeyUsers;
+use crate::invariants::oracle::{Oracle, WantedDelivery};
 use crate::mutants::Mutant;
 use crate::random::Random;
-use crate::readers::Readers;
 use crate::routes::administrator::Administrator;
-use crate::rude::RudeClients;
-use crate::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
-use crate::user::{InboxUser, SenderUser, ask_at, ask_once, fingerprint, hello, impostor, register, register_as};
-use crate::watcher::FolderWatcher;
+use crate::schedules::half_broken::Defect;
+use crate::users::key_users::KeyUsers;
+use crate::users::operator::{Operator, OperatorTask};
+use crate::users::pipeline::{POOLS, Pipeline};
+use crate::users::readers::Readers;
+use crate::users::rude::RudeClients;
+use crate::users::transfers::{
+    InboxUser, SenderUser, ask_at, ask_once, fingerprint, hello, impostor, register, register_as,
+};
+use crate::users::watcher::FolderWatcher;
 use crate::world::{ClientEvent, World, WorldPlan};
 
 /// A clock jumps by up to an hour back or forth, and rarely by as much as this.

@@ -15,20 +15,20 @@ use proto::links::RelayTask;
 use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::time::Timestamp;
 
-use crate::black_holes::{BlackHoles, Connection};
-use crate::checks::Checks;
-use crate::credit::{CreditLedger, SimCreditGuard};
-use crate::disk::ChunkFacts;
+use crate::environment::black_holes::{BlackHoles, Connection};
+use crate::environment::credit::{CreditLedger, SimCreditGuard};
+use crate::environment::disk::ChunkFacts;
+use crate::environment::network::SimNetwork;
+use crate::environment::node::{DiskOperation, SimBuffer, SimNode, is_refused};
+use crate::environment::paths::{Keepalive, NetworkPaths};
+use crate::environment::ports::{PortDirection, Ports};
+use crate::environment::setup::SESSION_IDLE_MS;
+use crate::environment::snapshots::SnapshotPart;
+use crate::environment::versions::Programs;
 use crate::faults::{Fault, FaultCounts, FaultRates};
-use crate::lines::{Keepalive, NetworkPaths};
-use crate::network::SimNetwork;
-use crate::node::{DiskOperation, SimBuffer, SimNode, is_refused};
-use crate::ports::{PortDirection, Ports};
+use crate::invariants::cluster::Checks;
 use crate::random::Random;
-use crate::setup::SESSION_IDLE_MS;
-use crate::snapshots::SnapshotPart;
 use crate::trace::EventTrace;
-use crate::versions::Programs;
 
 /// Maximum events and inputs within a millisecond.
 const STEPS_MAX: u64 = 100_000;

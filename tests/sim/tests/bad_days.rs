@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use logic::io::mutant::with_tiny_pages;
-use sim::cuts::NetworkCut;
 use sim::faults::{Fault, FaultMask};
 use sim::links::LinkedClusters;
 use sim::scenario::{Run, RunLimits, plan};
+use sim::schedules::cuts::NetworkCut;
 use sim::shrink::try_run;
 use sim::world::WorldPlan;
 
@@ -154,7 +154,7 @@ fn nodes_have_different_cores_and_rejoin_with_others() {
 #[test]
 fn listeners_at_every_node_hear_of_an_image_long_before_the_next_tick() {
     for seed in 1..=3 {
-        let spread = sim::listening::spread(5, seed);
+        let spread = sim::schedules::listeners::spread(5, seed);
         assert!(spread < Duration::from_millis(10), "seed {seed}: {spread:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Overload, and faults of the network that never end.
 
-use sim::half_broken::Defect;
 use sim::scenario::Run;
+use sim::schedules::half_broken::Defect;
 use sim::world::WorldPlan;
 
 fn run(seed: u64) -> Run {

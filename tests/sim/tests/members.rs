@@ -2,7 +2,7 @@
 
 use sim::faults::FaultMask;
 use sim::scenario::Run;
-use sim::taking_back::CopyLoss;
+use sim::schedules::take_back::CopyLoss;
 use sim::world::WorldPlan;
 
 fn world(seed: u64, nodes: u64) -> Run {

@@ -6,7 +6,7 @@ use proto::ids::{InboxSeq, LogIndex};
 use proto::query::{Fate, Findings, FoundImage, Query};
 
 use super::model::{HistoryModel, ModelImage, Stay};
-use crate::query_checks::meaning;
+use crate::invariants::queries::meaning;
 
 impl HistoryModel {
     /// Forwards that were accepted.

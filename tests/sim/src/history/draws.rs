@@ -14,9 +14,9 @@ use proto::rules::Rules;
 
 use super::model::{ModelImage, Place};
 use super::tasks::HistoryTask;
-use crate::checks::Checks;
-use crate::crew::POOLS;
+use crate::invariants::cluster::Checks;
 use crate::random::Random;
+use crate::users::pipeline::POOLS;
 
 /// His own inboxes: one with a receiver, one that is acknowledged by `Drop` as over HTTP, and a pool without workers.
 pub(crate) const ARCHIVE: &str = "archive";

@@ -14,11 +14,11 @@ use proto::versions::Version;
 use super::draws::{ARCHIVE, OWN, TRIAGE, draw_review, draw_task, receive};
 use super::model::Place;
 use super::tasks::HistoryTask;
-use crate::caller::SimCaller;
-use crate::checks::Checks;
+use crate::invariants::cluster::Checks;
 use crate::random::Random;
 use crate::routes::administrator::ROUTE;
-use crate::user::{InboxUser, SenderUser};
+use crate::users::caller::SimCaller;
+use crate::users::transfers::{InboxUser, SenderUser};
 use crate::world::{ClientEvent, World};
 
 /// Above the contents of the pipeline's images.

@@ -9,8 +9,8 @@ use proto::time::Timestamp;
 
 use super::draws::{ATTIC, receive};
 use super::tasks::HistoryTask;
+use crate::environment::node::DiskOperation;
 use crate::faults::Fault;
-use crate::node::DiskOperation;
 use crate::scenario::Run;
 use crate::world::{WorldEvent, WorldPlan};
 

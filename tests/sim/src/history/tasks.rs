@@ -10,8 +10,8 @@ use proto::refusal::Refusal;
 use proto::rules::Rules;
 
 use super::model::{HistoryModel, Place};
-use crate::caller::SimCaller;
-use crate::checks::Checks;
+use crate::invariants::cluster::Checks;
+use crate::users::caller::SimCaller;
 
 /// Places in one request, and in one replay.
 const BATCH_PLACES: usize = 4;

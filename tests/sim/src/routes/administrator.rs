@@ -11,9 +11,9 @@ use proto::routes::{Route, RouteChange, RouteRule};
 use proto::time::Timestamp;
 use proto::versions::Version;
 
-use crate::caller::SimCaller;
-use crate::checks::Checks;
+use crate::invariants::cluster::Checks;
 use crate::random::Random;
+use crate::users::caller::SimCaller;
 use crate::world::{ClientEvent, World};
 
 /// A route without an inbox of its name.

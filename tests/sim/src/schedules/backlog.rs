@@ -1,0 +1,125 @@
+//! Many small images wait at once. They must only queue up, and what is lost of them must come back quickly.
+
+use std::time::Duration;
+
+use proto::ids::Term;
+
+use crate::environment::paths::NetworkPath;
+use crate::scenario::Run;
+use crate::users::transfers::SenderUser;
+
+const IMAGE_BYTES: u64 = 4096;
+
+impl Run {
+    /// Cameras fill ports of 1 Mbit/s. With a backlog they keep most of their rate, also if they `ignore_queues`.
+    pub fn backlog_only_queues(&mut self, ignore_queues: bool) {
+        self.set_up_cameras(2);
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 125_000);
+        }
+        let before = self.disruptions();
+        self.keep_in_flight(8, Duration::from_secs(3));
+        let usual = self.keep_in_flight(8, Duration::from_secs(10));
+        if ignore_queues {
+            for sender in &mut self.senders {
+                sender.ignore_queues();
+            }
+        }
+        self.keep_in_flight(96, Duration::from_secs(15));
+        let crowded = self.keep_in_flight(96, Duration::from_secs(20)) / 2;
+        assert!(usual > 200 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a backlog");
+        assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
+        self.settle();
+    }
+
+    /// Each camera opens hundreds of sessions at once, as a watched folder does. That must not multiply the records.
+    pub fn keys_only_queue(&mut self, ignore_queues: bool) {
+        self.set_up_cameras(2);
+        self.senders = std::mem::take(&mut self.senders).into_iter().map(SenderUser::with_keys).collect();
+        if ignore_queues {
+            for sender in &mut self.senders {
+                sender.ignore_queues();
+            }
+        }
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 125_000);
+        }
+        let before = self.disruptions();
+        let committed = self.world.checks.committed();
+        let images = 200 * self.senders.len();
+        for number in 0..images {
+            self.submit_from(number % self.senders.len(), 0, 100);
+        }
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+        let records = self.world.checks.committed() - committed;
+        // Released senders ask again for each session that is not open within 5 s.
+        assert!(records <= images as u64 * if ignore_queues { 7 } else { 3 }, "{records} records for {images} images");
+        assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
+        self.settle();
+    }
+
+    /// So many cameras fill the ports that images wait for seconds, although each has only a few under way.
+    pub fn crowd_only_queues(&mut self) {
+        self.set_up_cameras(20);
+        for node in self.world.nodes() {
+            self.world.limit_port(node, 250_000);
+        }
+        self.keep_in_flight(1, Duration::from_secs(3));
+        let usual = self.keep_in_flight(1, Duration::from_secs(10));
+        self.keep_in_flight(4, Duration::from_secs(10));
+        let crowded = self.keep_in_flight(4, Duration::from_secs(20)) / 2;
+        assert!(usual > 400 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a crowd");
+        self.settle();
+    }
+
+    /// All messages between the nodes are lost for a moment, too briefly for an election.
+    pub fn lost_backlog_returns_at_once(&mut self) {
+        self.set_up_cameras(1);
+        self.senders[0].ignore_queues();
+        self.world.rates.loss = 1000;
+        for _ in 0..300 {
+            self.submit_one(IMAGE_BYTES);
+        }
+        self.pass(Duration::from_millis(200));
+        self.world.rates.loss = 0;
+        self.pass(Duration::from_secs(4));
+        assert_eq!(self.oracle.open(), 0, "images still wait");
+        self.settle();
+    }
+
+    /// Images queue for one holder for much longer than the other one keeps an abandoned upload.
+    pub fn queued_images_are_not_abandoned(&mut self) {
+        self.world.plan.upload_idle = Duration::from_secs(6);
+        self.cut_all_power(self.world.now); // Nodes read their settings when they start.
+        self.set_up_cameras(1);
+        self.world.lines.nodes = NetworkPath { delay: Duration::from_micros(100), bytes_per_second: 100_000 };
+        self.senders[0].ignore_queues();
+        for number in 0..40 {
+            self.submit_to(number % self.names.len(), 100_000);
+        }
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+        assert_eq!(self.oracle.refusals(), []);
+        self.settle();
+    }
+
+    fn disruptions(&self) -> (Option<Term>, u64) {
+        let terms = self.world.nodes().into_iter().filter_map(|node| Some(self.world.raft_status(node)?.term));
+        (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow)
+    }
+
+    /// Returns how many images were accepted meanwhile.
+    fn keep_in_flight(&mut self, images: usize, duration: Duration) -> usize {
+        let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
+        let before = accepted(self);
+        let end = self.world.now + duration;
+        while self.world.now < end {
+            for sender in 0..self.senders.len() {
+                while self.senders[sender].unfinished() < images {
+                    self.submit_from(sender, self.oracle.wants.len() % self.names.len(), IMAGE_BYTES);
+                }
+            }
+            self.pass(Duration::from_millis(20));
+        }
+        accepted(self) - before
+    }
+}
