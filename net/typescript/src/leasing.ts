@@ -2,13 +2,13 @@
 //
 // An image is leased alone, or shared with others. If the leases of shared images run out, none is charged, and each is next leased alone.
 
-import type { Transport } from "./transport.js";
+import { type Shift, hasSuspect } from "./exclusive_lock.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
 import { Lease, type LeasePath, type Renewal, Renewer } from "./lease.js";
 import type { Outages } from "./outages.js";
 import { type Query, poolPath } from "./pools.js";
-import { type Shift, hasSuspect } from "./shift.js";
+import type { Transport } from "./transport.js";
 import { type WorkerSession, runsOf } from "./worker_session.js";
 
 /** How long a request for a lease waits. A worker that is told to end waits for its answer. */

@@ -5,9 +5,9 @@
 import type { Calls, Verdict } from "./calls.js";
 import type { Commits } from "./commits.js";
 import { RejectedError } from "./errors.js";
+import { type Shift, isReserved } from "./exclusive_lock.js";
 import type { Input, Leasing, Setup } from "./leasing.js";
 import { prefetch } from "./prefetch.js";
-import { type Shift, isReserved } from "./shift.js";
 import { nextTurn, pause } from "./time.js";
 import { HOARD_MAX } from "./worker_session.js";
 

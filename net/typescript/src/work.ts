@@ -2,16 +2,16 @@
 
 import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdict } from "./calls.js";
 import { Commits } from "./commits.js";
-import type { Transport } from "./transport.js";
 import { HeliographError } from "./errors.js";
+import { Shift } from "./exclusive_lock.js";
 import type { LateReads } from "./late_reads.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
 import { Outages } from "./outages.js";
 import { Pipeline, type Stages } from "./pipeline.js";
 import { Results } from "./results.js";
-import { Shift } from "./shift.js";
 import { pause } from "./time.js";
+import type { Transport } from "./transport.js";
 import { WorkerSession } from "./worker_session.js";
 
 /** The pause after an image was given back untouched, since the next lease may get it again. */

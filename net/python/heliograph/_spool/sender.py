@@ -26,7 +26,7 @@ from .._transport.transport import Transport, Retries, is_final, is_key_refused
 from .._transport.reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of, refusal_of
 from .folder import Frame, SpoolFolder
 from .format import DamagedError, Head, Note
-from .turns import Lane, Turns
+from .scheduler import Lane, Turns
 
 #: By default a cluster remembers a key for a day longer. It cannot tell a forgotten key from a new one.
 _KEY_SECONDS_MAX = 6 * 86400

@@ -12,7 +12,7 @@ from typing import Any
 
 from .._shared.log import LOG, summary_of
 from .._shared.runtime import Request, Response, T, Wakeup
-from .aio_wire import Sessions
+from .aio_connections import Sessions
 
 #: Further images wait, so that `gather` over a large folder does not use up the descriptors.
 _TRANSFERS_MAX = 64

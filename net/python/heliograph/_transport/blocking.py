@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, cast
 
 from .._shared.runtime import Request, Response, T, Wakeup
-from .wire import Connections
+from .connections import Connections
 
 
 def run(job: Coroutine[Any, Any, T]) -> T:

@@ -16,7 +16,7 @@ from .._shared.handler import INTERRUPTS, Handler
 from .._shared.log import LOG, summary_of, traced
 from .._transport.outage import Outages
 from .batch import collect_batch
-from .floor import Shift
+from .exclusive_lock import Shift
 from .job import Job
 from .lease import SINGLED_OUT, Ending
 

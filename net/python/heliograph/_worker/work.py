@@ -25,15 +25,15 @@ from .._transport.outage import Outages, Stop
 from .attempt import Attempts
 from .background import Background
 from .commits import Commits
-from .floor import Shift
-from .holdings import Holdings
+from .exclusive_lock import Shift
 from .identity import named
 from .job import Job
-from .keeper import Keeper
 from .lease import Lease, Pool, give_back
+from .leased_images import Holdings
+from .leasing import Lone, Supply
+from .renewer import Keeper
 from .results import Results
 from .session import WorkerSession
-from .supply import Lone, Supply
 
 #: How long a request for a lease waits, and the same for a worker that ends when the pool is drained.
 _WAIT_MS = 2000

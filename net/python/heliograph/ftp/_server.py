@@ -22,8 +22,8 @@ from ._camera import Camera
 from ._config import Config, ConfigError
 from ._connection import Authorizer, Connection
 from ._listener import Listener
+from ._maintenance import Upkeep
 from ._passwords import hash_of
-from ._upkeep import Upkeep
 
 _POLL_SECONDS = 0.1
 #: The usual 8 MiB count against a limit of memory, even if they are never used.

@@ -11,8 +11,8 @@ from .._shared.log import LOG
 from .._transport.transport import Transport
 from .._transport.outage import Outages
 from .attempt import Attempts
-from .holdings import Grant, Holdings
 from .lease import Lease, give_back
+from .leased_images import Grant, Holdings
 from .session import WorkerSession
 
 _TICK_SECONDS = 0.1

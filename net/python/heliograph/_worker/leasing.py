@@ -12,10 +12,10 @@ from .._receiving.reads import Reads
 from .._shared.errors import StoppedError
 from .._transport.outage import Outages
 from .background import Background
-from .floor import has_suspect
-from .holdings import Grant, Holdings
+from .exclusive_lock import has_suspect
 from .job import Job
 from .lease import Lease
+from .leased_images import Grant, Holdings
 from .prefetch import Prefetcher
 
 #: With more, nothing is leased ahead. One request adds at most as much again.
