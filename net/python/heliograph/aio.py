@@ -31,7 +31,7 @@ from ._shared.errors import HeliographError, UnreadError
 from ._shared.frames import Encoded
 from ._shared.labels import Labels
 from ._shared.runtime import Runtime, T, entered
-from ._shared.source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
+from ._shared.source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Payload, checked_piece
 from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
 from ._transport.aio_runtime import OnLoop
 from ._transport.transport import Transport
@@ -389,7 +389,7 @@ async def _gathered(runtime: Runtime, source: Any) -> AsyncIterator[object]:
             await runtime.offload(partial(copy.write, checked_piece(piece)))
             if copy.tell() > IMAGE_BYTES_MAX:
                 raise HeliographError(413, f"the stream has over {IMAGE_BYTES_MAX} bytes, which no cluster takes: send a smaller picture")
-        yield await runtime.offload(lambda: Picture(copy))
+        yield await runtime.offload(lambda: Payload(copy))
 
 
 async def _pieces_of(file: Any) -> AsyncIterator[bytes]:

@@ -40,6 +40,6 @@ export class Affinity {
 }
 
 /** What a gateway has told, if that is an id. */
-export function clusterId(told: unknown): string | undefined {
-  return typeof told === "string" && /^[0-9a-f]{32}$/.test(told) ? told : undefined;
+export function clusterId(reported: unknown): string | undefined {
+  return typeof reported === "string" && /^[0-9a-f]{32}$/.test(reported) ? reported : undefined;
 }

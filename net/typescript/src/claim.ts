@@ -16,7 +16,7 @@ const SETTLE_MS = 300;
 /** A proxy that holds back streams passes the claim on, and shows the answer only when the claim ends. */
 const HELD_BACK_MS = 5000;
 /** How often a receiver looks for images by itself: with a confirmed claim, and without one. */
-const [LOOK_MS, LOOK_UNTOLD_MS] = [30_000, 2000];
+const [POLL_MS, POLL_UNNOTIFIED_MS] = [30_000, 2000];
 /** No event of a gateway is longer. */
 const LINE_LENGTH_MAX = 64 << 10;
 
@@ -91,8 +91,8 @@ export class Claim {
   async wait(signal: AbortSignal | undefined, isOver: () => boolean): Promise<void> {
     const began = performance.now();
     while (!this.#hasNews && !this.#end && !signal?.aborted && !isOver()) {
-      const isTold = performance.now() < this.#until && this.#until < Infinity;
-      if (performance.now() - began >= (isTold ? LOOK_MS : LOOK_UNTOLD_MS)) break;
+      const isNotified = performance.now() < this.#until && this.#until < Infinity;
+      if (performance.now() - began >= (isNotified ? POLL_MS : POLL_UNNOTIFIED_MS)) break;
       await this.#sleep(1000, signal);
     }
     this.#hasNews = false;

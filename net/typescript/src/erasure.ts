@@ -48,7 +48,7 @@ export interface Erasure {
   isDone: boolean;
   /** Once it is done, if any: the images that stay since they have `True` for `true`, or the like. */
   otherSpelling?: number;
-  /** If any, the pictures that stay since a later stage contradicts a label of the filter: the ids of those stages. */
+  /** If any, the images that stay since a later stage contradicts a label of the filter: the ids of those stages. */
   overturned?: string[];
   /** Once it is done, if any: the archives that the cluster knows. `helio erase --archive` erases their copies. */
   archivesLeft?: string[];

@@ -2,7 +2,7 @@
 //
 // An image is leased alone, or shared with others. If the leases of shared images run out, none is charged, and each is next leased alone.
 
-import { type Shift, hasSuspect } from "./exclusive_lock.js";
+import { type JobGuard, hasSuspect } from "./exclusive_lock.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
 import { Lease, type LeasePath, type Renewal, Renewer } from "./lease.js";
@@ -40,7 +40,7 @@ export interface Input {
   transport: Transport;
   lease: Lease;
   leasedAt: number;
-  shift: Shift;
+  guard: JobGuard;
   /** Its checked bytes, if they can be fetched ahead. Never rejects. */
   prefetched?: Promise<Uint8Array | undefined>;
 }
@@ -69,18 +69,18 @@ export class Leasing {
   }
 
   /** For a worker with nothing in hand. Waits a while for an image. */
-  async take(shift: Shift, batch: number): Promise<Leased> {
+  async take(guard: JobGuard, batch: number): Promise<Leased> {
     const query = { wait_ms: this.#setup.isForever ? WAIT_MS : WAIT_FOR_END_MS, ...(batch && { batch }) };
     const id = this.#id;
     const offer = await this.#ask(id, query);
     if (offer.image || offer.is_over) this.#id = randomHex(8);
-    return this.#hold(id, offer, shift);
+    return this.#hold(id, offer, guard);
   }
 
   /** Shared images that wait now. */
-  async takeAhead(shift: Shift, batch: number): Promise<Input[]> {
+  async takeAhead(guard: JobGuard, batch: number): Promise<Input[]> {
     const id = randomHex(8);
-    return this.#hold(id, await this.#ask(id, { wait_ms: 0, batch, ahead: true }), shift).shared;
+    return this.#hold(id, await this.#ask(id, { wait_ms: 0, batch, ahead: true }), guard).shared;
   }
 
   /** Ends the leases of shared images, and charges none. After `failed`, each is next leased alone. */
@@ -117,13 +117,13 @@ export class Leasing {
   }
 
   /** Begins to renew the leases. */
-  #hold(id: string, { inbox, image, batch, lease_ms: leaseMs }: Offer, shift: Shift): Leased {
+  #hold(id: string, { inbox, image, batch, lease_ms: leaseMs }: Offer, guard: JobGuard): Leased {
     if (!image) return { shared: [] };
     const { who, outages } = this.#setup;
     const transport = this.#setup.transport.observed({
       onProgress: (hadFailed) => outages.onProgress(hadFailed),
       onFailure: (failure) => {
-        shift.end();
+        guard.end();
         return outages.onFailure(failure);
       },
     });
@@ -133,7 +133,7 @@ export class Leasing {
       const attempt = facts.work?.attempts ?? 1;
       const subject = `${who}, image ${facts.place} ${JSON.stringify(facts.name)}, attempt ${attempt}`;
       const lease = new Lease(own, renewer, transport, this.#pathOf(own));
-      return { inbox, facts, attempt, subject, transport, lease, leasedAt: performance.now(), shift };
+      return { inbox, facts, attempt, subject, transport, lease, leasedAt: performance.now(), guard };
     };
     return batch?.length ? { shared: batch.map((facts) => inputOf(facts, facts.lease)) } : { alone: inputOf(image, id), shared: [] };
   }

@@ -5,11 +5,11 @@
 import type { Calls, Verdict } from "./calls.js";
 import type { Commits } from "./commits.js";
 import { RejectedError } from "./errors.js";
-import { type Shift, isReserved } from "./exclusive_lock.js";
+import { type JobGuard, isReserved } from "./exclusive_lock.js";
 import type { Input, Leasing, Setup } from "./leasing.js";
 import { prefetch } from "./prefetch.js";
 import { nextTurn, pause } from "./time.js";
-import { HOARD_MAX } from "./worker_session.js";
+import { PREFETCH_HOLD_MAX } from "./worker_session.js";
 
 /** The pause after a request that got no images. */
 const POLL_MS = 10;
@@ -27,7 +27,7 @@ export interface Stages {
 export class Pipeline {
   readonly #setup: Setup;
   readonly #stages: Stages;
-  readonly #shift: Shift;
+  readonly #guard: JobGuard;
   /** Leased, and not yet given to the function. */
   readonly #waiting: Input[] = [];
   /** Of a batch that threw. They come first, one at a time. */
@@ -41,10 +41,10 @@ export class Pipeline {
   #isStalled = false;
   #fatal: { error: unknown } | undefined;
 
-  constructor(setup: Setup, stages: Stages, shift: Shift) {
+  constructor(setup: Setup, stages: Stages, guard: JobGuard) {
     this.#setup = setup;
     this.#stages = stages;
-    this.#shift = shift;
+    this.#guard = guard;
   }
 
   /** Returns or throws with nothing in hand. */
@@ -61,12 +61,12 @@ export class Pipeline {
     if (this.#fatal) throw this.#fatal.error;
   }
 
-  /** An outage or a full receiver ends the shift. */
+  /** An outage or a full receiver releases the guard. */
   get #mustEnd(): boolean {
     const { stop, session } = this.#setup;
     const { calls, commits } = this.#stages;
     if (this.#fatal || commits.isBroken || stop?.aborted) return true;
-    return session.pause(performance.now()) > 0 || calls.hasTooManyHung || this.#shift.hasEnded || isReserved();
+    return session.pause(performance.now()) > 0 || calls.hasTooManyHung || this.#guard.hasEnded || isReserved();
   }
 
   /** The images of the next call. None at the end. */
@@ -94,7 +94,7 @@ export class Pipeline {
   async #step(inputs: Input[]): Promise<void> {
     this.#askAhead();
     const began = performance.now();
-    const timer = setTimeout(() => this.#stall(), HOARD_MAX);
+    const timer = setTimeout(() => this.#stall(), PREFETCH_HOLD_MAX);
     const retries = await this.#call(inputs).finally(() => clearTimeout(timer));
     // The timer misses a function that blocks the event loop.
     if (this.#setup.session.isHoarding(this.#stale(), performance.now() - began)) this.#stall();
@@ -115,7 +115,7 @@ export class Pipeline {
       await leasing.giveBack(inputs, "failed");
       return [];
     }
-    if (verdicts.some(({ kind }) => kind === "untouched")) this.#shift.end();
+    if (verdicts.some(({ kind }) => kind === "untouched")) this.#guard.end();
     await commits.add(inputs.map((input, index) => ({ input, verdict: verdicts[index]! })));
     // A failure may slow the worker down, which must be known before the next call.
     if (!this.#setup.session.prefetch || verdicts.some(isFailure)) await commits.flush();
@@ -124,7 +124,7 @@ export class Pipeline {
 
   /** How many images have waited long. Giving back fresh ones would make each failure cost their bytes. */
   #stale(): number {
-    const leasedBefore = performance.now() - HOARD_MAX;
+    const leasedBefore = performance.now() - PREFETCH_HOLD_MAX;
     return this.#waiting.filter(({ leasedAt }) => leasedAt < leasedBefore).length;
   }
 
@@ -138,7 +138,7 @@ export class Pipeline {
   #ask(amount: number): void {
     const { leasing } = this.#stages;
     this.#asking ??= this.#spawn(async () => {
-      const inputs = await leasing.takeAhead(this.#shift, amount);
+      const inputs = await leasing.takeAhead(this.#guard, amount);
       this.#asking = undefined;
       this.#emptyAt = inputs.length ? undefined : performance.now();
       if (inputs.length) this.#onLeased(inputs);

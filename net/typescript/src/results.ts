@@ -8,7 +8,7 @@ import { Reminder } from "./log.js";
 import type { Part } from "./outcome.js";
 import { poolPath } from "./pools.js";
 import { proofQuery } from "./proof.js";
-import { pictureOf } from "./source.js";
+import { payloadOf } from "./source.js";
 import { pause } from "./time.js";
 import { uploadResult } from "./upload.js";
 
@@ -90,7 +90,7 @@ export class Results {
     if (!results[0]) return [];
     const { transport, inbox } = results[0].input;
     const path = poolPath(this.#pool, "/batch/results", { inbox, from: await this.#sender(transport), to: this.#to });
-    const checksums = results.map(({ part }) => part.data && pictureOf(part.data).checksum);
+    const checksums = results.map(({ part }) => part.data && payloadOf(part.data).checksum);
     const items = results.map(({ input, part }, index): Item => ({ ...part, fields: { place: input.facts.place, checksum: checksums[index] } }));
     const proof = proofQuery(...results.map(({ input }) => input.facts.proof));
     const answers = (await this.#bundles.send(transport, path + proof, items)) ?? [];
@@ -103,17 +103,17 @@ export class Results {
     return this.#from ?? (this.#defaultFrom ??= await allowedSender(transport, this.#pool));
   }
 
-  async #send({ transport, inbox, facts, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
-    const picture = part.data && pictureOf(part.data);
+  async #send({ transport, inbox, facts, subject, lease, guard }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
+    const payload = part.data && payloadOf(part.data);
     const full = new Reminder();
     let refusals = 0;
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
       const from = await this.#sender(transport);
       const path = poolPath(this.#pool, `/images/${facts.place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
-      const failure = await uploadResult(transport, picture, path + proofQuery(facts.proof)).then(() => undefined, ours);
+      const failure = await uploadResult(transport, payload, path + proofQuery(facts.proof)).then(() => undefined, ours);
       if (!failure) break;
       if (failure.status === 404 ? failure instanceof NotGatewayError : ![403, 507].includes(failure.status)) throw failure;
-      shift.end();
+      guard.end();
       // If the key was revoked, this waits for a new one.
       const isLeased = await lease.restart();
       if (failure.status === 404 && !isLeased) return false;

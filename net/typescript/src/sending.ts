@@ -83,7 +83,7 @@ export class SendQueue {
     const item = itemOf(upload);
     const { pending, resolve, reject } = this.#failures.expect(upload.details.path ?? upload.query.name);
     this.#entries.push({ upload, item, resolve, reject });
-    this.#bytes += upload.picture.length;
+    this.#bytes += upload.payload.length;
     this.#pumping ??= this.#pump();
     await nextTurn();
     await this.#progress.until(() => this.#entries.length < WINDOW_IMAGES && this.#bytes < WINDOW_BYTES);
@@ -162,20 +162,20 @@ export class SendQueue {
 
   #shift(): Entry {
     const entry = this.#entries.shift()!;
-    this.#bytes -= entry.upload.picture.length;
+    this.#bytes -= entry.upload.payload.length;
     this.#progress.notify();
     return entry;
   }
 }
 
 async function inMemoryIfSmall(upload: Upload): Promise<Upload> {
-  const { picture } = upload;
-  if (!(picture.body instanceof Blob) || picture.length > ITEM_BYTES_MAX) return upload;
-  return { ...upload, picture: { ...picture, body: new Uint8Array(await picture.body.arrayBuffer()) } };
+  const { payload } = upload;
+  if (!(payload.body instanceof Blob) || payload.length > ITEM_BYTES_MAX) return upload;
+  return { ...upload, payload: { ...payload, body: new Uint8Array(await payload.body.arrayBuffer()) } };
 }
 
 function itemOf(upload: Upload): Item | undefined {
-  const { body, length, checksum } = upload.picture;
+  const { body, length, checksum } = upload.payload;
   const { ownKey } = upload;
   if (body instanceof Blob || !length || (ownKey !== undefined && !PLAIN_KEY.test(ownKey))) return undefined;
   return { query: parametersOf(upload), data: body, fields: { checksum } };

@@ -1,4 +1,4 @@
-// The bytes of a picture. They are measured first, and can be read again for every attempt.
+// The bytes of an image. They are measured first, and can be read again for every attempt.
 
 import { Checksum } from "./checksum.js";
 import { HeliographError } from "./errors.js";
@@ -25,7 +25,7 @@ export type Source =
   | AsyncIterable<Uint8Array>;
 
 /** What is to be sent. */
-export interface Picture {
+export interface Payload {
   body: Blob | Uint8Array;
   length: number;
   checksum: string;
@@ -34,8 +34,8 @@ export interface Picture {
   contentType: string | undefined;
 }
 
-/** The whole picture of a source. */
-export async function measure(source: Source): Promise<Picture> {
+/** The whole image of a source. */
+export async function measure(source: Source): Promise<Payload> {
   const body = await whole(source);
   const checksum = new Checksum();
   let length = 0;
@@ -47,7 +47,7 @@ export async function measure(source: Source): Promise<Picture> {
 }
 
 /** Bytes that nobody changes any more, without a copy. */
-export function pictureOf(body: Uint8Array): Picture {
+export function payloadOf(body: Uint8Array): Payload {
   return { body, length: body.length, checksum: String(new Checksum().add(body)), modified: undefined, contentType: undefined };
 }
 
@@ -133,7 +133,7 @@ async function* fromStart(file: OpenFile): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** The caller may use its buffer again while the picture is being sent. */
+/** The caller may use its buffer again while the image is being sent. */
 function copied(view: ArrayBufferView): Uint8Array {
   return new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
 }

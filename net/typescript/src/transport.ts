@@ -271,8 +271,8 @@ export class Transport {
   /** The id of its cluster. A gateway whose answers lack it must ask all nodes for their status. */
   async #identify(gateway: Gateway, { signal, silenceMs }: Asking): Promise<string> {
     // A proxy may pass on only `/v1`. To a browser, its refusal looks like an outage.
-    const told = isNode ? (await this.#glance(gateway, { signal, silenceMs })).cluster : undefined;
-    if (told) return told;
+    const reported = isNode ? (await this.#glance(gateway, { signal, silenceMs })).cluster : undefined;
+    if (reported) return reported;
     const answer = await this.#askWithKey(gateway, { method: "GET", path: "/v1/cluster", cache: "reload", signal, silenceMs });
     const cluster = clusterId((await answer.document<{ cluster: unknown }>("cluster")).cluster);
     if (!cluster) throw answer.fails("reaches no node of a cluster");

@@ -1,10 +1,10 @@
-// Sends one picture: in one request, or in pieces if a proxy refuses so large a body.
+// Sends one image: in one request, or in pieces if a proxy refuses so large a body.
 
 import { type Details, described } from "./details.js";
 import { type Answer, type Transport, Retries, isFinal, parsed } from "./transport.js";
 import { NotGatewayError, HeliographError, UPGRADE, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, UNROUTED, codeOf } from "./refusals.js";
-import { type Picture, type Source, measure } from "./source.js";
+import { type Payload, type Source, measure } from "./source.js";
 
 /** Half of what nginx allows by default. */
 const PIECE_BYTES = 512 << 10;
@@ -46,25 +46,25 @@ interface Query extends Record<string, string> {
   name: string;
 }
 
-/** A picture, and all that is sent with it. */
+/** An image, and all that is sent with it. */
 export interface Upload {
-  picture: Picture;
+  payload: Payload;
   query: Query;
   details: Details;
   ownKey: string | undefined;
 }
 
-/** The idempotency key of one picture. */
+/** The idempotency key of one image. */
 export interface UploadKey {
   key: string;
   /** The last image that was accepted under it. */
   after?: string;
-  /** An earlier request had this picture. */
+  /** An earlier request had this image. */
   mayHaveArrived?: boolean;
 }
 
 /**
- * Sends pictures. The cluster remembers each idempotency key for days. So a picture without a key of the user's follows an earlier one
+ * Sends images. The cluster remembers each idempotency key for days. So an image without a key of the user's follows an earlier one
  * under that one's key.
  */
 export class Uploader {
@@ -88,9 +88,9 @@ export class Uploader {
     return { key: crypto.randomUUID() };
   }
 
-  /** Checks the receipt, and keeps the key for another picture. */
-  onAccepted({ picture, query, ownKey }: Upload, key: string, receipt: Receipt): Receipt {
-    checked(picture, receipt);
+  /** Checks the receipt, and keeps the key for another image. */
+  onAccepted({ payload, query, ownKey }: Upload, key: string, receipt: Receipt): Receipt {
+    checked(payload, receipt);
     if (ownKey !== undefined || !IMAGE_ID.test(receipt.image)) return receipt;
     if (this.#idle.size > SENDERS_MAX) this.#idle.clear();
     const idle = this.#idle.get(query.from) ?? [];
@@ -110,19 +110,19 @@ export async function uploadOf(image: Source, sending: Sending): Promise<Upload>
     labels: new Map(labels instanceof Map ? labels : Object.entries(labels ?? {})),
   };
   const query = { from, to: [to].flat().join(), name };
-  return { picture: await measure(image), query, details, ownKey: key == null ? undefined : String(key) };
+  return { payload: await measure(image), query, details, ownKey: key == null ? undefined : String(key) };
 }
 
 /** All but the sender, each with its `&`. */
-export function parametersOf({ picture, query: { to, name }, details }: Upload): string {
-  return `&${new URLSearchParams({ to, name })}${described(picture, details).query}`;
+export function parametersOf({ payload, query: { to, name }, details }: Upload): string {
+  return `&${new URLSearchParams({ to, name })}${described(payload, details).query}`;
 }
 
-/** Nothing if the picture has certainly not arrived, and needs a new key. */
+/** Nothing if the image has certainly not arrived, and needs a new key. */
 async function uploadAfter(transport: Transport, upload: Upload, { key, after, mayHaveArrived }: UploadKey): Promise<Receipt | undefined> {
-  const { picture, query } = upload;
+  const { payload, query } = upload;
   const address = `${after}?${new URLSearchParams({ from: query.from })}${parametersOf(upload)}`;
-  const asking = { headers: { ...bodyHeaders(picture), "Idempotency-Key": key }, body: picture.body };
+  const asking = { headers: { ...bodyHeaders(payload), "Idempotency-Key": key }, body: payload.body };
   const retries = new Retries(transport);
   for (let isFirst = !mayHaveArrived; ; isFirst = false) {
     try {
@@ -143,10 +143,10 @@ async function uploadAfter(transport: Transport, upload: Upload, { key, after, m
   }
 }
 
-async function uploadFirst(transport: Transport, { picture, query, details }: Upload, key: string): Promise<Receipt> {
-  const { body, length, checksum } = picture;
-  const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
-  const { query: more, isDemanded } = described(picture, details);
+async function uploadFirst(transport: Transport, { payload, query, details }: Upload, key: string): Promise<Receipt> {
+  const { body, length, checksum } = payload;
+  const headers = { ...bodyHeaders(payload), "Idempotency-Key": key };
+  const { query: more, isDemanded } = described(payload, details);
   // A gateway that would drop a path or labels refuses the longer route.
   const path = `/v1/images${isDemanded ? "/described" : ""}?${new URLSearchParams(query)}${more}`;
   try {
@@ -154,13 +154,13 @@ async function uploadFirst(transport: Transport, { picture, query, details }: Up
   } catch (error) {
     if (!(error instanceof NotGatewayError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
-    return new Resumable(transport, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
+    return new Resumable(transport, payload, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
 }
 
 /** Sends a worker's result or output. It needs no key: the path identifies it. The worker handles a refused key and a full receiver. */
-export async function uploadResult(transport: Transport, picture: Picture | undefined, path: string): Promise<void> {
-  const asking = picture && { headers: bodyHeaders(picture), body: picture.body };
+export async function uploadResult(transport: Transport, payload: Payload | undefined, path: string): Promise<void> {
+  const asking = payload && { headers: bodyHeaders(payload), body: payload.body };
   const retries = new Retries(transport);
   let receipt: Receipt | { was_sent: true } | undefined;
   while (!receipt) {
@@ -173,17 +173,17 @@ export async function uploadResult(transport: Transport, picture: Picture | unde
     }
   }
   retries.onProgress();
-  if (picture && "checksum" in receipt) checked(picture, receipt);
+  if (payload && "checksum" in receipt) checked(payload, receipt);
 }
 
-function bodyHeaders({ checksum }: Picture): Record<string, string> {
+function bodyHeaders({ checksum }: Payload): Record<string, string> {
   return {
     "Content-Type": "application/octet-stream",
     "x-amz-checksum-crc64nvme": base64(checksum.match(/../g)!.map((digits) => parseInt(digits, 16))),
   };
 }
 
-function checked({ length, checksum }: Picture, receipt: Receipt): Receipt {
+function checked({ length, checksum }: Payload, receipt: Receipt): Receipt {
   if (receipt.bytes === length && receipt.checksum === checksum) return receipt;
   throw new HeliographError(
     0,
@@ -195,7 +195,7 @@ function checked({ length, checksum }: Picture, receipt: Receipt): Receipt {
 /** An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again. */
 class Resumable {
   readonly #transport: Transport;
-  readonly #picture: Picture;
+  readonly #payload: Payload;
   readonly #endpoint: string;
   readonly #metadata: string;
   readonly #refusal: HeliographError;
@@ -204,8 +204,8 @@ class Resumable {
   /** None: the gateway must be asked. */
   #offset: number | undefined;
 
-  constructor(transport: Transport, picture: Picture, endpoint: string, facts: Record<string, string>, refusal: HeliographError) {
-    [this.#transport, this.#picture, this.#endpoint, this.#refusal] = [transport, picture, endpoint, refusal];
+  constructor(transport: Transport, payload: Payload, endpoint: string, facts: Record<string, string>, refusal: HeliographError) {
+    [this.#transport, this.#payload, this.#endpoint, this.#refusal] = [transport, payload, endpoint, refusal];
     const given = Object.entries(facts).filter(([, text]) => text);
     this.#metadata = given.map(([name, text]) => `${name} ${base64(new TextEncoder().encode(text))}`).join();
   }
@@ -246,7 +246,7 @@ class Resumable {
   }
 
   #ask(): Promise<Answer> {
-    const [start, { body, length }] = [this.#offset, this.#picture];
+    const [start, { body, length }] = [this.#offset, this.#payload];
     if (!this.#path) {
       const headers = { ...TUS, "Upload-Length": String(length), "Upload-Metadata": this.#metadata };
       return this.#transport.once("POST", this.#endpoint, { headers });
@@ -269,7 +269,7 @@ class Resumable {
     const receipt = parsed<Receipt>(said ?? "");
     const notes = [this.#notes, answer.headers.get("Heliograph-Note")].flatMap((note) => note ?? []);
     if (receipt) return notes.length ? { notes, ...receipt } : receipt;
-    if (!(offset > (this.#offset ?? -1) && offset <= this.#picture.length)) throw answer.fails("does not continue the upload");
+    if (!(offset > (this.#offset ?? -1) && offset <= this.#payload.length)) throw answer.fails("does not continue the upload");
     this.#offset = offset;
     return undefined;
   }

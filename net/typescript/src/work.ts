@@ -3,7 +3,7 @@
 import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdict } from "./calls.js";
 import { Commits } from "./commits.js";
 import { HeliographError } from "./errors.js";
-import { Shift } from "./exclusive_lock.js";
+import { JobGuard } from "./exclusive_lock.js";
 import type { LateReads } from "./late_reads.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
@@ -91,26 +91,26 @@ export class Worker {
   async #takeNext(): Promise<void> {
     const { stop, session } = this.#setup;
     const { leasing } = this.#stages;
-    const shift = new Shift();
-    await shift.begin(stop);
+    const guard = new JobGuard();
+    await guard.begin(stop);
     try {
       if (stop?.aborted) return;
-      const { alone, shared } = await leasing.take(shift, session.ask);
+      const { alone, shared } = await leasing.take(guard, session.ask);
       if (alone) await this.#workAlone(alone);
-      if (shared.length) await new Pipeline(this.#setup, this.#stages, shift).run(shared);
+      if (shared.length) await new Pipeline(this.#setup, this.#stages, guard).run(shared);
     } finally {
-      shift.end();
+      guard.end();
     }
   }
 
   async #workAlone(input: Input): Promise<void> {
-    const { facts, lease, shift } = input;
+    const { facts, lease, guard } = input;
     const { stop } = this.#setup;
     const { leasing, calls, commits } = this.#stages;
     let verdict: Verdict = { kind: "untouched" };
     try {
-      // The wait for other jobs is no part of the attempt. A failed request ends the shift, and with it the image's turn.
-      const mayRun = !facts.work?.is_suspect || ((await shift.beAlone(stop)) && (await lease.restart()) && !shift.hasEnded);
+      // The wait for other jobs is no part of the attempt. A failed request releases the guard, and then the image must not run.
+      const mayRun = !facts.work?.is_suspect || ((await guard.beAlone(stop)) && (await lease.restart()) && !guard.hasEnded);
       if (mayRun && !stop?.aborted) [verdict] = await calls.run([input]);
     } catch (error) {
       await leasing.abandon([input]);

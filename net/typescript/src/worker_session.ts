@@ -7,11 +7,11 @@ import { BATCH_MAX } from "./bundles.js";
 /** A worker leases what its function does in this time. */
 const PREFETCH_TIME = 250;
 /** Images wait at most this long behind one call. */
-export const HOARD_MAX = 1000;
+export const PREFETCH_HOLD_MAX = 1000;
 /** A worker that fails on so many images in a row is probably broken, and leaves the pool to the others. */
-const TRICKLE_AFTER = 8;
-const TRICKLE_PAUSE_FIRST = 500;
-const TRICKLE_PAUSE_MAX = 30_000;
+const SLOWDOWN_AFTER_FAILURES = 8;
+const SLOWDOWN_PAUSE_FIRST = 500;
+const SLOWDOWN_PAUSE_MAX = 30_000;
 const RENEWAL_MIN = 100;
 
 export interface Pacing {
@@ -31,7 +31,7 @@ export class WorkerSession {
   /** Of first attempts. A retry that fails says more about its image than about the worker. */
   #firstFailures = 0;
   #pause = 0;
-  #restsUntil = -Infinity;
+  #pausedUntil = -Infinity;
   /** A moving mean. */
   #jobTime: number | undefined;
   #window = 0;
@@ -65,19 +65,19 @@ export class WorkerSession {
 
   /** The time until the next lease. */
   pause(now: number): number {
-    return Math.max(this.#restsUntil - now, 0);
+    return Math.max(this.#pausedUntil - now, 0);
   }
 
   /** Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones. */
   isHoarding(waiting: number, callTime: number): boolean {
-    return callTime >= HOARD_MAX || waiting > 4 * this.ahead;
+    return callTime >= PREFETCH_HOLD_MAX || waiting > 4 * this.ahead;
   }
 
   /** The window grows with each quick call, and shrinks at once after a slow one. */
   onReturned(images: number, callTime: number): void {
     const time = callTime / images;
     this.#jobTime = this.#jobTime === undefined || time >= PREFETCH_TIME ? time : (7 * this.#jobTime + time) / 8;
-    const nextCall = callTime < HOARD_MAX ? images : 0;
+    const nextCall = callTime < PREFETCH_HOLD_MAX ? images : 0;
     const wanted = Math.max(Math.floor(PREFETCH_TIME / this.#jobTime), nextCall);
     this.#window = Math.min(wanted, this.#window + 3 * images, BATCH_MAX);
   }
@@ -88,9 +88,9 @@ export class WorkerSession {
     if (attempt > 1) return;
     this.#firstFailures++;
     // The failures of one batch lengthen the pause only once.
-    if (this.#firstFailures < TRICKLE_AFTER || now < this.#restsUntil) return;
-    this.#pause = Math.min(Math.max(2 * this.#pause, TRICKLE_PAUSE_FIRST), TRICKLE_PAUSE_MAX);
-    this.#restsUntil = now + this.#pause;
+    if (this.#firstFailures < SLOWDOWN_AFTER_FAILURES || now < this.#pausedUntil) return;
+    this.#pause = Math.min(Math.max(2 * this.#pause, SLOWDOWN_PAUSE_FIRST), SLOWDOWN_PAUSE_MAX);
+    this.#pausedUntil = now + this.#pause;
     this.#warn(`failed on ${this.#firstFailures} images in a row and slows down: it pauses for ${this.#pause / 1000} s`);
   }
 
@@ -99,7 +99,7 @@ export class WorkerSession {
     this.#failures = 0;
     this.#firstFailures = 0;
     this.#pause = 0;
-    this.#restsUntil = -Infinity;
+    this.#pausedUntil = -Infinity;
   }
 }
 

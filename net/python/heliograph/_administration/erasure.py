@@ -46,7 +46,7 @@ class Erasure:
     is_done: bool = False
     #: Once it is done: the images that stay since they have `True` for `true` or `False` for `false`, or the reverse.
     other_spelling: int = 0
-    #: The pictures that stay since a later stage has another value for a label of the filter: the ids of those stages.
+    #: The images that stay since a later stage has another value for a label of the filter: the ids of those stages.
     overturned: tuple[str, ...] = ()
     #: Once it is done: the archives that the cluster knows. Their copies stay, until `helio erase --archive` erases them.
     archives_left: tuple[str, ...] = ()

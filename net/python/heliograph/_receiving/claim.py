@@ -27,7 +27,7 @@ _SETTLE_SECONDS = 0.3
 #: A proxy that holds back streams passes the claim on, and shows the answer only when the claim ends.
 _HELD_BACK_SECONDS = 5.0
 #: How often a receiver looks for images by itself: with a confirmed claim, and without one.
-_LOOK_SECONDS, _LOOK_UNTOLD_SECONDS = 30.0, 2.0
+_POLL_SECONDS, _POLL_UNNOTIFIED_SECONDS = 30.0, 2.0
 
 
 @final
@@ -82,8 +82,8 @@ class Claim:
         """Returns when an image has come since the last call, when the caller has had enough, or after a while."""
         began = time.monotonic()
         while not self._has_news and not self._end and not self._outages.is_stopped() and not is_over():
-            is_told = time.monotonic() < self._until < math.inf
-            if time.monotonic() - began >= (_LOOK_SECONDS if is_told else _LOOK_UNTOLD_SECONDS):
+            is_notified = time.monotonic() < self._until < math.inf
+            if time.monotonic() - began >= (_POLL_SECONDS if is_notified else _POLL_UNNOTIFIED_SECONDS):
                 break
             await self._changed.wait(POLL_SECONDS)
         with self._lock:

@@ -34,12 +34,12 @@ class Progress:
         try:
             yield
         except BaseException:
-            self.failure = self.trouble()
+            self.failure = self.last_error()
             raise
         finally:
             self._waits_since = None
 
-    def trouble(self) -> HeliographError | None:
+    def last_error(self) -> HeliographError | None:
         since = self._waits_since
         if since is not None and time.monotonic() - since >= _STALLED_SECONDS:
             return HeliographError(0, "the gateway does not send the image: check `helio status`")

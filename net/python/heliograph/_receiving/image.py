@@ -176,9 +176,9 @@ class BaseImage:
             await Download(self._transport, path, file, is_light, self._progress).run(self.bytes, self.checksum)
         self._is_read = True
 
-    def _trouble(self) -> HeliographError | None:
+    def _last_error(self) -> HeliographError | None:
         """What holds up its latest download, or did so until that was given up."""
-        return self._progress.trouble()
+        return self._progress.last_error()
 
 
 def proof_of(*images: BaseImage) -> str:

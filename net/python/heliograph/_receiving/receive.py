@@ -39,8 +39,8 @@ class Receiver:
         self._lookahead = Lookahead(transport)
         self._count = 0
         self._done: BaseImage | None = None
-        self._told: BaseImage | None = None
-        self._told_at = time.monotonic()
+        self._acknowledged: BaseImage | None = None
+        self._acknowledged_at = time.monotonic()
 
     async def run(self, handler: Handler) -> int:
         """Returns how many images there were."""
@@ -119,22 +119,22 @@ class Receiver:
             await self._try_to_acknowledge()
 
     def _is_acknowledgement_due(self) -> bool:
-        return time.monotonic() - self._told_at > _ACKNOWLEDGE_SECONDS
+        return time.monotonic() - self._acknowledged_at > _ACKNOWLEDGE_SECONDS
 
     async def _acknowledge(self, transport: Transport) -> None:
         image = self._done
         self._late_reads.check()
-        if image and image is not self._told:
+        if image and image is not self._acknowledged:
             # A late read that is under way may still fail.
             await image._reads.check(transport, image.place)
             self._late_reads.check()
             await acknowledge(transport, image)
-        self._told = image
-        self._told_at = time.monotonic()
+        self._acknowledged = image
+        self._acknowledged_at = time.monotonic()
 
     async def _try_to_acknowledge(self) -> None:
         image = self._done
-        if image and image is not self._told and image._reads.is_clear(image.place) and not self._late_reads.has_failed():
+        if image and image is not self._acknowledged and image._reads.is_clear(image.place) and not self._late_reads.has_failed():
             with contextlib.suppress(HeliographError):
                 await acknowledge(self._transport.hurried(), image)
-                self._told = image
+                self._acknowledged = image

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 from .._shared.details import Details
 from .._shared.errors import HeliographError
-from .._shared.source import Picture, picture_of
+from .._shared.source import Payload, payload_of
 from .._transport.bundle import ITEMS_MAX, Item
 from .._transport.transport import Transport, is_final
 from .._transport.reasons import refusal_of
@@ -18,7 +18,7 @@ from .upload import Ticket, Uploader, query_of
 class Entry:
     """One image of a stream."""
 
-    def __init__(self, source: bytes | Picture, query: Mapping[str, str], details: Details, key: str | None) -> None:
+    def __init__(self, source: bytes | Payload, query: Mapping[str, str], details: Details, key: str | None) -> None:
         self.source = source
         #: What it holds in memory.
         self.length = len(source) if isinstance(source, bytes) else 0
@@ -42,7 +42,7 @@ class Dispatcher:
     def __init__(self, transport: Transport, uploader: Uploader) -> None:
         self._transport = transport
         self._uploader = uploader
-        #: It falls to 1 after any trouble, since only a single request waits and gives up properly. Then it doubles.
+        #: It falls to 1 after any failure, since only a single request waits and gives up properly. Then it doubles.
         self._count_max = ITEMS_MAX
 
     async def send(self, entries: Sequence[Entry]) -> list[dict[str, Any] | Exception]:
@@ -57,12 +57,12 @@ class Dispatcher:
 
     async def _send_one(self, entry: Entry) -> dict[str, Any] | Exception:
         try:
-            async with picture_of(self._transport.runtime, entry.source) as picture:
-                return await self._uploader.send(picture, entry.query, entry.details, self._ticket_of(entry), entry.is_in_doubt)
+            async with payload_of(self._transport.runtime, entry.source) as payload:
+                return await self._uploader.send(payload, entry.query, entry.details, self._ticket_of(entry), entry.is_in_doubt)
         except (HeliographError, ValueError) as failure:
             if isinstance(failure, HeliographError) and not is_final(failure):
                 raise
-            # The failure is kept, and must not keep the picture.
+            # The failure is kept, and must not keep the image.
             return failure.with_traceback(None)
 
     async def _send_bundle(self, entries: Sequence[Entry], count: int) -> list[dict[str, Any] | Exception]:

@@ -13,7 +13,7 @@ from .._shared.details import Details, ns_of, text_of, type_of
 from .._shared.frames import kind_of, unwrapped
 from .._shared.labels import Labels
 from .._shared.runtime import Runtime
-from .._shared.source import picture_of
+from .._shared.source import payload_of
 from .upload import Uploader
 
 Source = Union[str, "os.PathLike[str]", bytes, BinaryIO]
@@ -46,9 +46,9 @@ class SendOptions(NamedTuple):
 
 async def send(runtime: Runtime, uploader: Uploader, image: object, options: SendOptions) -> Receipt:
     image, options = with_array_as_bytes(image, options)
-    async with runtime.transfer(), picture_of(runtime, image) as picture:
-        query, details = described(image, options, picture.modified_ns)
-        return receipt_of(await uploader.send(picture, query, details, uploader.take_ticket(options.sender, options.key)))
+    async with runtime.transfer(), payload_of(runtime, image) as payload:
+        query, details = described(image, options, payload.modified_ns)
+        return receipt_of(await uploader.send(payload, query, details, uploader.take_ticket(options.sender, options.key)))
 
 
 def with_array_as_bytes(image: object, options: SendOptions) -> tuple[object, SendOptions]:

@@ -1,4 +1,4 @@
-"""Sends one picture: in one request, or in pieces if a proxy refuses so large a body."""
+"""Sends one image: in one request, or in pieces if a proxy refuses so large a body."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from .._shared.details import Details
 from .._shared.errors import UPGRADE, NotGatewayError, HeliographError
-from .._shared.source import Picture
+from .._shared.source import Payload
 from .._transport.bundle import Bundles
 from .._transport.transport import Answer, Transport, document, is_final
 from .._transport.reasons import UNKNOWN_RECEIVER, UNROUTED, reason_of
@@ -34,7 +34,7 @@ _TUS = {"Tus-Resumable": "1.0.0"}
 
 
 class Ticket(NamedTuple):
-    """What makes a picture arrive once: an idempotency key, and the last image that was accepted under it."""
+    """What makes an image arrive once: an idempotency key, and the last image that was accepted under it."""
 
     key: str
     after: str | None = None
@@ -42,9 +42,9 @@ class Ticket(NamedTuple):
 
 
 class Uploader:
-    """Sends pictures. Threads share it: `append` and `pop` of a list are atomic.
+    """Sends images. Threads share it: `append` and `pop` of a list are atomic.
 
-    The cluster opens a session for each idempotency key, and remembers it for days. So a picture without a key of the user's
+    The cluster opens a session for each idempotency key, and remembers it for days. So an image without a key of the user's
     follows an earlier one under that one's key.
     """
 
@@ -55,7 +55,7 @@ class Uploader:
         self._idle: dict[tuple[int, str], list[tuple[Ticket, float]]] = {}
 
     def take_ticket(self, sender: str, key: str | None) -> Ticket:
-        """For one picture, with the user's key if there is one."""
+        """For one image, with the user's key if there is one."""
         if key:
             return Ticket(key, is_reusable=False)
         idle = self._idle.get((os.getpid(), sender), [])
@@ -74,7 +74,7 @@ class Uploader:
 
     async def send(
         self,
-        picture: Picture,
+        payload: Payload,
         query: Mapping[str, str],
         details: Details,
         ticket: Ticket,
@@ -87,12 +87,12 @@ class Uploader:
         """
         receipt = None
         if ticket.after:
-            receipt = await _send_after(self._transport, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
+            receipt = await _send_after(self._transport, payload, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
             if receipt is None:
                 ticket = new_ticket()
         if receipt is None:
-            receipt = await _send_first(self._transport, picture, query, details, ticket.key)
-        self.on_accepted(query["from"], ticket, checked(picture, receipt))
+            receipt = await _send_first(self._transport, payload, query, details, ticket.key)
+        self.on_accepted(query["from"], ticket, checked(payload, receipt))
         return receipt
 
 
@@ -100,44 +100,44 @@ def query_of(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
-async def offer_result(transport: Transport, picture: Picture | None, path: str) -> dict[str, Any]:
+async def offer_result(transport: Transport, payload: Payload | None, path: str) -> dict[str, Any]:
     """One attempt to send a worker's result or output. It needs no key: the path identifies it."""
-    headers = _body_headers(picture) if picture else None
-    body = picture.body(0, picture.length) if picture else None
+    headers = _body_headers(payload) if payload else None
+    body = payload.body(0, payload.length) if payload else None
     with await transport.once("POST", path, headers=headers, body=body) as answer:
         return await answer.document("was_sent" if answer.status == 208 else "checksum")
 
 
-async def offer_after(transport: Transport, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
-    """One attempt to send a picture that continues a key."""
+async def offer_after(transport: Transport, payload: Payload, query: str, ticket: Ticket) -> dict[str, Any]:
+    """One attempt to send an image that continues a key."""
     path = f"/v1/images/after/{ticket.after}?{query}"
-    with await transport.once("POST", path, headers=_headers(picture, ticket.key), body=picture.body(0, picture.length)) as answer:
-        return checked(picture, await answer.document("checksum"))
+    with await transport.once("POST", path, headers=_headers(payload, ticket.key), body=payload.body(0, payload.length)) as answer:
+        return checked(payload, await answer.document("checksum"))
 
 
-def _body_headers(picture: Picture) -> dict[str, str]:
-    checksum = b64encode(picture.checksum.to_bytes(8, "big")).decode()
+def _body_headers(payload: Payload) -> dict[str, str]:
+    checksum = b64encode(payload.checksum.to_bytes(8, "big")).decode()
     return {"Content-Type": "application/octet-stream", "x-amz-checksum-crc64nvme": checksum}
 
 
-def _headers(picture: Picture, key: str) -> dict[str, str]:
-    return {**_body_headers(picture), "Idempotency-Key": key}
+def _headers(payload: Payload, key: str) -> dict[str, str]:
+    return {**_body_headers(payload), "Idempotency-Key": key}
 
 
-async def _send_after(transport: Transport, picture: Picture, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
-    """None if the picture has certainly not arrived, and needs a new key."""
+async def _send_after(transport: Transport, payload: Payload, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
+    """None if the image has certainly not arrived, and needs a new key."""
     retries = transport.retries()
     attempts = int(is_in_doubt)
 
     def pieces() -> Iterator[bytes]:
         nonlocal attempts
         attempts += 1
-        return picture.pieces(0, picture.length)
+        return payload.pieces(0, payload.length)
 
     while True:
         try:
-            body = picture.body(0, picture.length)._replace(pieces=pieces)
-            with await transport.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
+            body = payload.body(0, payload.length)._replace(pieces=pieces)
+            with await transport.once("POST", f"/v1/images/after/{address}", headers=_headers(payload, key), body=body) as answer:
                 return await answer.document()
         except HeliographError as failure:
             if reason_of(failure) == UNROUTED:
@@ -152,28 +152,28 @@ async def _send_after(transport: Transport, picture: Picture, address: str, key:
             await retries.after(failure)
 
 
-async def _send_first(transport: Transport, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
-    body = picture.body(0, picture.length)
+async def _send_first(transport: Transport, payload: Payload, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
+    body = payload.body(0, payload.length)
     # A gateway that would drop a path or labels refuses the longer route.
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
     try:
-        return await transport.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
+        return await transport.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(payload, key), body=body)
     except NotGatewayError as refusal:
-        if refusal.status != 413 or picture.length <= _PIECE_BYTES:
+        if refusal.status != 413 or payload.length <= _PIECE_BYTES:
             raise
-        checksum = f"{picture.checksum:016x}"
+        checksum = f"{payload.checksum:016x}"
         facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
         with transport.pinned():
-            return await _Resumable(transport, picture, facts, details, refusal).send()
+            return await _Resumable(transport, payload, facts, details, refusal).send()
 
 
-def checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
-    checksum = f"{picture.checksum:016x}"
+def checked(payload: Payload, receipt: dict[str, Any]) -> dict[str, Any]:
+    checksum = f"{payload.checksum:016x}"
     found = (receipt.get("bytes"), receipt.get("checksum"))
-    if found != (picture.length, checksum):
+    if found != (payload.length, checksum):
         raise HeliographError(
             0,
-            f"{picture.length} bytes with the checksum {checksum} were sent, but the receipt is for {found[0]} bytes with "
+            f"{payload.length} bytes with the checksum {checksum} were sent, but the receipt is for {found[0]} bytes with "
             f"{found[1]}: keep the picture, check any proxy in between, and send it again with another key",
         )
     return receipt
@@ -183,9 +183,9 @@ class _Resumable:
     """An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again."""
 
     def __init__(
-        self, transport: Transport, picture: Picture, facts: Mapping[str, str], details: Details, refusal: HeliographError
+        self, transport: Transport, payload: Payload, facts: Mapping[str, str], details: Details, refusal: HeliographError
     ) -> None:
-        self._transport, self._picture, self._refusal = transport, picture, refusal
+        self._transport, self._payload, self._refusal = transport, payload, refusal
         self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
         self._endpoint = f"/v1/uploads?{details.query}".rstrip("?")
         self._path: str | None = None
@@ -227,7 +227,7 @@ class _Resumable:
                     furthest, refusals = self._offset, []
 
     async def _ask(self) -> Answer:
-        start, length = self._offset, self._picture.length
+        start, length = self._offset, self._payload.length
         if self._path is None:
             headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
             return await self._transport.once("POST", self._endpoint, headers=headers)
@@ -235,7 +235,7 @@ class _Resumable:
             return await self._transport.once("HEAD", self._path, headers=_TUS)
         end = min(start + _PIECE_BYTES, length)
         headers = {**_TUS, "Upload-Offset": str(start), "Content-Type": "application/offset+octet-stream"}
-        body = self._picture.body(start, end)
+        body = self._payload.body(start, end)
         return await self._transport.once("PATCH", self._path, headers=headers, body=body)
 
     def _note(self, answer: Answer) -> dict[str, Any] | None:
@@ -250,7 +250,7 @@ class _Resumable:
             notes = dict.fromkeys([*self._notes, *answer.headers.get_all("Heliograph-Note", [])])
             return {"notes": list(notes), **document(receipt)}
         least = 0 if self._offset is None else self._offset + 1
-        if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
+        if not offset.isdecimal() or not least <= int(offset) <= self._payload.length:
             raise answer.fails("does not continue the upload")
         self._offset = int(offset)
         return None

@@ -9,7 +9,7 @@ from typing import Any
 from .._shared.condition import Condition
 from .._shared.errors import HeliographError
 from .._shared.log import LOG, summary_of
-from .._shared.source import BYTES, picture_of
+from .._shared.source import BYTES, payload_of
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX, ITEMS_MAX
 from .._transport.transport import Transport
 from .dispatch import Dispatcher, Entry
@@ -43,12 +43,12 @@ class Window:
         await self._changed.until(lambda: len(self._queue) < _WINDOW_IMAGES and self._bytes < _WINDOW_BYTES)
         if isinstance(image, BYTES) and memoryview(image).nbytes <= ITEM_BYTES_MAX:
             return self._add(Entry(bytes(image), *described(image, options, None), options.key))
-        async with self._runtime.transfer(), picture_of(self._runtime, image) as picture:
-            query, details = described(image, options, picture.modified_ns)
-            if picture.length <= ITEM_BYTES_MAX:
-                data = await self._runtime.offload(lambda: b"".join(picture.pieces(0, picture.length)))
+        async with self._runtime.transfer(), payload_of(self._runtime, image) as payload:
+            query, details = described(image, options, payload.modified_ns)
+            if payload.length <= ITEM_BYTES_MAX:
+                data = await self._runtime.offload(lambda: b"".join(payload.pieces(0, payload.length)))
                 return self._add(Entry(data, query, details, options.key))
-            entry = self._add(Entry(picture, query, details, options.key))
+            entry = self._add(Entry(payload, query, details, options.key))
             await self._changed.until(entry.is_done)
             return entry
 

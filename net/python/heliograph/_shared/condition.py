@@ -9,7 +9,7 @@ from collections.abc import Callable
 from .runtime import Runtime, Wakeup
 
 #: On Windows, Ctrl-C interrupts no wait.
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 
 
 class Condition:
@@ -34,6 +34,6 @@ class Condition:
         self._waiters[wakeup] = is_met
         try:
             while not is_met() and (left := deadline - time.monotonic()) > 0:
-                await wakeup.wait(min(left, _LOOK_SECONDS))
+                await wakeup.wait(min(left, _POLL_SECONDS))
         finally:
             del self._waiters[wakeup]

@@ -17,7 +17,7 @@ _SECONDS_MIN, _SECONDS_MAX = -62_135_596_800, 253_402_300_799
 
 
 class Details:
-    """What is sent with a picture, beside its name."""
+    """What is sent with an image, beside its name."""
 
     def __init__(self, path: str | None, modified_ns: int | None, content_type: str | None, labels: Labels | None) -> None:
         given = {
@@ -28,11 +28,11 @@ class Details:
         pairs = [(name, text) for name, text in given.items() if text is not None]
         #: For the address of a request; empty if there are none.
         self.query = urlencode(pairs + label_pairs(labels))
-        #: The picture must not be sent without them.
+        #: The image must not be sent without them.
         self.is_demanded = path is not None or bool(labels)
 
     @staticmethod
-    def of_query(query: str) -> Details:
+    def from_query(query: str) -> Details:
         """The details whose `query` that is."""
         details = Details(None, None, None, None)
         details.query = query

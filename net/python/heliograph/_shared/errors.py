@@ -42,7 +42,7 @@ class UntrustedError(HeliographError):
 
 
 class SourceError(HeliographError):
-    """The picture changed while it was being sent, or cannot be read any more."""
+    """The image changed while it was being sent, or cannot be read any more."""
 
 
 class UnreadError(HeliographError):

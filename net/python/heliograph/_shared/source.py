@@ -25,7 +25,7 @@ IMAGE_BYTES_MAX = 1 << 30
 BYTES = (bytes, bytearray, memoryview)
 
 
-class Picture:
+class Payload:
     """What is to be sent, with its length and checksum."""
 
     def __init__(self, file: IO[bytes], path: str | None = None) -> None:
@@ -51,7 +51,7 @@ class Picture:
                     self._file.seek(start)
                     piece = self._file.read(min(end - start, PIECE_BYTES))
             except OSError as error:
-                raise SourceError(0, f"{self._path or 'the picture'} cannot be read any more: {error}") from error
+                raise SourceError(0, f"{self._path or 'the payload'} cannot be read any more: {error}") from error
             if not piece or self._present_version() != self._version:
                 raise SourceError(0, f"{self._path} changed while it was being sent: send it when it is complete")
             start += len(piece)
@@ -68,8 +68,8 @@ def _refusal(length: int) -> Exception:
     return HeliographError(413, f"the image is too large: it has at least {length} bytes, and no cluster takes over {IMAGE_BYTES_MAX}")
 
 
-def picture_of(runtime: Runtime, image: object, too_large: Callable[[int], Exception] = _refusal) -> AbstractAsyncContextManager[Picture]:
-    """The whole picture at a path, in memory, or in an open file, which stays open."""
+def payload_of(runtime: Runtime, image: object, too_large: Callable[[int], Exception] = _refusal) -> AbstractAsyncContextManager[Payload]:
+    """The whole image at a path, in memory, or in an open file, which stays open."""
 
     def check(length: int) -> None:
         if length > IMAGE_BYTES_MAX:
@@ -88,30 +88,30 @@ def checked_piece(piece: bytes | str | None) -> bytes:
 
 
 @contextmanager
-def _opened(image: Any, check: Callable[[int], None]) -> Iterator[Picture]:
-    if isinstance(image, Picture):
+def _opened(image: Any, check: Callable[[int], None]) -> Iterator[Payload]:
+    if isinstance(image, Payload):
         yield image
     elif isinstance(image, BYTES):
         check(memoryview(image).nbytes)
-        yield Picture(io.BytesIO(bytes(image)))
+        yield Payload(io.BytesIO(bytes(image)))
     elif isinstance(image, (str, os.PathLike)):
         with open(image, "rb", buffering=0) as file:
             if stat.S_ISREG(os.fstat(file.fileno()).st_mode):
                 wait_until_closed(file.fileno(), os.fsdecode(image))
                 check(os.fstat(file.fileno()).st_size)
-                yield Picture(file, os.fsdecode(image))
+                yield Payload(file, os.fsdecode(image))
             else:
-                with _copied(file, check) as picture:
-                    yield picture
+                with _copied(file, check) as payload:
+                    yield payload
     elif hasattr(image, "read"):
-        with _copied(image, check) as picture:
-            yield picture
+        with _copied(image, check) as payload:
+            yield payload
     else:
         raise TypeError(f"expected a path, bytes or a binary file, not {type(image).__name__}")
 
 
 @contextmanager
-def _copied(file: Any, check: Callable[[int], None]) -> Iterator[Picture]:
+def _copied(file: Any, check: Callable[[int], None]) -> Iterator[Payload]:
     _rewind(file)
     if _modified_ns(file) is not None and not file.writable():
         wait_until_closed(file.fileno(), file.name)
@@ -124,16 +124,16 @@ def _copied(file: Any, check: Callable[[int], None]) -> Iterator[Picture]:
         while (piece := file.read(PIECE_BYTES)) != b"":
             copy.write(checked_piece(piece))
             check(copy.tell())
-        picture = Picture(copy)
-        picture.modified_ns = modified_ns
+        payload = Payload(copy)
+        payload.modified_ns = modified_ns
         if _modified_ns(file) != modified_ns:
             raise SourceError(0, "the file changed while it was being read: send it when it is complete")
         # An answer of `urlopen` does not say by itself that it broke off.
         if isinstance(file, http.client.HTTPResponse) and file.length is not None:
             length = int(file.headers.get("Content-Length", 0))
-            if picture.length != length:
-                raise SourceError(0, f"the download gave only {picture.length} of its {length} bytes: open it again")
-        yield picture
+            if payload.length != length:
+                raise SourceError(0, f"the download gave only {payload.length} of its {length} bytes: open it again")
+        yield payload
 
 
 def _modified_ns(file: Any) -> int | None:

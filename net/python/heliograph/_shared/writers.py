@@ -12,7 +12,7 @@ from .errors import SourceError
 
 #: A closed file can seem open for a moment: a process that was just forked has a copy of every descriptor.
 _OPEN_SECONDS_MAX = 2.0
-_LOOK_AGAIN_SECONDS = 0.01
+_POLL_SECONDS = 0.01
 #: These refuse a lease whenever their server has granted none.
 _NETWORK_FILESYSTEMS = ("nfs", "nfs4", "cifs", "smb3")
 
@@ -24,7 +24,7 @@ def wait_until_closed(descriptor: int, name: object) -> None:
         if time.monotonic() >= deadline:
             remedy = "close it first. If you write it yourself, you can also pass that open file"
             raise SourceError(0, f"a program has {name} open for writing, so it may be incomplete: {remedy}")
-        time.sleep(_LOOK_AGAIN_SECONDS)
+        time.sleep(_POLL_SECONDS)
 
 
 def _is_lease_refused(descriptor: int) -> bool:

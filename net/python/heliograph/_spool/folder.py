@@ -101,7 +101,7 @@ class SpoolFolder:
         self.lock.check_held()  # After a fork, the next lock may be taken for ever.
         with self._adding:
             self.lock.check()
-            self.check_room(size)
+            self.check_free_space(size)
             try:
                 with open(partial, "wb") as file:
                     file.write(prefix)
@@ -127,7 +127,7 @@ class SpoolFolder:
         self.sync_names()
         folders.sync(file.parent)
 
-    def check_room(self, size: int) -> None:
+    def check_free_space(self, size: int) -> None:
         """Raises `SpoolFullError` unless so many more bytes fit."""
         if size > self._bytes_max:
             raise SpoolFullError(507, f"the frame is larger than the whole spool: raise `spool_bytes`, which is {self._bytes_max}")

@@ -1,4 +1,4 @@
-"""Whose frames leave a spool next. Each sender has a queue of its own, so that one's refusals slow no other."""
+"""Chooses whose frames leave a spool next. Each sender has a queue of its own, so that one's refusals slow no other."""
 
 from __future__ import annotations
 
@@ -13,43 +13,43 @@ _SHARE_OF_OTHERS = 9
 _SENDERS_MAX = 1024
 
 
-class Lane:
+class SenderQueue:
     """The frames of one sender, oldest first."""
 
     def __init__(self) -> None:
         self.frames: deque[Frame] = deque()
-        #: For its next request. It falls to 1 after any trouble or pause, so that few frames come into doubt.
+        #: For its next request. It falls to 1 after any failure or pause, so that few frames come into doubt.
         self.count_max = 1
         #: Its last frame was refused.
         self.is_refused = False
 
 
-class Turns:
+class Scheduler:
     def __init__(self) -> None:
-        self._lanes: dict[str, Lane] = {}
+        self._queues: dict[str, SenderQueue] = {}
         self._refused_rest_until = 0.0
 
     def add(self, frame: Frame, sender: str) -> None:
-        if sender not in self._lanes:
-            if len(self._lanes) >= _SENDERS_MAX:
-                self._lanes = {name: lane for name, lane in self._lanes.items() if lane.frames}
-            self._lanes[sender] = Lane()
-        self._lanes[sender].frames.append(frame)
+        if sender not in self._queues:
+            if len(self._queues) >= _SENDERS_MAX:
+                self._queues = {name: queue for name, queue in self._queues.items() if queue.frames}
+            self._queues[sender] = SenderQueue()
+        self._queues[sender].frames.append(frame)
 
-    def next_lane(self) -> Lane | None:
+    def next_queue(self) -> SenderQueue | None:
         """The one with the oldest frame, unless that one has to let others pass."""
-        for lane in self._lanes.values():
-            while lane.frames and lane.frames[0].has_left:
-                lane.frames.popleft()
+        for queue in self._queues.values():
+            while queue.frames and queue.frames[0].has_left:
+                queue.frames.popleft()
         is_resting = time.monotonic() < self._refused_rest_until
-        waiting = (lane for lane in self._lanes.values() if lane.frames)
-        return min(waiting, key=lambda lane: (is_resting and lane.is_refused, lane.frames[0].name.number), default=None)
+        waiting = (queue for queue in self._queues.values() if queue.frames)
+        return min(waiting, key=lambda queue: (is_resting and queue.is_refused, queue.frames[0].name.number), default=None)
 
-    def on_refused(self, lane: Lane, seconds: float) -> None:
+    def on_refused(self, queue: SenderQueue, seconds: float) -> None:
         """Finding that out took so long."""
-        lane.is_refused = True
+        queue.is_refused = True
         self._refused_rest_until = time.monotonic() + _SHARE_OF_OTHERS * seconds
 
     def slow_down(self) -> None:
-        for lane in self._lanes.values():
-            lane.count_max = 1
+        for queue in self._queues.values():
+            queue.count_max = 1

@@ -19,14 +19,14 @@ from .._sending.upload import Ticket, Uploader, offer_after, query_of
 from .._shared.details import Details
 from .._shared.errors import NotGatewayError, HeliographError
 from .._shared.log import LOG, Reminder
-from .._shared.source import Picture
+from .._shared.source import Payload
 from .._transport.blocking import Blocking
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEMS_MAX, Item
 from .._transport.transport import Transport, Retries, is_final, is_key_refused
 from .._transport.reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of, refusal_of
 from .folder import Frame, SpoolFolder
 from .format import DamagedError, Head, Note
-from .scheduler import Lane, Turns
+from .scheduler import SenderQueue, Scheduler
 
 #: By default a cluster remembers a key for a day longer. It cannot tell a forgotten key from a new one.
 _KEY_SECONDS_MAX = 6 * 86400
@@ -44,7 +44,7 @@ class _Loaded(NamedTuple):
     data: bytes
 
     def item_query(self) -> str:
-        return query_of({"to": self.head.to, "name": self.head.name}, Details.of_query(self.head.details))
+        return query_of({"to": self.head.to, "name": self.head.name}, Details.from_query(self.head.details))
 
     def ticket(self) -> Ticket:
         # A copy of the folder may have the ticket of a frame in doubt, too.
@@ -61,7 +61,7 @@ class SpoolSender:
         self._uploader = Uploader(self._transport)
         self._folder = folder
         self._on_outcome = on_outcome
-        self._turns = Turns()
+        self._scheduler = Scheduler()
         #: The first frame of the present request.
         self._sending: Frame | None = None
         self._accepted_at = -math.inf
@@ -76,12 +76,12 @@ class SpoolSender:
         self._sort()
         began = time.monotonic()
         if began - self._accepted_at >= _QUIET_SECONDS:
-            self._turns.slow_down()
-        lane = self._turns.next_lane()
-        if lane is None or not (batch := self._load(lane)):
+            self._scheduler.slow_down()
+        queue = self._scheduler.next_queue()
+        if queue is None or not (batch := self._load(queue)):
             return
-        count = lane.count_max
-        lane.count_max = 1
+        count = queue.count_max
+        queue.count_max = 1
         self._sending = batch[0].frame
         for frame, head, data in batch:
             if not frame.name.key:
@@ -91,17 +91,17 @@ class SpoolSender:
         # This also makes it durable that the former frames of these keys are deleted.
         self._folder.sync_names()
         if await (self._send_bundle(batch) if len(batch) > 1 else self._send_one(batch[0])):
-            lane.count_max = min(2 * count, ITEMS_MAX)
-            lane.is_refused = False
+            queue.count_max = min(2 * count, ITEMS_MAX)
+            queue.is_refused = False
         elif len(batch) == 1 and self._sending.has_left:
-            self._turns.on_refused(lane, min(time.monotonic() - began, _QUIET_SECONDS))
+            self._scheduler.on_refused(queue, min(time.monotonic() - began, _QUIET_SECONDS))
 
     @property
     def is_held_up(self) -> bool:
         return time.monotonic() - self._failing_since >= _QUIET_SECONDS
 
     def on_failure(self, failure: Exception) -> None:
-        self._turns.slow_down()
+        self._scheduler.slow_down()
         self._failing_since = min(self._failing_since, time.monotonic())
         if self.is_held_up:
             self._outage.warn(f"{len(self._folder)} frames wait in the spool {self._folder.path}: {failure}")
@@ -112,16 +112,16 @@ class SpoolSender:
             if unsorted[0].has_left:
                 pass  # Setting it aside has failed at the last step.
             elif sender := self._folder.sender_of(unsorted[0]):
-                self._turns.add(unsorted[0], sender)
+                self._scheduler.add(unsorted[0], sender)
             elif loaded := self._read(unsorted[0]):
-                self._turns.add(loaded.frame, loaded.head.sender)
+                self._scheduler.add(loaded.frame, loaded.head.sender)
             unsorted.popleft()
 
-    def _load(self, lane: Lane) -> list[_Loaded]:
+    def _load(self, queue: SenderQueue) -> list[_Loaded]:
         """Its first frames, as far as they may share a request."""
         batch: list[_Loaded] = []
         size = 0
-        for frame in islice((frame for frame in lane.frames if not frame.has_left), lane.count_max):
+        for frame in islice((frame for frame in queue.frames if not frame.has_left), queue.count_max):
             size += frame.size
             if batch and size > BUNDLE_BYTES_MAX:
                 break
@@ -179,16 +179,16 @@ class SpoolSender:
         """Whether it is accepted."""
         frame, head, data = one
         ticket = one.ticket()
-        picture = Picture(io.BytesIO(data))
+        payload = Payload(io.BytesIO(data))
         query = {"from": head.sender, "to": head.to, "name": head.name}
-        details = Details.of_query(head.details)
+        details = Details.from_query(head.details)
         token = self._transport.keys.token
         try:
             if ticket.after:
-                receipt = await offer_after(self._transport, picture, query_of(query, details), ticket)
+                receipt = await offer_after(self._transport, payload, query_of(query, details), ticket)
                 self._uploader.on_accepted(head.sender, ticket, receipt)
             else:
-                receipt = await self._uploader.send(picture, query, details, ticket)
+                receipt = await self._uploader.send(payload, query, details, ticket)
         except HeliographError as failure:
             frame.is_in_doubt |= _leaves_doubt(failure)
             if isinstance(failure, NotGatewayError) and failure.status == 413:

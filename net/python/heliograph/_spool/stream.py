@@ -17,7 +17,7 @@ from .._sending.upload import Ticket
 from .._shared.errors import HeliographError
 from .._shared.frames import unwrapped
 from .._shared.log import LOG, Reminder
-from .._shared.source import BYTES, IMAGE_BYTES_MAX, picture_of
+from .._shared.source import BYTES, IMAGE_BYTES_MAX, payload_of
 from .._transport.blocking import run
 from .._transport.transport import Transport
 from .folder import Frame, SpoolFolder
@@ -34,13 +34,13 @@ _HEAD_CHARACTERS_MAX = 28 << 10
 
 
 class Spooler:
-    """As a `Window`, with frames on the disk. `turn` keeps concurrent calls of `send` in order."""
+    """As a `Window`, with frames on the disk. `send_lock` keeps concurrent calls of `send` in order."""
 
-    def __init__(self, transport: Transport, folder: SpoolFolder, turn: contextlib.AbstractAsyncContextManager[object]) -> None:
+    def __init__(self, transport: Transport, folder: SpoolFolder, send_lock: contextlib.AbstractAsyncContextManager[object]) -> None:
         self._runtime = transport.runtime
         self._patience = transport.patience
         self._folder = folder
-        self._turn = turn
+        self._send_lock = send_lock
         self._sender = SpoolSender(transport, folder, self._on_outcome)
         #: By nonce, while the caller can still ask for their results.
         self._entries: weakref.WeakValueDictionary[str, Entry] = weakref.WeakValueDictionary()
@@ -51,7 +51,7 @@ class Spooler:
 
     async def send(self, image: object, options: SendOptions) -> Entry:
         image = unwrapped(image)
-        async with self._turn:
+        async with self._send_lock:
             data, modified_ns = await self._read(image)
             query, details = described(image, stamped(image, data, options, modified_ns), modified_ns)
             head = Head(query["from"], query["to"], query["name"], details.query, options.key or "")
@@ -101,9 +101,9 @@ class Spooler:
         if isinstance(image, BYTES):
             _check_length(memoryview(image).nbytes)
             return bytes(image), None
-        async with picture_of(self._runtime, image, _wrong_length) as picture:
-            _check_length(picture.length)
-            return await self._runtime.offload(lambda: b"".join(picture.pieces(0, picture.length))), picture.modified_ns
+        async with payload_of(self._runtime, image, _wrong_length) as payload:
+            _check_length(payload.length)
+            return await self._runtime.offload(lambda: b"".join(payload.pieces(0, payload.length))), payload.modified_ns
 
     def _on_outcome(self, frame: Frame, outcome: dict[str, Any] | Exception) -> None:
         if entry := self._entries.get(frame.name.nonce):

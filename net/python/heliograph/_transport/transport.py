@@ -521,8 +521,8 @@ def document(text: bytes | str) -> dict[str, Any]:
     raise HeliographError(0, "an answer makes no sense: check the address, and any proxy in between")
 
 
-def _cluster_id(told: object) -> str | None:
-    return told if isinstance(told, str) and _CLUSTER_ID.fullmatch(told) else None
+def _cluster_id(reported: object) -> str | None:
+    return reported if isinstance(reported, str) and _CLUSTER_ID.fullmatch(reported) else None
 
 
 def _is_success(path: str, answer: Answer) -> bool:

@@ -16,7 +16,7 @@ from .._shared.handler import INTERRUPTS, Handler
 from .._shared.log import LOG, summary_of, traced
 from .._transport.outage import Outages
 from .batch import collect_batch
-from .exclusive_lock import Shift
+from .exclusive_lock import JobGuard
 from .job import Job
 from .lease import SINGLED_OUT, Ending
 
@@ -34,13 +34,13 @@ class Attempts:
         self._late_reads = late_reads
         self._lock = threading.Lock()  # a function either ends in time or is hung
         self._began = 0.0
-        self._shift = Shift(outages)
-        self._transport = outages.transport_for_finishing(lambda: self._shift.leave())
+        self._guard = JobGuard(outages)
+        self._transport = outages.transport_for_finishing(lambda: self._guard.leave())
 
-    async def make(self, jobs: Sequence[Job], shift: Shift) -> bool:
+    async def make(self, jobs: Sequence[Job], guard: JobGuard) -> bool:
         """False if each image needs a call of its own. Raises what would fail every other image, too."""
         try:
-            with self._timed(jobs, shift):
+            with self._timed(jobs, guard):
                 values = await self._call(jobs)
                 # This may run the user's code, too: `outputs` can be a generator.
                 outcomes = [self._outcome_of(value) for value in values]
@@ -72,14 +72,14 @@ class Attempts:
             if not self.is_overdue() or jobs[0].is_hung:
                 return ()
             self._on_hang(jobs)
-            self._shift.leave()
+            self._guard.leave()
             self._handler.abort()
             return jobs
 
     @contextlib.contextmanager
-    def _timed(self, jobs: Sequence[Job], shift: Shift) -> Iterator[None]:
+    def _timed(self, jobs: Sequence[Job], guard: JobGuard) -> Iterator[None]:
         self._began = time.monotonic()
-        self._shift = shift
+        self._guard = guard
         self.running = jobs
         try:
             yield

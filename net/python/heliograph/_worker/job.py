@@ -57,9 +57,9 @@ class Job:
 
     def outage(self) -> HeliographError | None:
         """What kept the image from being read, if that is nobody's failure."""
-        trouble = self.image._trouble()
-        if trouble and (not is_final(trouble) or is_key_refused(trouble) or self._outages.outlasts(trouble)):
-            return trouble
+        last_error = self.image._last_error()
+        if last_error and (not is_final(last_error) or is_key_refused(last_error) or self._outages.outlasts(last_error)):
+            return last_error
         return None
 
     def judge(self, ending: Ending, text: str, error: BaseException | None = None) -> None:

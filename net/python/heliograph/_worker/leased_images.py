@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from .job import Job
 from .lease import Lease
-from .session import HOARD_MAX, renew_after
+from .session import PREFETCH_HOLD_MAX, renew_after
 
 
 class Grant:
@@ -30,7 +30,7 @@ class Grant:
         return any(job.lease.is_open for job in self.jobs)
 
 
-class Holdings:
+class LeasedImages:
     """Threads share it. A waiting job is taken once: for the function, or to be given back."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class Holdings:
 
     def stale(self) -> int:
         """How many jobs have waited long for their first call. Giving back fresh ones would make each failure cost their bytes."""
-        leased_before = time.monotonic() - HOARD_MAX
+        leased_before = time.monotonic() - PREFETCH_HOLD_MAX
         with self._lock:
             return sum(job.leased_at < leased_before and not job.is_singled_out() for job in self._waiting)
 

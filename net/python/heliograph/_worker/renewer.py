@@ -12,7 +12,7 @@ from .._transport.transport import Transport
 from .._transport.outage import Outages
 from .attempt import Attempts
 from .lease import Lease, give_back
-from .leased_images import Grant, Holdings
+from .leased_images import Grant, LeasedImages
 from .session import WorkerSession
 
 _TICK_SECONDS = 0.1
@@ -21,28 +21,28 @@ _RETRY_SECONDS = 0.5
 _SILENCE_SECONDS_MIN = 3.0
 
 
-class Keeper:
+class Renewer:
     """It raises no error of the cluster: the worker meets a lasting one by itself."""
 
-    def __init__(self, transport: Transport, outages: Outages, holdings: Holdings, attempts: Attempts, session: WorkerSession) -> None:
+    def __init__(self, transport: Transport, outages: Outages, leased: LeasedImages, attempts: Attempts, session: WorkerSession) -> None:
         self._transport = transport
         self._outages = outages
-        self._holdings = holdings
+        self._leased = leased
         self._attempts = attempts
         self._session = session
         self._returning: list[Lease] = []
 
     async def step(self) -> None:
-        self._holdings.forget_closed()
+        self._leased.forget_closed()
         # The rules may have changed, so a call is given up only after a last renewal.
         is_overdue = self._attempts.is_overdue() and not any(job.is_hung for job in self._attempts.running)
-        for grant in self._holdings.grants:
+        for grant in self._leased.grants:
             if (is_overdue or time.monotonic() >= grant.renew_at) and any(job.lease.is_open and not job.is_hung for job in grant.jobs):
                 await self._keep(grant)
         self._returning += [job.lease for job in self._attempts.take_hung()]
-        call_time = time.monotonic() - self._holdings.wanted_at
-        if self._outages.is_stopped() or self._session.is_hoarding(self._holdings.stale(), call_time):
-            self._returning += self._holdings.take_ahead()
+        call_time = time.monotonic() - self._leased.wanted_at
+        if self._outages.is_stopped() or self._session.is_hoarding(self._leased.stale(), call_time):
+            self._returning += self._leased.take_ahead()
         if self._returning:
             with contextlib.suppress(HeliographError):
                 await give_back(self._transport.hurried(), self._returning)

@@ -13,7 +13,7 @@ from .._sending.outcome import Part
 from .._sending.upload import checked, offer_result
 from .._shared.errors import NotGatewayError, HeliographError, StoppedError
 from .._shared.log import Reminder
-from .._shared.source import Picture, picture_of
+from .._shared.source import Payload, payload_of
 from .._transport.bundle import Bundles, Item
 from .._transport.transport import Transport, is_key_refused
 from .._transport.outage import Outages
@@ -96,13 +96,13 @@ class Results:
     async def _send(self, transport: Transport, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
         if part.data is None:
             return await self._offer(transport, job, part, None, on_wait) is not None
-        async with picture_of(transport.runtime, part.data) as picture:
-            receipt = await self._offer(transport, job, part, picture, on_wait)
+        async with payload_of(transport.runtime, part.data) as payload:
+            receipt = await self._offer(transport, job, part, payload, on_wait)
         if receipt and not receipt.get("was_sent"):
-            checked(picture, receipt)
+            checked(payload, receipt)
         return receipt is not None
 
-    async def _offer(self, transport: Transport, job: Job, part: Part, picture: Picture | None, on_wait: Callable[[], None]) -> dict[str, Any] | None:
+    async def _offer(self, transport: Transport, job: Job, part: Part, payload: Payload | None, on_wait: Callable[[], None]) -> dict[str, Any] | None:
         retries = transport.retries()
         pause = _PAUSE_SECONDS_MIN
         to = self.receivers if part.to is None else part.to
@@ -110,7 +110,7 @@ class Results:
             route = {"from": self._sender, "to": to}
             path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route) + proof_of(job.image)
             try:
-                receipt = await offer_result(transport, picture, f"{path}&{part.query}".rstrip("&"))
+                receipt = await offer_result(transport, payload, f"{path}&{part.query}".rstrip("&"))
                 retries.on_progress()
                 return receipt
             except NotGatewayError as failure:

@@ -14,11 +14,11 @@ from .._transport.bundle import ITEMS_MAX
 #: A worker leases what its function does in this time.
 _PREFETCH_TIME = 0.25
 #: Images wait at most this long behind one call.
-HOARD_MAX = 1.0
+PREFETCH_HOLD_MAX = 1.0
 #: A worker that fails on so many images in a row is probably broken, and leaves the pool to the others.
-_TRICKLE_AFTER = 8
-_TRICKLE_PAUSE_FIRST = 0.5
-_TRICKLE_PAUSE_MAX = 30.0
+_SLOWDOWN_AFTER_FAILURES = 8
+_SLOWDOWN_PAUSE_FIRST = 0.5
+_SLOWDOWN_PAUSE_MAX = 30.0
 _RENEWAL_MIN = 0.1
 
 T = TypeVar("T")
@@ -42,7 +42,7 @@ class WorkerSession:
         self.failures = 0
         self._first_failures = 0  # only these slow it down: an image that has failed before is probably bad
         self._pause = 0.0
-        self._rests_until = -math.inf
+        self._paused_until = -math.inf
         self._job_time: float | None = None  # a moving mean
         self._window = 0
         self._warn = warn
@@ -58,11 +58,11 @@ class WorkerSession:
 
     def pause(self, now: float) -> float:
         """The time until the next lease."""
-        return max(self._rests_until - now, 0.0)
+        return max(self._paused_until - now, 0.0)
 
     def is_hoarding(self, waiting: int, call_time: float) -> bool:
         """Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones."""
-        return call_time >= HOARD_MAX or waiting > 4 * self.ahead()
+        return call_time >= PREFETCH_HOLD_MAX or waiting > 4 * self.ahead()
 
     def on_returned(self, images: int, call_time: float) -> None:
         """The window grows with each quick call, and shrinks at once after a slow one."""
@@ -71,7 +71,7 @@ class WorkerSession:
             self._job_time = time
         else:
             self._job_time = (7 * self._job_time + time) / 8
-        next_call = images if call_time < HOARD_MAX else 0
+        next_call = images if call_time < PREFETCH_HOLD_MAX else 0
         wanted = max(int(_PREFETCH_TIME / self._job_time), next_call)
         self._window = min(wanted, self._window + 3 * images, ITEMS_MAX)
 
@@ -82,9 +82,9 @@ class WorkerSession:
             return
         self._first_failures += 1
         # The failures of one batch lengthen the pause only once.
-        if self._first_failures >= _TRICKLE_AFTER and now >= self._rests_until:
-            self._pause = min(max(2 * self._pause, _TRICKLE_PAUSE_FIRST), _TRICKLE_PAUSE_MAX)
-            self._rests_until = now + self._pause
+        if self._first_failures >= _SLOWDOWN_AFTER_FAILURES and now >= self._paused_until:
+            self._pause = min(max(2 * self._pause, _SLOWDOWN_PAUSE_FIRST), _SLOWDOWN_PAUSE_MAX)
+            self._paused_until = now + self._pause
             self._warn(f"failed on {self._first_failures} images in a row, and slows down until one succeeds")
 
     def on_finished(self) -> None:
@@ -92,7 +92,7 @@ class WorkerSession:
             self._warn("has recovered, and works at full speed")
         self.failures = self._first_failures = 0
         self._pause = 0.0
-        self._rests_until = -math.inf
+        self._paused_until = -math.inf
 
 
 def renew_after(lease_time: float) -> float:

@@ -1,6 +1,6 @@
 """A worker of a pool.
 
-    Supply -> Holdings -> Attempts -> Commits        and a Keeper for the leases
+    Leasing -> LeasedImages -> Attempts -> Commits        and a Renewer for the leases
 
 The caller's thread or task runs the function. For an image that is leased alone, it also asks and commits. Shared images are
 leased, fetched and committed in the background, many with one request.
@@ -25,13 +25,13 @@ from .._transport.outage import Outages, Stop
 from .attempt import Attempts
 from .background import Background
 from .commits import Commits
-from .exclusive_lock import Shift
+from .exclusive_lock import JobGuard
 from .identity import named
 from .job import Job
 from .lease import Lease, Pool, give_back
-from .leased_images import Holdings
-from .leasing import Lone, Supply
-from .renewer import Keeper
+from .leased_images import LeasedImages
+from .leasing import SingleLease, Leasing
+from .renewer import Renewer
 from .results import Results
 from .session import WorkerSession
 
@@ -85,15 +85,15 @@ class _Worker:
         self._session = lease.session
         self._pool = lease.pool
         self._background = Background(self._transport.runtime)
-        self._holdings = Holdings()
-        self._supply = Supply(outages, self._background, self._holdings, image_of, lease)
+        self._leased = LeasedImages()
+        self._leasing = Leasing(outages, self._background, self._leased, image_of, lease)
         self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers, late_reads)
         self._commits = Commits(outages, self._background, results, self._session)
 
     async def run(self) -> int:
-        keeper = Keeper(self._transport, self._outages, self._holdings, self._attempts, self._session)
+        renewer = Renewer(self._transport, self._outages, self._leased, self._attempts, self._session)
         try:
-            self._background.serve("leases", lambda: self._holdings.grants, keeper.step)
+            self._background.serve("leases", lambda: self._leased.grants, renewer.step)
             with contextlib.suppress(StoppedError):
                 await self._work()
             with contextlib.suppress(StoppedError):
@@ -106,49 +106,49 @@ class _Worker:
     async def _work(self) -> None:
         while not self._outages.is_stopped():
             self._late_reads.check()
-            has_more = await self._supply.has_more()
+            has_more = await self._leasing.has_more()
             await (self._commits.wait_for_space() if has_more else self._commits.drain())
             if pause := self._session.pause(time.monotonic()):
-                await self._background.until(self._supply.is_idle)
-                await give_back(self._transport, self._holdings.take_ahead())
-            is_idle = pause > 0 or not await self._take_shift(has_more)
+                await self._background.until(self._leasing.is_idle)
+                await give_back(self._transport, self._leased.take_ahead())
+            is_idle = pause > 0 or not await self._work_under_guard(has_more)
             if is_idle and not self._outages.forever and await self._is_drained():
                 return
             await self._outages.pause(pause)
             await self._wait_for_abandoned()
 
-    async def _take_shift(self, has_more: bool) -> bool:
+    async def _work_under_guard(self, has_more: bool) -> bool:
         """Calls the function at most once. False if the pool had no image."""
-        shift = Shift(self._outages)
+        guard = JobGuard(self._outages)
         try:
-            await shift.enter()
+            await guard.enter()
             if self._outages.is_stopped():
                 return True
             if has_more:
-                await self._work_on_shared(await self._supply.take(), shift)
-            elif lone := await self._supply.ask(_WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS):
-                await self._work_on_lone(lone, shift)
+                await self._work_on_shared(await self._leasing.take(), guard)
+            elif single := await self._leasing.ask(_WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS):
+                await self._work_on_single(single, guard)
             else:
-                return self._holdings.waiting() > 0
+                return self._leased.waiting() > 0
             return True
         finally:
-            shift.leave()
+            guard.leave()
 
-    async def _work_on_lone(self, lone: Lone, shift: Shift) -> None:
-        may_run = not lone.is_suspect or await shift.be_alone()
-        if may_run and lone.is_suspect:
-            await lone.job.lease.renew(self._transport, is_waiting=True)
+    async def _work_on_single(self, single: SingleLease, guard: JobGuard) -> None:
+        may_run = not single.is_suspect or await guard.be_alone()
+        if may_run and single.is_suspect:
+            await single.job.lease.renew(self._transport, is_waiting=True)
         if may_run:
-            await self._attempt([lone.job], shift)
-        await self._commits.finish(lone.job, shift.leave)
-        shift.leave()
-        if self._has_met_outage([lone.job]) or not may_run:
+            await self._attempt([single.job], guard)
+        await self._commits.finish(single.job, guard.leave)
+        guard.leave()
+        if self._has_met_outage([single.job]) or not may_run:
             await self._outages.pause(_PAUSE_SECONDS)
 
-    async def _work_on_shared(self, jobs: Sequence[Job], shift: Shift) -> None:
-        if not jobs or not await self._attempt(jobs, shift):
-            return self._holdings.put_back(jobs)
-        shift.leave()
+    async def _work_on_shared(self, jobs: Sequence[Job], guard: JobGuard) -> None:
+        if not jobs or not await self._attempt(jobs, guard):
+            return self._leased.put_back(jobs)
+        guard.leave()
         self._commits.add(jobs)
         # A failure may call for a pause, which must come before the next call.
         if not self._session.prefetch or any(job.has_failed for job in jobs):
@@ -156,15 +156,15 @@ class _Worker:
         if self._has_met_outage(jobs):
             await self._outages.pause(_PAUSE_SECONDS)
 
-    async def _attempt(self, jobs: Sequence[Job], shift: Shift) -> bool:
+    async def _attempt(self, jobs: Sequence[Job], guard: JobGuard) -> bool:
         """False if the jobs still need a call."""
         # The wait for bytes counts, so that a worker on a slow connection holds few images.
         began = time.monotonic()
         await self._background.until(lambda: self._outages.is_stopped() or not any(job.is_fetching for job in jobs))
-        if self._outages.is_stopped() or not await self._attempts.make(jobs, shift):
+        if self._outages.is_stopped() or not await self._attempts.make(jobs, guard):
             return False
         self._session.on_returned(len(jobs), time.monotonic() - began)
-        self._supply.wants_bytes = self._session.prefetch > 0 and any(job.image._is_read for job in jobs)
+        self._leasing.wants_bytes = self._session.prefetch > 0 and any(job.image._is_read for job in jobs)
         for job in jobs:
             job.image._prefetched = None
         return True
@@ -183,10 +183,10 @@ class _Worker:
             await self._background.settle(_LEAVE_SECONDS, "ahead", "commits")
         finally:
             self._background.end()
-        leases = [job.lease for grant in self._holdings.grants for job in grant.jobs]
+        leases = [job.lease for grant in self._leased.grants for job in grant.jobs]
         # Otherwise the leases run out.
         with contextlib.suppress(HeliographError):
-            await give_back(self._transport.hurried(), [*leases, self._supply.lease])
+            await give_back(self._transport.hurried(), [*leases, self._leasing.lease])
 
     async def _wait_for_abandoned(self) -> None:
         reminder = Reminder()

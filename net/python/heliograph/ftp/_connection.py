@@ -168,12 +168,12 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
 
     def passive_dtp(self, _: object, is_extended: bool) -> None:
         self._set_port(None)
-        told_host = self._own[0] if is_extended else self.config.passive_address or self._own[0]
-        if ":" in told_host and not is_extended:
+        advertised_host = self._own[0] if is_extended else self.config.passive_address or self._own[0]
+        if ":" in advertised_host and not is_extended:
             self.respond("425 Use EPSV with IPv6.")
             return
         try:
-            port = self._port = PassivePort(self._own[0], self.config.passive_ports, self.slot.host, told_host)
+            port = self._port = PassivePort(self._own[0], self.config.passive_ports, self.slot.host, advertised_host)
         except OSError as error:
             self.camera.refuse("a transfer", "data_connection", f"gets no port: {error.strerror}")
             self.respond("425 No data port is free; try again.")
@@ -181,7 +181,7 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
         if is_extended:
             self.respond(f"229 Entering Extended Passive Mode (|||{port.number}|)")
         else:
-            self.respond(f"227 Entering Passive Mode ({told_host.replace('.', ',')},{port.number >> 8},{port.number & 255}).")
+            self.respond(f"227 Entering Passive Mode ({advertised_host.replace('.', ',')},{port.number >> 8},{port.number & 255}).")
 
     def _set_port(self, port: ActivePort | PassivePort | None) -> None:
         if isinstance(self._port, PassivePort):

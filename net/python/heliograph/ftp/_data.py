@@ -162,11 +162,11 @@ class ActivePort:
 class PassivePort:
     """Where the server listens for one connection from the camera's address."""
 
-    def __init__(self, host: str, ports: range | None, camera: str, told_host: str) -> None:
+    def __init__(self, host: str, ports: range | None, camera: str, advertised_host: str) -> None:
         self._listener = _listen(host, ports)
         self._camera = camera
         self._other_hosts: set[str] = set()
-        self._told_host = told_host
+        self._advertised_host = advertised_host
         self.number: int = self._listener.getsockname()[1]
         self.opened = time.monotonic()
         #: Once it has come.
@@ -176,7 +176,7 @@ class PassivePort:
     def advice(self) -> str:
         if self._other_hosts:
             return f"it must come from {self._camera}, like the login, and not from {', '.join(self._other_hosts)}"
-        return f"let the camera reach {self._told_host}:{self.number}; see `passive_ports`, and behind NAT `passive_address`"
+        return f"let the camera reach {self._advertised_host}:{self.number}; see `passive_ports`, and behind NAT `passive_address`"
 
     def open(self, on_wait: OnWait) -> DataConnection:
         while (connection := self.accept(_TICK_SECONDS)) is None:

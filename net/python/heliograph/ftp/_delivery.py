@@ -22,7 +22,7 @@ from .._files import folders
 from .._sending.upload import Ticket, Uploader
 from .._shared.details import Details
 from .._shared.errors import HeliographError
-from .._shared.source import Picture
+from .._shared.source import Payload
 from .._transport.blocking import run
 from .._transport.transport import Transport, Retries
 
@@ -72,16 +72,16 @@ class Delivery:
         #: Oldest first.
         self._doubts = OrderedDict.fromkeys(sorted(folder.glob("*.json"), key=os.path.getmtime))
 
-    def doubt_about(self, picture: Picture, path: str) -> Doubt | None:
-        return self._read(self._note_of(picture, path))
+    def doubt_about(self, payload: Payload, path: str) -> Doubt | None:
+        return self._read(self._note_of(payload, path))
 
-    def forget(self, picture: Picture, path: str) -> None:
+    def forget(self, payload: Payload, path: str) -> None:
         """The camera hears 226, so the same upload is a new image from now on."""
-        self._remove(self._note_of(picture, path))
+        self._remove(self._note_of(payload, path))
 
-    def send(self, picture: Picture, path: str, content_type: str | None, deadline: float, waits: Waits, is_retry: bool) -> str:
+    def send(self, payload: Payload, path: str, content_type: str | None, deadline: float, waits: Waits, is_retry: bool) -> str:
         """Returns the id of the accepted image."""
-        note = self._note_of(picture, path)
+        note = self._note_of(payload, path)
         earlier = self._read(note) if is_retry else None
         ticket, modified_ns = earlier or (self._uploader.take_ticket(self._query["from"], None), time.time_ns())
 
@@ -97,7 +97,7 @@ class Delivery:
         self._deadline = deadline
         self._waits = waits
         try:
-            receipt = run(self._uploader.send(picture, self._query, details, first, bool(earlier), noted))
+            receipt = run(self._uploader.send(payload, self._query, details, first, bool(earlier), noted))
         except HeliographError as failure:
             # After these, it has not arrived and needs a new key.
             if failure.status in (409, 422):
@@ -112,8 +112,8 @@ class Delivery:
             self._sync(note)
         return str(receipt["image"])
 
-    def _note_of(self, picture: Picture, path: str) -> Path:
-        identity = json.dumps([self._query["to"], path, picture.length, picture.checksum]).encode()
+    def _note_of(self, payload: Payload, path: str) -> Path:
+        identity = json.dumps([self._query["to"], path, payload.length, payload.checksum]).encode()
         return self._folder / f"{hashlib.sha256(identity).hexdigest()[:32]}.json"
 
     def _read(self, note: Path) -> Doubt | None:

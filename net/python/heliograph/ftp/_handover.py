@@ -16,7 +16,7 @@ from .._shared.details import Details, type_of
 from .._shared.errors import HeliographError
 from .._shared.frames import kind_of
 from .._shared.log import LOG
-from .._shared.source import Picture
+from .._shared.source import Payload
 from .._spool.folder import SpoolFolder
 from .._spool.format import Head
 from .._spool.stream import Spooler
@@ -69,28 +69,28 @@ class Handover:
             return _SPOOLED, None
         doubt = None
         if not self._own.has_spool and waits(HANG_UP_SECONDS if self._hangs_up else 0):
-            picture = Picture(file)
+            payload = Payload(file)
             try:
-                return self._send(picture, path, content_type, deadline, waits), None
+                return self._send(payload, path, content_type, deadline, waits), None
             except (HeliographError, OSError):
                 if waits(HANG_UP_SECONDS):
                     raise
-                doubt = self._delivery.doubt_about(picture, path)
+                doubt = self._delivery.doubt_about(payload, path)
         elif has_waited and not self._own.has_spool:
-            doubt = self._delivery.doubt_about(Picture(file), path)
+            doubt = self._delivery.doubt_about(Payload(file), path)
         self._add_to_spool(path, _read(file), content_type, doubt, waits)
         return _SPOOLED, None
 
-    def _send(self, picture: Picture, path: str, content_type: str | None, deadline: float, waits: Waits) -> str:
+    def _send(self, payload: Payload, path: str, content_type: str | None, deadline: float, waits: Waits) -> str:
         # Renamed and unheard uploads go through the spool, and must not be overtaken.
         while len(self.spool):
             if time.monotonic() >= deadline or not waits(0):
                 raise TimeoutError(f"{len(self.spool)} earlier images still wait in {self.spool.path}")
             time.sleep(_POLL_SECONDS)
         # A camera that repeats an upload waits for the reply. For any other, equal bytes are a new image.
-        is_retry = self._delivery.doubt_about(picture, path) is not None and waits(HANG_UP_SECONDS)
+        is_retry = self._delivery.doubt_about(payload, path) is not None and waits(HANG_UP_SECONDS)
         try:
-            image = self._delivery.send(picture, path, content_type, deadline, waits, is_retry)
+            image = self._delivery.send(payload, path, content_type, deadline, waits, is_retry)
         except HeliographError as failure:
             if failure.status != 413:
                 self.failure = str(failure)
@@ -123,7 +123,7 @@ class Handover:
         if not (has_waited or waits(HANG_UP_SECONDS)):
             return False
         if waits(0):
-            self._delivery.forget(Picture(file), path)
+            self._delivery.forget(Payload(file), path)
         else:
             self._unheard[identity] = (digest, time.monotonic())
         return True

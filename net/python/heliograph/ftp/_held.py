@@ -69,7 +69,7 @@ class Held:
         with self._lock:
             if len(self._files) >= _HELD_MAX:
                 raise OSError(f"{_HELD_MAX} uploads wait for their rename: lower `rename_wait`")
-            self._spool.check_room(len(data) + sum(file.size for file in self._files))
+            self._spool.check_free_space(len(data) + sum(file.size for file in self._files))
             name = Name(self._files[-1].name.number + 1 if self._files else 1, os.urandom(8).hex())
             self._write(name, head, data)
             return self._remember(name, path, len(data))
@@ -78,18 +78,18 @@ class Held:
         """From now on, a rename of this path means that upload, even if it fails."""
         with self._lock:
             self._newest.pop(path, None)
-            self._mark_of(path).unlink(missing_ok=True)
+            self._marker_of(path).unlink(missing_ok=True)
 
     def knows(self, path: str) -> bool:
         with self._lock:
-            return path in self._newest or self._mark_of(path).exists()
+            return path in self._newest or self._marker_of(path).exists()
 
     def rename(self, source: str, target: str, own: HeldFile | None) -> bool:
         """False if the image has gone under its former name. `own` is what the connection has uploaded as `source`."""
         with self._lock:
             file = own or self._newest.get(source)
             if file is None or file not in self._files:
-                self._mark_of(source).unlink(missing_ok=True)
+                self._marker_of(source).unlink(missing_ok=True)
                 return False
             head, data = read_frame(self._folder / str(file.name))
             details = dict(parse_qsl(head.details), path=target)
@@ -155,13 +155,13 @@ class Held:
                 self._files.remove(file)
                 self._on_spooled()
 
-    def _mark_of(self, path: str) -> Path:
+    def _marker_of(self, path: str) -> Path:
         return self._released / hashlib.sha256(path.encode()).hexdigest()[:32]
 
     def _mark_released(self, path: str) -> None:
         # Without it, a late rename fails, and the camera may repeat its upload.
         with contextlib.suppress(OSError):
-            self._mark_of(path).touch()
+            self._marker_of(path).touch()
             marks = list(self._released.iterdir())
             if len(marks) > _RELEASED_MAX:
                 for mark in sorted(marks, key=os.path.getmtime)[: _RELEASED_MAX // 4]:

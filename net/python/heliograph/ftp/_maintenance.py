@@ -22,7 +22,7 @@ _CHECK_SECONDS = 5.0
 _CHECK_ALL_SECONDS = 60.0
 
 
-class Upkeep:
+class Maintenance:
     def __init__(self, config: Config, transport: Transport, cameras: Sequence[Camera], admission: Admission) -> None:
         """Raises `ConfigError` if the cluster answers, and refuses every camera."""
         self._config = config

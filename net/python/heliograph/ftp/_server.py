@@ -22,7 +22,7 @@ from ._camera import Camera
 from ._config import Config, ConfigError
 from ._connection import Authorizer, Connection
 from ._listener import Listener
-from ._maintenance import Upkeep
+from ._maintenance import Maintenance
 from ._passwords import hash_of
 
 _POLL_SECONDS = 0.1
@@ -50,10 +50,10 @@ def serve(config: Config) -> bool:
         _report_former_cameras(config)
         handler.authorizer = Authorizer(cameras)
         admission = Admission(config.connections_max)
-        upkeep = Upkeep(config, transport, list(cameras.values()), admission)
+        maintenance = Maintenance(config, transport, list(cameras.values()), admission)
         stopped = threading.Event()
         stack.callback(stopped.set)
-        upkeep.start(stopped)
+        maintenance.start(stopped)
         stack.callback(_finish_uploads, admission, config.timeout + _STOP_SECONDS)
         listener = stack.enter_context(_listen(config, handler, admission))
         signal.signal(signal.SIGTERM, signal.default_int_handler)
