@@ -47,7 +47,7 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// After so long without such a silence, the first one counts as such again.
 pub const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
-pub const TIMEOUT_ROUND_TRIPS: u64 = 12;
+pub const TIMEOUT_ROUND_TRIPS: u32 = 12;
 /// It is longer by at most this.
 pub const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
 /// An upload counts as slow if the node's last pulse came at most so long before its last message.

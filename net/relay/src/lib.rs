@@ -39,6 +39,7 @@ use proto::links::{RelayTask, session_sender};
 use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
 use proto::refusal::Refusal;
+use proto::time::{Timestamp, micros};
 
 use crate::set_aside::{RefusedImages, SettingAside};
 use heliograph::connecting::actions::{
@@ -83,7 +84,7 @@ pub enum RelayEvent {
 /// The connection to the own node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HomeConnection {
-    Closed { open_at: u64 },
+    Closed { open_at: Timestamp },
     Opening,
     Open(InboxId),
 }
@@ -100,8 +101,8 @@ enum RemotePhase {
 #[derive(Debug)]
 struct RelayedImage {
     head: Box<ImageHead>,
-    sent: u64,    // bytes sent to the other cluster, in this attempt
-    sent_at: u64, // the last of them, or else its head
+    sent: u64,          // bytes sent to the other cluster, in this attempt
+    sent_at: Timestamp, // the last of them, or else its head
     is_done: bool,
     is_plain: bool, // the other cluster wants it sealed
 }
@@ -137,8 +138,8 @@ pub struct RelaySession {
     window: SendWindow,               // body bytes that may be under way without being accepted
     failures: u32,                    // refusals in a row without an acceptance
     home_failures: u32,               // connections in a row that the own node closed
-    last_activity: u64,               // when something last moved
-    unreached_at: Option<u64>,        // since when the other cluster cannot be reached although images wait
+    last_activity: Timestamp,         // when something last moved
+    unreached_at: Option<Timestamp>,  // since when the other cluster cannot be reached although images wait
     is_overtaken: bool,               // the outbox has moved on since the last image came, so no trouble is current
     aside: Option<SettingAside>,
     status: RelayStatus,
@@ -160,7 +161,7 @@ impl RelaySession {
         RelaySession {
             relay,
             connector: NodeConnector::new(&options, false).with_first_given().for_images(),
-            home: HomeConnection::Closed { open_at: 0 },
+            home: HomeConnection::Closed { open_at: Timestamp::ZERO },
             phase: RemotePhase::Closed,
             requests: 0,
             acked_upto: InboxSeq(0),
@@ -175,7 +176,7 @@ impl RelaySession {
             window: SendWindow::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX),
             failures: 0,
             home_failures: 0,
-            last_activity: 0,
+            last_activity: Timestamp::ZERO,
             unreached_at: None,
             is_overtaken: false,
             aside: None,
@@ -185,47 +186,43 @@ impl RelaySession {
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now_us: u64, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
+        let now = Timestamp::from_micros(now_us);
         match input {
             RelayInput::Tick => {}
-            RelayInput::HomeConnection(reply) => self.on_home(now_us, reply, actions),
+            RelayInput::HomeConnection(reply) => self.on_home(now, reply, actions),
             RelayInput::HomeClosed => {
                 self.home_failures = self.home_failures.saturating_add(1);
-                self.home = HomeConnection::Closed { open_at: now_us + self.connector.wait_us(self.home_failures) };
-                self.start_over(now_us, "", actions);
+                self.home = HomeConnection::Closed { open_at: now + self.connector.delay(self.home_failures) };
+                self.start_over(now, "", actions);
             }
             RelayInput::Connection(input) => {
-                let event = self.connector.on_input(now_us, input, actions);
-                self.on_connector_event(now_us, event, actions);
+                let event = self.connector.on_input(now, input, actions);
+                self.on_connector_event(now, event, actions);
             }
         }
         if let HomeConnection::Closed { open_at } = self.home
-            && open_at <= now_us
+            && open_at <= now
         {
             self.home = HomeConnection::Opening;
             actions.push(SessionAction::Event(RelayEvent::Open));
         }
-        if self.awaits_reply()
-            && now_us >= self.connector.due_at(self.last_activity, proto::time::micros(REQUEST_RETRY))
-        {
-            self.start_over(now_us, "the other cluster does not answer", actions);
+        if self.awaits_reply() && now >= self.connector.due_at(self.last_activity, REQUEST_RETRY) {
+            self.start_over(now, "the other cluster does not answer", actions);
         }
-        self.connect_if_needed(now_us, actions);
-        self.open_session(now_us, actions);
+        self.connect_if_needed(now, actions);
+        self.open_session(now, actions);
         self.grant_credit(actions);
         self.begin_setting_aside(actions);
     }
 
     /// When `RelayInput::Tick` is due; `u64::MAX` for never.
     pub fn wake_at(&self) -> u64 {
-        let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { u64::MAX };
+        let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { Timestamp::MAX };
         let is_idle = self.images.is_empty() && self.connector.up().is_none();
-        let connector = if is_idle { u64::MAX } else { self.connector.wake_at() };
-        let answer = if self.awaits_reply() {
-            self.connector.due_at(self.last_activity, proto::time::micros(REQUEST_RETRY))
-        } else {
-            u64::MAX
-        };
-        home.min(connector).min(answer)
+        let connector = if is_idle { Timestamp::MAX } else { self.connector.wake_at() };
+        let answer =
+            if self.awaits_reply() { self.connector.due_at(self.last_activity, REQUEST_RETRY) } else { Timestamp::MAX };
+        home.min(connector).min(answer).as_micros()
     }
 
     /// Whether the other cluster owes an answer. Otherwise the own node owes bytes.
@@ -254,7 +251,7 @@ impl RelaySession {
         RelayStatus { up: text.is_empty(), text, ..self.status.clone() }
     }
 
-    fn on_home(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
+    fn on_home(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::Welcome { .. } => {
                 let name = self.relay.outbox.clone();
@@ -266,21 +263,21 @@ impl RelaySession {
                 self.is_overtaken |= acked_upto > self.acked_upto;
                 self.acked_upto = acked_upto;
             }
-            ClientReply::Head(head) if self.skips.is_none() => self.on_head(now_us, head, actions),
-            ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now_us, (seq, offset, crc32), actions),
+            ClientReply::Head(head) if self.skips.is_none() => self.on_head(now, head, actions),
+            ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now, (seq, offset, crc32), actions),
             ClientReply::Acked { upto, .. } => {
                 self.acked_upto = self.acked_upto.max(upto);
                 if self.skips.is_some_and(|skipped| skipped <= self.acked_upto) {
-                    self.close_home(now_us, actions);
-                    self.start_over(now_us, "", actions);
+                    self.close_home(now, actions);
+                    self.start_over(now, "", actions);
                 }
             }
             ClientReply::Failure { .. } if self.aside.as_ref().is_some_and(SettingAside::tolerates_refusal) => {
-                self.set_aside(now_us, reply, actions);
+                self.set_aside(now, reply, actions);
             }
             ClientReply::Failure { request: Some(_), text, .. } if self.aside.is_some() => {
                 let why = format!("plain images for a sealed receiver cannot be set aside: {text}");
-                self.start_over(now_us, &why, actions);
+                self.start_over(now, &why, actions);
             }
             ClientReply::Seals { .. }
             | ClientReply::Registered { .. }
@@ -288,7 +285,7 @@ impl RelaySession {
             | ClientReply::Dropped { .. }
                 if self.aside.is_some() =>
             {
-                self.set_aside(now_us, reply, actions);
+                self.set_aside(now, reply, actions);
             }
             // A head comes again after the skip. A failure closes the connection, and that is an input of its own.
             ClientReply::Head(_) | ClientReply::Failure { .. } => {}
@@ -299,15 +296,15 @@ impl RelaySession {
         }
     }
 
-    fn on_head(&mut self, now_us: u64, head: ImageHead, actions: &mut Actions) {
+    fn on_head(&mut self, now: Timestamp, head: ImageHead, actions: &mut Actions) {
         let (seq, length) = (head.seq, head.fingerprint.length);
         self.is_overtaken = false;
         if self.incoming.is_some_and(|incoming| incoming.seq != seq) {
             // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster permits.
-            return self.start_over(now_us, "", actions);
+            return self.start_over(now, "", actions);
         }
         if self.images.is_empty() {
-            self.last_activity = now_us;
+            self.last_activity = now;
         }
         // An image may turn out to be damaged while its chunks come.
         if self.images.back().is_some_and(|last| last.head.seq == seq) {
@@ -316,13 +313,7 @@ impl RelaySession {
         self.incoming = (!head.is_damaged).then_some(IncomingChunks { seq, length, end: 0, from: 0 });
         self.skips = head.is_damaged.then_some(seq);
         let is_done = head.is_damaged;
-        self.images.push_back(RelayedImage {
-            head: Box::new(head),
-            sent: 0,
-            sent_at: now_us,
-            is_done,
-            is_plain: false,
-        });
+        self.images.push_back(RelayedImage { head: Box::new(head), sent: 0, sent_at: now, is_done, is_plain: false });
         if self.skips.is_some() {
             self.acknowledge(actions);
         } else if let RemotePhase::Open(session) = self.phase
@@ -356,7 +347,7 @@ impl RelaySession {
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
     }
 
-    fn on_chunk(&mut self, now_us: u64, (seq, offset, crc32): (InboxSeq, u64, u32), actions: &mut Actions) {
+    fn on_chunk(&mut self, now: Timestamp, (seq, offset, crc32): (InboxSeq, u64, u32), actions: &mut Actions) {
         let Some(incoming) = self.incoming.as_mut().filter(|incoming| incoming.seq == seq) else { return };
         let length = (incoming.length - offset).min(CHUNK_BYTES_MAX as u64);
         self.received += length;
@@ -368,30 +359,30 @@ impl RelaySession {
         let (Some(up), RemotePhase::Open(session), true) = (self.connector.up(), self.phase, is_needed) else { return };
         let Some(relayed) = self.images.back_mut().filter(|relayed| relayed.head.seq == seq) else { return };
         relayed.sent += length;
-        relayed.sent_at = now_us;
-        (self.spent, self.last_activity) = (self.spent + length, now_us);
+        relayed.sent_at = now;
+        (self.spent, self.last_activity) = (self.spent + length, now);
         let image = ImageId { session, sequence: Sequence(seq.0) };
         actions.push(SessionAction::Event(RelayEvent::Forward(up.connection, ChunkHead { image, offset, crc32 })));
     }
 
-    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now: Timestamp, event: ConnectorEvent, actions: &mut Actions) {
         match event {
             ConnectorEvent::Nothing => {}
             ConnectorEvent::Established(welcome) => {
-                (self.credit, self.spent, self.last_activity) = (welcome.credit, 0, now_us);
+                (self.credit, self.spent, self.last_activity) = (welcome.credit, 0, now);
                 self.unreached_at = None;
             }
-            ConnectorEvent::Down => self.start_over(now_us, "", actions),
-            ConnectorEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
+            ConnectorEvent::Down => self.start_over(now, "", actions),
+            ConnectorEvent::Reply(reply, _) => self.on_reply(now, reply, actions),
             // It may come back at this address. Until then, no image leaves.
-            ConnectorEvent::Fatal(_) => self.start_over(now_us, "", actions),
+            ConnectorEvent::Fatal(_) => self.start_over(now, "", actions),
         }
     }
 
-    fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
+    fn on_reply(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::SessionOpened { request, session, .. } if self.phase == RemotePhase::Asked(request) => {
-                (self.phase, self.last_activity) = (RemotePhase::Open(session), now_us);
+                (self.phase, self.last_activity) = (RemotePhase::Open(session), now);
                 self.connector.on_success();
                 if self.skips.is_none() {
                     self.begin(session, true, actions);
@@ -402,30 +393,30 @@ impl RelaySession {
             ClientReply::Progress { image, durable_end } => {
                 let is_first = self.images.front().is_some_and(|first| first.head.seq.0 == image.sequence.0);
                 if is_first || self.find(image).is_some_and(|relayed| (1..relayed.sent).contains(&durable_end)) {
-                    self.last_activity = now_us;
+                    self.last_activity = now;
                 }
             }
             ClientReply::BeginReply { image, resume_from } => {
-                self.last_activity = now_us;
+                self.last_activity = now;
                 let Some(relayed) = self.find(image) else { return };
                 let is_first = relayed.sent == 0;
                 if !self.is_streaming && is_first {
                     self.is_streaming = true;
                     self.incoming.iter_mut().for_each(|incoming| incoming.from = resume_from);
                 } else if self.lacks(image, resume_from) {
-                    self.start_over(now_us, "the other cluster lost bytes on the way", actions);
+                    self.start_over(now, "the other cluster lost bytes on the way", actions);
                 }
             }
             ClientReply::Accepted { image, full, .. } => {
                 if !full.is_empty() {
                     self.on_full(image, &full, actions);
                 }
-                self.on_accepted(now_us, image, actions);
+                self.on_accepted(now, image, actions);
             }
             // It was accepted, and lost there since: its receivers are told.
-            ClientReply::Refused { image, refusal: Refusal::Damaged, .. } => self.on_accepted(now_us, image, actions),
-            ClientReply::Refused { image, refusal: Refusal::WrongSeal, .. } => self.on_plain(now_us, image),
-            ClientReply::Seals { .. } if self.aside.is_some() => self.set_aside(now_us, reply, actions),
+            ClientReply::Refused { image, refusal: Refusal::Damaged, .. } => self.on_accepted(now, image, actions),
+            ClientReply::Refused { image, refusal: Refusal::WrongSeal, .. } => self.on_plain(now, image),
+            ClientReply::Seals { .. } if self.aside.is_some() => self.set_aside(now, reply, actions),
             ClientReply::Refused { image, refusal, text } => {
                 if refusal == Refusal::UnknownReceiver {
                     self.register_again(image, actions);
@@ -438,11 +429,11 @@ impl RelaySession {
                     ),
                     _ => String::new(),
                 };
-                self.start_over(now_us, &format!("{text}{remedy}"), actions);
+                self.start_over(now, &format!("{text}{remedy}"), actions);
             }
             ClientReply::Failure { refusal, text, .. } => {
                 self.connector.note_refusal(refusal, &text);
-                self.start_over(now_us, &text, actions);
+                self.start_over(now, &text, actions);
             }
             ClientReply::SessionOpened { .. } => {} // Of an earlier request.
             replies_of!(line, receiver, questions) => {}
@@ -464,17 +455,17 @@ impl RelaySession {
         }
     }
 
-    fn on_accepted(&mut self, now_us: u64, image: ImageId, actions: &mut Actions) {
+    fn on_accepted(&mut self, now: Timestamp, image: ImageId, actions: &mut Actions) {
         let Some(relayed) = self.find(image) else { return };
         relayed.is_done = true;
-        let took_us = now_us.saturating_sub(relayed.sent_at);
+        let took = now - relayed.sent_at;
         let length = relayed.head.fingerprint.length;
         self.status.images += 1;
         self.status.bytes += length;
-        (self.failures, self.last_activity, self.is_streaming) = (0, now_us, true);
+        (self.failures, self.last_activity, self.is_streaming) = (0, now, true);
         self.status.text.clear();
         // The own node sends only a few hundred images ahead, which fill no window if they are small.
-        self.window.on_accepted(length, self.window.size(), took_us);
+        self.window.on_accepted(length, self.window.size(), micros(took));
         self.skip_rest_of(image);
         self.acknowledge(actions);
     }
@@ -485,10 +476,10 @@ impl RelaySession {
         incoming.for_each(|incoming| incoming.from = incoming.length);
     }
 
-    fn on_plain(&mut self, now_us: u64, image: ImageId) {
+    fn on_plain(&mut self, now: Timestamp, image: ImageId) {
         let Some(relayed) = self.find(image) else { return };
         relayed.is_plain = true;
-        self.last_activity = now_us;
+        self.last_activity = now;
         self.skip_rest_of(image);
     }
 
@@ -512,12 +503,12 @@ impl RelaySession {
     }
 
     /// Later images wait for these in the other cluster, so they are sent again with a new mark.
-    fn set_aside(&mut self, now_us: u64, answer: ClientReply, actions: &mut Actions) {
-        self.last_activity = now_us;
+    fn set_aside(&mut self, now: Timestamp, answer: ClientReply, actions: &mut Actions) {
+        self.last_activity = now;
         let step = self.refused().zip(self.aside.as_mut());
         match step.and_then(|(refused, aside)| aside.on_answer(&self.relay, &refused, answer)) {
             Some(request) => actions.push(SessionAction::Event(RelayEvent::Ask(request))),
-            None => self.start_over(now_us, "", actions),
+            None => self.start_over(now, "", actions),
         }
     }
 
@@ -550,29 +541,29 @@ impl RelaySession {
     }
 
     /// Connects to the other cluster while images wait, and says so if that fails for long.
-    fn connect_if_needed(&mut self, now_us: u64, actions: &mut Actions) {
+    fn connect_if_needed(&mut self, now: Timestamp, actions: &mut Actions) {
         let receiver = self.images.front().and_then(|relayed| relayed.head.receivers.first()).cloned();
         if receiver.is_none() && self.connector.up().is_none() {
             return;
         }
-        let event = self.connector.advance(now_us, receiver.as_deref(), actions);
-        self.on_connector_event(now_us, event, actions);
+        let event = self.connector.advance(now, receiver.as_deref(), actions);
+        self.on_connector_event(now, event, actions);
         if self.connector.up().is_none() && self.is_busy() {
-            let since = self.unreached_at.get_or_insert(now_us);
-            if now_us.saturating_sub(*since) >= proto::time::micros(RELAY_STUCK_AFTER) {
-                *since = now_us;
+            let since = self.unreached_at.get_or_insert(now);
+            if now - *since >= RELAY_STUCK_AFTER {
+                *since = now;
                 actions.push(SessionAction::Event(RelayEvent::Stuck));
             }
         }
     }
 
-    fn open_session(&mut self, now_us: u64, actions: &mut Actions) {
+    fn open_session(&mut self, now: Timestamp, actions: &mut Actions) {
         let (RemotePhase::Closed, Some(up), false) = (self.phase, self.connector.up(), self.images.is_empty()) else {
             return;
         };
         self.requests += 1;
         let request = RequestId(self.requests);
-        (self.phase, self.last_activity) = (RemotePhase::Asked(request), now_us);
+        (self.phase, self.last_activity) = (RemotePhase::Asked(request), now);
         let (sender, key) = (session_sender(self.relay.source), self.relay.session_key());
         let request = ClientRequest::OpenSession { request, sender, key, is_temporary: false };
         actions.push(SessionAction::Send { connection: up.connection, request });
@@ -598,16 +589,16 @@ impl RelaySession {
         }
     }
 
-    fn close_home(&mut self, now_us: u64, actions: &mut Actions) {
+    fn close_home(&mut self, now: Timestamp, actions: &mut Actions) {
         if !matches!(self.home, HomeConnection::Closed { .. }) {
-            self.home = HomeConnection::Closed { open_at: now_us };
+            self.home = HomeConnection::Closed { open_at: now };
             actions.push(SessionAction::Event(RelayEvent::Close));
         }
     }
 
     /// Closes both connections. The next attempt begins after the last acknowledgement that is committed.
-    fn start_over(&mut self, now_us: u64, why: &str, actions: &mut Actions) {
-        self.close_home(now_us, actions);
+    fn start_over(&mut self, now: Timestamp, why: &str, actions: &mut Actions) {
+        self.close_home(now, actions);
         if !why.is_empty() {
             self.failures = self.failures.saturating_add(1);
             why.clone_into(&mut self.status.text);
@@ -616,14 +607,14 @@ impl RelaySession {
             && self.failures > 0
         {
             // An attempt costs both clusters more than a usual retry, so the waits grow further.
-            let wait_us = self.connector.wait_us(self.failures) * u64::from(self.failures);
-            *open_at = (*open_at).max(now_us + wait_us.min(proto::time::micros(RELAY_WAIT_MAX)));
+            let wait = self.connector.delay(self.failures) * self.failures;
+            *open_at = (*open_at).max(now + wait.min(RELAY_WAIT_MAX));
         }
         if self.connector.up().is_some() {
             if why.is_empty() {
-                self.connector.switch_node(now_us, actions)
+                self.connector.switch_node(now, actions)
             } else {
-                self.connector.fail_over(now_us, actions)
+                self.connector.fail_over(now, actions)
             }
         }
         self.phase = RemotePhase::Closed;

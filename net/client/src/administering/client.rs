@@ -374,8 +374,7 @@ impl AsyncClient {
         match &mut self.route {
             ClientChannel::Own(requests) => {
                 self.deadline = deadline;
-                requests.session.deadline_us =
-                    deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
+                requests.session.deadline = deadline;
             }
             #[cfg(feature = "tokio")]
             ClientChannel::Shared(_) => {}

@@ -159,8 +159,7 @@ async fn discover_clusters(
     for node in &options.nodes {
         addresses.extend(runtime.resolve(node).await.unwrap_or_default());
     }
-    let timeout =
-        options.deadline.unwrap_or(Duration::MAX).min(Duration::from_micros(proto::time::micros(CONNECT_MAX)));
+    let timeout = options.deadline.unwrap_or(Duration::MAX).min(CONNECT_MAX);
     let dial = Dialer::new(runtime, options.key.clone(), CoreSelector::Any, ClusterId::UNKNOWN, timeout);
     let mut clusters = ClusterAddresses::new();
     let Ok(credentials) = dial.credentials().await else { return clusters };

@@ -142,7 +142,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     /// All requests go to this cluster from now on.
     pub fn move_to(&mut self, cluster: ClusterId) {
         if self.failure.is_none() {
-            self.session.move_to(self.io.now_us(), cluster, &mut self.actions);
+            self.session.move_to(self.io.now(), cluster, &mut self.actions);
             self.step(RequestInput::Tick);
         }
     }
@@ -171,7 +171,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     fn step(&mut self, input: RequestInput) {
-        self.session.step(self.io.now_us(), input, &mut self.actions);
+        self.session.step(self.io.now().as_micros(), input, &mut self.actions);
         // `Failed` comes last, but the requests that end before it report its reason.
         for action in &self.actions {
             if let SessionAction::Event(RequestEvent::Failed(failure)) = action {

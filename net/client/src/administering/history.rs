@@ -61,7 +61,7 @@ impl AsyncClient {
 
     /// Sets for how long all other inboxes retain; zero turns that off. What is older is deleted at once.
     pub async fn retain_by_default(&mut self, time: Duration) -> Result<(), ClientError> {
-        let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let for_ms = proto::time::millis(time);
         self.change_history(HistoryChange::for_cluster(HistoryAction::RetainByDefault { for_ms })).await.map(drop)
     }
 

@@ -90,7 +90,7 @@ impl AsyncClient {
             name: inbox.map(|inbox| inbox.name.clone()).unwrap_or_default(),
             inbox: inbox.map_or(ALL_INBOXES, |inbox| inbox.inbox),
             change,
-            delay_ms: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+            delay_ms: proto::time::millis(delay),
         };
         postponement.check().map_err(bad_request)?;
         self.ask("postponing the limits", Rpc::Postpone(postponement)).await.map(drop)

@@ -69,7 +69,7 @@ impl ProbeLoad {
     pub fn connect(options: &Options, target: CoreSelector) -> Result<ProbeLoad, ClientError> {
         let mut last = ClientError::NoNodes;
         for address in &options.nodes {
-            let timeout = Duration::from_micros(proto::time::micros(CONNECT_MAX));
+            let timeout = CONNECT_MAX;
             match Connection::open(address, options.key.as_ref(), target.clone(), options.cluster, timeout) {
                 Ok((connection, welcome)) => {
                     let address = address.clone();
@@ -142,12 +142,8 @@ impl<F: FnMut(ProbeSample)> ProbeRun<'_, F> {
 
     /// Waits for an answer, reads all that have arrived, and sends as many new probes.
     fn poll(&mut self, in_flight: usize) -> Result<(), ClientError> {
-        let pause = self.refused_at.map(|at| {
-            (at + Duration::from_micros(proto::time::micros(PROBE_REFUSED_WAIT)))
-                .saturating_duration_since(Instant::now())
-        });
-        let wait =
-            pause.unwrap_or(Duration::from_micros(proto::time::micros(PROBE_ANSWER_MAX))).max(Duration::from_millis(1));
+        let pause = self.refused_at.map(|at| (at + PROBE_REFUSED_WAIT).saturating_duration_since(Instant::now()));
+        let wait = pause.unwrap_or(PROBE_ANSWER_MAX).max(Duration::from_millis(1));
         let mut waiting = Some(wait);
         loop {
             let reply =
@@ -162,18 +158,15 @@ impl<F: FnMut(ProbeSample)> ProbeRun<'_, F> {
             waiting = Some(wait);
         }
         let oldest = self.open.first_key_value().map(|(_, since)| since.elapsed());
-        if oldest.is_some_and(|age| age >= Duration::from_micros(proto::time::micros(PROBE_ANSWER_MAX))) {
-            let seconds = proto::time::micros(PROBE_ANSWER_MAX) / 1_000_000;
+        if oldest.is_some_and(|age| age >= PROBE_ANSWER_MAX) {
+            let seconds = PROBE_ANSWER_MAX.as_secs();
             return Err(ClientError::TimedOut {
                 what: "committing a probe",
                 seconds,
                 last_errors: AddressErrors::default(),
             });
         }
-        if self
-            .refused_at
-            .is_some_and(|at| at.elapsed() >= Duration::from_micros(proto::time::micros(PROBE_REFUSED_WAIT)))
-        {
+        if self.refused_at.is_some_and(|at| at.elapsed() >= PROBE_REFUSED_WAIT) {
             self.refused_at = None;
         }
         if self.refused_at.is_none() { self.refill(in_flight) } else { Ok(()) }

@@ -4,6 +4,7 @@
 //! past its deadline. Every question may be repeated without harm.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto::activity::ActivityPage;
 use proto::audit::AuditPage;
@@ -26,6 +27,7 @@ use proto::refusal::Refusal;
 use proto::routes::{RouteChange, RoutePage};
 use proto::rules::Rules;
 use proto::search::{InboxSearch, SearchPage};
+use proto::time::Timestamp;
 use proto::timelines::Timelines;
 use proto::workers::WorkerInfo;
 
@@ -248,7 +250,7 @@ pub enum RequestEvent {
 #[derive(Debug)]
 pub struct RequestSession {
     connector: NodeConnector,
-    pub(crate) deadline_us: Option<u64>,
+    pub(crate) deadline: Option<Duration>,
     pub(crate) fails_back: bool, // between questions
     phase: RequestPhase,
     open: BTreeMap<RequestId, OpenRequest>,
@@ -267,8 +269,8 @@ enum RequestPhase {
 struct OpenRequest {
     key: RequestKey,
     rpc: Rpc,
-    since: u64,
-    ask_at: u64,                 // when it is sent next, or was sent
+    since: Timestamp,
+    ask_at: Timestamp,           // when it is sent next, or was sent
     asked: Option<ConnectionId>, // sent on this link, not yet answered
     refusals: u32,
 }
@@ -280,7 +282,7 @@ impl RequestSession {
     pub fn new(options: SessionOptions) -> RequestSession {
         RequestSession {
             connector: NodeConnector::new(&options, false),
-            deadline_us: options.deadline_us,
+            deadline: options.deadline_us.map(Duration::from_micros),
             fails_back: false,
             phase: RequestPhase::Idle,
             open: BTreeMap::new(),
@@ -290,27 +292,28 @@ impl RequestSession {
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now_us: u64, input: RequestInput, actions: &mut Vec<SessionAction<RequestEvent>>) {
+        let now = Timestamp::from_micros(now_us);
         match input {
             RequestInput::Start if self.phase == RequestPhase::Idle => self.phase = RequestPhase::Running,
             RequestInput::Start | RequestInput::Tick => {}
-            RequestInput::Ask { key, rpc } => self.on_ask(now_us, key, rpc, actions),
+            RequestInput::Ask { key, rpc } => self.on_ask(now, key, rpc, actions),
             RequestInput::Connection(input) => {
-                let event = self.connector.on_input(now_us, input, actions);
-                self.on_connector_event(now_us, event, actions);
+                let event = self.connector.on_input(now, input, actions);
+                self.on_connector_event(now, event, actions);
             }
         }
         if self.phase != RequestPhase::Running {
             return;
         }
-        self.give_up(now_us, actions);
-        self.ask_again(now_us, actions);
+        self.give_up(now, actions);
+        self.ask_again(now, actions);
         let is_between = || !self.open.is_empty() && self.open.values().all(|open| open.asked.is_none());
-        if self.fails_back && self.connector.is_failback_due(now_us) && is_between() {
-            self.connector.fail_back(now_us, actions);
+        if self.fails_back && self.connector.is_failback_due(now) && is_between() {
+            self.connector.fail_back(now, actions);
         }
-        self.ask(now_us, actions);
-        let event = self.connector.advance(now_us, None, actions);
-        self.on_connector_event(now_us, event, actions);
+        self.ask(now, actions);
+        let event = self.connector.advance(now, None, actions);
+        self.on_connector_event(now, event, actions);
     }
 
     /// When `RequestInput::Tick` is due, if at all.
@@ -318,18 +321,15 @@ impl RequestSession {
         if self.phase != RequestPhase::Running {
             return None;
         }
-        let deadline_us = self.deadline_us.unwrap_or(u64::MAX);
+        let deadline = self.deadline.unwrap_or(Duration::MAX);
         let up = self.connector.up().is_some();
         let due = |open: &OpenRequest| {
-            let next = if open.asked.is_some() {
-                self.connector.due_at(open.ask_at, proto::time::micros(REQUEST_RETRY))
-            } else {
-                open.ask_at
-            };
+            let next =
+                if open.asked.is_some() { self.connector.due_at(open.ask_at, REQUEST_RETRY) } else { open.ask_at };
             // While the line is down nothing is sent: only the deadline counts.
-            open.since.max(self.connector.moved_at()).saturating_add(deadline_us).min(if up { next } else { u64::MAX })
+            (open.since.max(self.connector.moved_at()) + deadline).min(if up { next } else { Timestamp::MAX })
         };
-        Some(self.open.values().map(due).min().unwrap_or(u64::MAX).min(self.connector.wake_at()))
+        Some(self.open.values().map(due).min().unwrap_or(Timestamp::MAX).min(self.connector.wake_at()).as_micros())
     }
 
     /// The cluster; unknown until it has answered.
@@ -343,9 +343,9 @@ impl RequestSession {
     }
 
     /// All questions go to this cluster from now on.
-    pub(crate) fn move_to(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Actions) {
-        self.connector.move_to(now_us, cluster, actions);
-        self.on_down(now_us);
+    pub(crate) fn move_to(&mut self, now: Timestamp, cluster: ClusterId, actions: &mut Actions) {
+        self.connector.move_to(now, cluster, actions);
+        self.on_down(now);
     }
 
     /// Nobody waits for these any more: they are neither repeated nor reported.
@@ -353,7 +353,7 @@ impl RequestSession {
         self.open.retain(|_, open| !is_unwanted(open.key));
     }
 
-    fn on_ask(&mut self, now_us: u64, key: RequestKey, rpc: Rpc, actions: &mut Actions) {
+    fn on_ask(&mut self, now: Timestamp, key: RequestKey, rpc: Rpc, actions: &mut Actions) {
         let invalid = |error: NameError| (Refusal::NameInvalid, error.to_string());
         let bad = |error: CheckError| (Refusal::BadRequest, error.to_string());
         let refusal = match (&rpc, self.phase) {
@@ -401,28 +401,28 @@ impl RequestSession {
             return;
         }
         self.request_last = RequestId(self.request_last.0 + 1);
-        let open = OpenRequest { key, rpc, since: now_us, ask_at: now_us, asked: None, refusals: 0 };
+        let open = OpenRequest { key, rpc, since: now, ask_at: now, asked: None, refusals: 0 };
         self.open.insert(self.request_last, open);
     }
 
-    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now: Timestamp, event: ConnectorEvent, actions: &mut Actions) {
         match event {
             ConnectorEvent::Nothing => {}
-            ConnectorEvent::Established(_) => self.ask(now_us, actions),
-            ConnectorEvent::Down => self.on_down(now_us),
-            ConnectorEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
+            ConnectorEvent::Established(_) => self.ask(now, actions),
+            ConnectorEvent::Down => self.on_down(now),
+            ConnectorEvent::Reply(reply, _) => self.on_reply(now, reply, actions),
             ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
         }
     }
 
-    fn on_down(&mut self, now_us: u64) {
+    fn on_down(&mut self, now: Timestamp) {
         for open in self.open.values_mut().filter(|open| open.asked.is_some()) {
             open.asked = None;
-            open.ask_at = now_us;
+            open.ask_at = now;
         }
     }
 
-    fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
+    fn on_reply(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::Registered { request, inbox } => self.on_answer(request, RpcReply::Registered(inbox), actions),
             ClientReply::Status { request, status, .. } => self.on_answer(request, RpcReply::Status(status), actions),
@@ -470,8 +470,8 @@ impl RequestSession {
             ClientReply::Failure { request, refusal, text } => {
                 let last_error = self.connector.note_refusal(refusal, &text);
                 match request {
-                    None => self.fail_over(now_us, actions), // The connection ends.
-                    Some(request) => self.on_failure(now_us, request, last_error, actions),
+                    None => self.fail_over(now, actions), // The connection ends.
+                    Some(request) => self.on_failure(now, request, last_error, actions),
                 }
             }
             replies_of!(line, sender, receiver) => {}
@@ -518,7 +518,7 @@ impl RequestSession {
         actions.push(SessionAction::Event(RequestEvent::Answered { key, answer }));
     }
 
-    fn on_failure(&mut self, now_us: u64, request: RequestId, last_error: AddressError, actions: &mut Actions) {
+    fn on_failure(&mut self, now: Timestamp, request: RequestId, last_error: AddressError, actions: &mut Actions) {
         let Some(open) = self.open.get_mut(&request) else { return };
         let refusal = last_error.refusal.expect("made from a refusal");
         if !refusal.is_transient() {
@@ -529,15 +529,15 @@ impl RequestSession {
         open.refusals = open.refusals.saturating_add(1);
         open.asked = None;
         let refusals = open.refusals;
-        open.ask_at = now_us + self.connector.wait_us(refusals);
-        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.connector.has_other(now_us) {
-            self.fail_over(now_us, actions);
+        open.ask_at = now + self.connector.delay(refusals);
+        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.connector.has_other(now) {
+            self.fail_over(now, actions);
         }
     }
 
-    fn give_up(&mut self, now_us: u64, actions: &mut Actions) {
-        let Some(deadline_us) = self.deadline_us else { return };
-        let late = |open: &OpenRequest| now_us.saturating_sub(open.since.max(self.connector.moved_at())) >= deadline_us;
+    fn give_up(&mut self, now: Timestamp, actions: &mut Actions) {
+        let Some(deadline) = self.deadline else { return };
+        let late = |open: &OpenRequest| now - open.since.max(self.connector.moved_at()) >= deadline;
         let requests: Vec<RequestId> =
             self.open.iter().filter(|(_, open)| late(open)).map(|(request, _)| *request).collect();
         for request in requests {
@@ -548,23 +548,22 @@ impl RequestSession {
     }
 
     /// Leaves a node that has not answered a question for too long. The next node gets all open questions.
-    fn ask_again(&mut self, now_us: u64, actions: &mut Actions) {
-        let silent = |open: &OpenRequest| {
-            open.asked.is_some() && now_us >= self.connector.due_at(open.ask_at, proto::time::micros(REQUEST_RETRY))
-        };
+    fn ask_again(&mut self, now: Timestamp, actions: &mut Actions) {
+        let silent =
+            |open: &OpenRequest| open.asked.is_some() && now >= self.connector.due_at(open.ask_at, REQUEST_RETRY);
         if self.connector.up().is_some() && self.open.values().any(silent) {
             self.connector.note_refusal(Refusal::NotReady, "the node does not answer");
-            self.fail_over(now_us, actions);
+            self.fail_over(now, actions);
         }
     }
 
-    fn ask(&mut self, now_us: u64, actions: &mut Actions) {
+    fn ask(&mut self, now: Timestamp, actions: &mut Actions) {
         let Some(connection) = self.connector.up().map(|up| up.connection) else { return };
         for (request, open) in &mut self.open {
-            if open.asked.is_some() || open.ask_at > now_us {
+            if open.asked.is_some() || open.ask_at > now {
                 continue;
             }
-            (open.asked, open.ask_at) = (Some(connection), now_us);
+            (open.asked, open.ask_at) = (Some(connection), now);
             let request = *request;
             let request = match &open.rpc {
                 Rpc::Register(name, seal) => {
@@ -644,9 +643,9 @@ impl RequestSession {
         }
     }
 
-    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
-        self.connector.fail_over(now_us, actions);
-        self.on_down(now_us);
+    fn fail_over(&mut self, now: Timestamp, actions: &mut Actions) {
+        self.connector.fail_over(now, actions);
+        self.on_down(now);
     }
 
     fn fail(&mut self, failure: SessionFailure, actions: &mut Actions) {

@@ -1,6 +1,10 @@
 //! How long to wait after a failure: exponential, capped, with jitter, so that many clients do not come back at once
 //! (Brooker, "Exponential Backoff And Jitter", 2015).
 
+use std::time::Duration;
+
+use proto::time::micros;
+
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 
 /// Draws waits. Deterministic in its seed.
@@ -15,12 +19,12 @@ impl Backoff {
     }
 
     /// The wait after the `failures`-th failure in a row: between half and the whole of the capped power of two.
-    pub(crate) fn wait_us(&mut self, failures: u32) -> u64 {
+    pub(crate) fn delay(&mut self, failures: u32) -> Duration {
         assert!(failures > 0, "a wait follows a failure");
-        let doublings = (failures - 1).min(proto::time::micros(BACKOFF_MAX).ilog2());
-        let whole =
-            proto::time::micros(BACKOFF_FIRST).saturating_mul(1 << doublings).min(proto::time::micros(BACKOFF_MAX));
-        whole / 2 + self.draw() % (whole / 2 + 1)
+        // Whole microseconds, like the sessions' clock.
+        let doublings = (failures - 1).min(micros(BACKOFF_MAX).ilog2());
+        let whole = micros(BACKOFF_FIRST).saturating_mul(1 << doublings).min(micros(BACKOFF_MAX));
+        Duration::from_micros(whole / 2 + self.draw() % (whole / 2 + 1))
     }
 
     /// SplitMix64 (Steele, Lea and Flood, 2014).
@@ -35,6 +39,8 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
+    use proto::time::micros;
+
     use super::Backoff;
     use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 
@@ -43,13 +49,13 @@ mod tests {
         for seed in 0..200 {
             let mut backoff = Backoff::new(seed);
             for failures in 1..80u32 {
-                let whole = (u128::from(proto::time::micros(BACKOFF_FIRST)) << (failures - 1))
-                    .min(u128::from(proto::time::micros(BACKOFF_MAX))) as u64;
-                let wait = backoff.wait_us(failures);
+                let whole =
+                    (u128::from(micros(BACKOFF_FIRST)) << (failures - 1)).min(u128::from(micros(BACKOFF_MAX))) as u64;
+                let wait = micros(backoff.delay(failures));
                 assert!(wait >= whole / 2 && wait <= whole, "seed {seed} failures {failures}: {wait} of {whole}");
             }
         }
         let (mut a, mut b) = (Backoff::new(1), Backoff::new(2));
-        assert_ne!(a.wait_us(9), b.wait_us(9));
+        assert_ne!(a.delay(9), b.delay(9));
     }
 }

@@ -243,7 +243,7 @@ impl Connection {
     pub fn flush(&mut self) -> io::Result<()> {
         loop {
             let sent = self.socket.sent();
-            self.write_with(&[], Duration::from_micros(proto::time::micros(WRITE_STALL_MAX)))?;
+            self.write_with(&[], WRITE_STALL_MAX)?;
             if !self.has_backlog {
                 return Ok(());
             }
@@ -391,7 +391,7 @@ impl Connection {
     pub(crate) async fn queue_chunk(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
         let waits = !self.has_backlog && !self.socket.may_block();
         self.queue(request, body)?;
-        let until = Instant::now() + Duration::from_micros(proto::time::micros(WRITE_WAIT_MAX));
+        let until = Instant::now() + WRITE_WAIT_MAX;
         let was_moving = self.is_moving;
         while waits
             && self.has_backlog
@@ -444,7 +444,7 @@ impl Connection {
 
     fn write_wait(&self) -> Duration {
         let may_block = !self.has_backlog && self.socket.may_block();
-        Duration::from_micros(if may_block { proto::time::micros(WRITE_WAIT_MAX) } else { 0 })
+        if may_block { WRITE_WAIT_MAX } else { Duration::ZERO }
     }
 
     /// Sends `out` and then `body`. What has not left after `wait` is the backlog.

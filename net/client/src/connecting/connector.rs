@@ -19,12 +19,14 @@
 //! It keeps a chunk that is cut off, so the line goes back there: at once, or as soon as another node shows that the network works.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::home_info::{HomeInfo, NodeContact};
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::refusal::Refusal;
 use proto::ring::serving_core;
+use proto::time::{Timestamp, micros};
 use proto::versions::Version;
 
 use crate::connecting::actions::{
@@ -64,8 +66,8 @@ pub enum ConnectorEvent {
 
 #[derive(Debug)]
 enum ConnectorState {
-    Down { retry_at: u64 },
-    Dialing { connection: ConnectionId, address: String, target: CoreSelector, until: u64, check: ReadinessCheck },
+    Down { retry_at: Timestamp },
+    Dialing { connection: ConnectionId, address: String, target: CoreSelector, until: Timestamp, check: ReadinessCheck },
     Established(Established),
 }
 
@@ -84,21 +86,21 @@ pub struct Established {
     pub address: String,
     pub node: NodeId,
     pub core: CoreId,
-    pub since: u64,
+    pub since: Timestamp,
     target: CoreSelector,
     home_lookup: String, // whose home the node was asked for last
     credit: u64,         // as the node last said
-    keepalive_at: Option<u64>,
-    heard_at: u64,
-    pinged_at: Option<u64>,   // >= heard_at
-    missed: BTreeSet<String>, // addresses that failed just before this one answered
+    keepalive_at: Option<Timestamp>,
+    heard_at: Timestamp,
+    pinged_at: Option<Timestamp>, // >= heard_at
+    missed: BTreeSet<String>,     // addresses that failed just before this one answered
 }
 
 /// What is known about an address that failed.
 #[derive(Clone, Copy, Debug)]
 struct AddressBackoff {
     failures: u32,
-    avoid_until: u64,
+    avoid_until: Timestamp,
 }
 
 #[derive(Debug)]
@@ -113,7 +115,7 @@ pub struct NodeConnector {
     answered: bool, // a node of `cluster` has answered
     guide: HomeInfo,
     unpinned_receiver: Option<String>, // a pool or route, whose senders may use any node
-    older_since: Option<u64>,          // from then on, nodes sent only older guides
+    older_since: Option<Timestamp>,    // from then on, nodes sent only older guides
     state: ConnectorState,
     connection_last: u64,
     backoffs: BTreeMap<String, AddressBackoff>, // at most one for each given node and contact
@@ -122,7 +124,7 @@ pub struct NodeConnector {
     cursor: Option<String>,                     // where the search for the next address begins
     backoff: Backoff,
     timeouts: Timeouts,
-    moved_at: u64,                                                // the last pulse or progress
+    moved_at: Timestamp,                                          // the last pulse or progress
     was_slow: bool,                                               // there ever was a pulse
     cut_at: Option<(String, CoreId)>,                             // where a slow upload was cut off
     next_attempt: Option<(String, CoreSelector, ReadinessCheck)>, // where the next attempt goes
@@ -143,7 +145,7 @@ impl NodeConnector {
             guide: HomeInfo::default(),
             unpinned_receiver: None,
             older_since: None,
-            state: ConnectorState::Down { retry_at: 0 },
+            state: ConnectorState::Down { retry_at: Timestamp::ZERO },
             connection_last: 0,
             backoffs: BTreeMap::new(),
             failed: BTreeSet::new(),
@@ -151,7 +153,7 @@ impl NodeConnector {
             cursor: None,
             backoff: Backoff::new(options.seed),
             timeouts: Timeouts::new(),
-            moved_at: 0,
+            moved_at: Timestamp::ZERO,
             was_slow: false,
             cut_at: None,
             next_attempt: None,
@@ -199,14 +201,14 @@ impl NodeConnector {
         last_errors.with_quorum_check(&self.guide)
     }
 
-    /// When an answer is overdue that was asked for at `since_us` and takes up to `local_us` on a local network. It may be queued
+    /// When an answer is overdue that was asked for at `since` and takes up to `base` on a local network. It may be queued
     /// behind other bytes, so the time counts from when those last moved.
-    pub fn due_at(&self, since_us: u64, local_us: u64) -> u64 {
-        since_us.max(self.moved_at) + self.timeouts.timeout_us(local_us)
+    pub fn due_at(&self, since: Timestamp, base: Duration) -> Timestamp {
+        since.max(self.moved_at) + self.timeouts.timeout(base)
     }
 
     /// When bytes last moved without completing a message.
-    pub fn moved_at(&self) -> u64 {
+    pub fn moved_at(&self) -> Timestamp {
         self.moved_at
     }
 
@@ -217,21 +219,19 @@ impl NodeConnector {
 
     /// Whether the node was receiving slowly when it was last heard.
     pub fn is_slow(&self) -> bool {
-        self.up().is_some_and(|up| {
-            up.keepalive_at.is_some_and(|at| up.heard_at <= at + proto::time::micros(KEEPALIVE_RECENT))
-        })
+        self.up().is_some_and(|up| up.keepalive_at.is_some_and(|at| up.heard_at <= at + KEEPALIVE_RECENT))
     }
 
     /// A wait after `failures` failures in a row, for the session's own retries.
-    pub fn wait_us(&mut self, failures: u32) -> u64 {
-        self.backoff.wait_us(failures)
+    pub fn delay(&mut self, failures: u32) -> Duration {
+        self.backoff.delay(failures)
     }
 
     /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while, it is given
     /// up: the cluster may have been restored from an older copy.
-    fn take_guide(&mut self, now_us: u64, guide: HomeInfo) {
+    fn take_guide(&mut self, now: Timestamp, guide: HomeInfo) {
         let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
-        if !is_older || now_us >= *self.older_since.get_or_insert(now_us) + proto::time::micros(GUIDE_UNCONFIRMED_MAX) {
+        if !is_older || now >= *self.older_since.get_or_insert(now) + GUIDE_UNCONFIRMED_MAX {
             // A node that names itself as the home, without an address, asks a sender to stay.
             if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
                 self.unpinned_receiver = home.address.is_empty().then(|| guide.name.clone());
@@ -280,48 +280,44 @@ impl NodeConnector {
     /// Handles an input. Inputs of other links than the present one are ignored.
     pub fn on_input<E>(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         input: ConnectionInput,
         actions: &mut Vec<SessionAction<E>>,
     ) -> ConnectorEvent {
         match input {
-            ConnectionInput::Connected { connection, welcome } => {
-                self.on_connected(now_us, connection, welcome, actions)
-            }
-            ConnectionInput::ConnectFailed { connection, failure } => {
-                self.on_connect_failed(now_us, connection, failure)
-            }
+            ConnectionInput::Connected { connection, welcome } => self.on_connected(now, connection, welcome, actions),
+            ConnectionInput::ConnectFailed { connection, failure } => self.on_connect_failed(now, connection, failure),
             ConnectionInput::Disconnected { connection, text } => match &self.state {
                 ConnectorState::Established(up) if up.connection == connection => {
                     self.last_errors.note(AddressError { address: up.address.clone(), refusal: None, text });
-                    self.mark_failed(now_us);
+                    self.mark_failed(now);
                     ConnectorEvent::Down
                 }
                 _ => ConnectorEvent::Nothing,
             },
             ConnectionInput::Progress { connection } => {
-                self.on_progress(now_us, connection);
+                self.on_progress(now, connection);
                 ConnectorEvent::Nothing
             }
             ConnectionInput::Reply { connection, reply, body } => match &mut self.state {
                 ConnectorState::Established(up) if up.connection == connection => {
                     if let (ClientReply::Pong, Some(pinged_at)) = (&reply, up.pinged_at) {
-                        self.timeouts.on_pong(now_us.saturating_sub(pinged_at));
+                        self.timeouts.on_pong(now - pinged_at);
                     } else if let ClientReply::Credit { credit } = reply {
                         if credit <= up.credit {
-                            (up.keepalive_at, self.moved_at, self.was_slow) = (Some(now_us), now_us, true);
+                            (up.keepalive_at, self.moved_at, self.was_slow) = (Some(now), now, true);
                         }
                         up.credit = up.credit.max(credit);
                     } else if let ClientReply::Failure { request: None, .. } = reply {
                         // The node sends this client away, so a cut-off chunk is no reason to come back.
                         up.keepalive_at = None;
                     }
-                    up.heard_at = now_us;
+                    up.heard_at = now;
                     up.pinged_at = None;
-                    self.on_reply(now_us, reply, body, actions)
+                    self.on_reply(now, reply, body, actions)
                 }
                 ConnectorState::Dialing { connection: dialled, .. } if *dialled == connection => {
-                    self.on_checked(now_us, connection, reply, actions)
+                    self.on_checked(now, connection, reply, actions)
                 }
                 _ => ConnectorEvent::Nothing,
             },
@@ -329,44 +325,44 @@ impl NodeConnector {
     }
 
     /// Closes the link because its node failed; others are preferred for a while.
-    pub fn fail_over<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn fail_over<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
-        self.mark_failed(now_us);
+        self.mark_failed(now);
     }
 
     /// Closes the link to go on elsewhere at once; the node did nothing wrong.
-    pub fn switch_node<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn switch_node<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         if let Some(address) = self.address() {
             let all = self.candidates();
             let at = all.iter().position(|other| *other == address);
             self.cursor = at.map(|at| all[(at + 1) % all.len()].clone());
         }
         self.close(actions);
-        self.state = ConnectorState::Down { retry_at: now_us };
+        self.state = ConnectorState::Down { retry_at: now };
     }
 
     /// Closes the link to go back to the first address.
-    pub fn fail_back<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn fail_back<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.next_attempt = Some((self.failback.begin(), CoreSelector::Any, ReadinessCheck::Due));
-        self.state = ConnectorState::Down { retry_at: now_us };
+        self.state = ConnectorState::Down { retry_at: now };
     }
 
-    /// Closes the link and connects again after `wait_us`; the node did nothing wrong.
-    pub fn pause<E>(&mut self, now_us: u64, wait_us: u64, actions: &mut Vec<SessionAction<E>>) {
-        self.switch_node(now_us, actions);
-        self.state = ConnectorState::Down { retry_at: now_us + wait_us };
+    /// Closes the link and connects again after `wait`; the node did nothing wrong.
+    pub fn pause<E>(&mut self, now: Timestamp, wait: Duration, actions: &mut Vec<SessionAction<E>>) {
+        self.switch_node(now, actions);
+        self.state = ConnectorState::Down { retry_at: now + wait };
     }
 
     /// Closes the link, forgets what its cluster has said, and accepts only `cluster` from now on. All its addresses must
     /// have come from the user.
-    pub fn move_to<E>(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
+    pub fn move_to<E>(&mut self, now: Timestamp, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         let options = SessionOptions {
             nodes: std::mem::take(&mut self.nodes),
             cluster,
             routing: self.routing,
-            seed: self.backoff.wait_us(1) ^ now_us,
+            seed: micros(self.backoff.delay(1)) ^ now.as_micros(),
             session_key: 0,
             is_repeated: false,
             deadline_us: None,
@@ -378,44 +374,44 @@ impl NodeConnector {
     /// Ends the line for good.
     pub fn stop<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
-        self.state = ConnectorState::Down { retry_at: u64::MAX };
+        self.state = ConnectorState::Down { retry_at: Timestamp::MAX };
     }
 
     /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
     /// and gives up a silent one. Then it returns `Down`.
     pub fn advance<E>(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         client: Option<&str>,
         actions: &mut Vec<SessionAction<E>>,
     ) -> ConnectorEvent {
-        self.reachability.advance(now_us);
+        self.reachability.advance(now);
         match &mut self.state {
-            ConnectorState::Down { retry_at } if *retry_at > now_us => ConnectorEvent::Nothing,
+            ConnectorState::Down { retry_at } if *retry_at > now => ConnectorEvent::Nothing,
             ConnectorState::Down { .. } => {
-                self.dial(now_us, client, actions);
+                self.dial(now, client, actions);
                 ConnectorEvent::Nothing
             }
-            ConnectorState::Dialing { until, .. } if now_us < *until => ConnectorEvent::Nothing,
+            ConnectorState::Dialing { until, .. } if now < *until => ConnectorEvent::Nothing,
             ConnectorState::Dialing { address, .. } => {
                 let address = address.clone();
                 self.note("no answer to the attempt to connect");
                 self.timeouts.on_unanswered();
-                self.fail_over(now_us, actions);
+                self.fail_over(now, actions);
                 self.refusals.forget(&address);
                 self.on_failed(address)
             }
             ConnectorState::Established(up) => match up.pinged_at {
-                None if now_us.saturating_sub(up.heard_at) >= proto::time::micros(PING_AFTER) => {
-                    up.pinged_at = Some(now_us);
-                    self.timeouts.on_ping(now_us);
+                None if now - up.heard_at >= PING_AFTER => {
+                    up.pinged_at = Some(now);
+                    self.timeouts.on_ping(now);
                     actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ping });
                     ConnectorEvent::Nothing
                 }
-                Some(pinged_at) if now_us.saturating_sub(pinged_at) >= self.timeouts.silence_us() => {
-                    self.timeouts.on_silent(now_us);
+                Some(pinged_at) if now - pinged_at >= self.timeouts.silence() => {
+                    self.timeouts.on_silent(now);
                     self.note("the node no longer responds");
-                    self.fail_over(now_us, actions);
+                    self.fail_over(now, actions);
                     ConnectorEvent::Down
                 }
                 _ => ConnectorEvent::Nothing,
@@ -424,26 +420,26 @@ impl NodeConnector {
     }
 
     /// When `advance` has something to do.
-    pub fn wake_at(&self) -> u64 {
+    pub fn wake_at(&self) -> Timestamp {
         match &self.state {
             ConnectorState::Down { retry_at } => *retry_at,
             ConnectorState::Dialing { until, .. } => *until,
             ConnectorState::Established(Established { pinged_at: Some(pinged_at), .. }) => {
-                pinged_at.saturating_add(self.timeouts.silence_us())
+                *pinged_at + self.timeouts.silence()
             }
-            ConnectorState::Established(up) => up.heard_at.saturating_add(proto::time::micros(PING_AFTER)),
+            ConnectorState::Established(up) => up.heard_at + PING_AFTER,
         }
     }
 
     /// Whether another node than the present one is known and not failing.
-    pub fn has_other(&self, now_us: u64) -> bool {
+    pub fn has_other(&self, now: Timestamp) -> bool {
         let here = self.address();
-        self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now_us, &other))
+        self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now, &other))
     }
 
     /// Whether the line is up, but not to the home node and core of `client`, although that home seems reachable.
-    pub fn is_away_from_home(&self, now_us: u64, client: &str) -> bool {
-        let (Some(up), Some(home)) = (self.up(), self.home(now_us, client)) else { return false };
+    pub fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
+        let (Some(up), Some(home)) = (self.up(), self.home(now, client)) else { return false };
         if up.node != home.node {
             // The address may lead to another node than the guide says: do not try the same again.
             // A receiver that has just missed its home asks this node to pass it on.
@@ -454,8 +450,8 @@ impl NodeConnector {
     }
 
     /// Whether the line is up to another node than the first, and it is time to try that again.
-    pub fn is_failback_due(&self, now_us: u64) -> bool {
-        self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now_us, &self.guide)
+    pub fn is_failback_due(&self, now: Timestamp) -> bool {
+        self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.guide)
     }
 
     /// Whether a node has said that senders to `client` may use any node.
@@ -469,14 +465,14 @@ impl NodeConnector {
         (up.node, up.core) == (home.node, serving_core(client, home.cores))
     }
 
-    fn on_progress(&mut self, now_us: u64, on: ConnectionId) {
-        let local_us = self.address().map_or(0, |address| self.timeout_us(&address));
+    fn on_progress(&mut self, now: Timestamp, on: ConnectionId) {
+        let base = self.address().map_or(Duration::ZERO, |address| self.timeout(&address));
         match &mut self.state {
             ConnectorState::Dialing { connection, until, .. } if *connection == on => {
-                *until = self.timeouts.on_step(now_us, local_us)
+                *until = self.timeouts.on_step(now, base)
             }
             ConnectorState::Established(up) if up.connection == on => {
-                (up.heard_at, up.pinged_at, self.moved_at) = (now_us, None, now_us)
+                (up.heard_at, up.pinged_at, self.moved_at) = (now, None, now)
             }
             ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {} // Of an older link.
         }
@@ -484,7 +480,7 @@ impl NodeConnector {
 
     fn on_connected<E>(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         connection: ConnectionId,
         welcome: Box<Welcome>,
         actions: &mut Vec<SessionAction<E>>,
@@ -501,14 +497,14 @@ impl NodeConnector {
                 connection,
                 request: ClientRequest::Status { request: READINESS_REQUEST },
             });
-            self.on_progress(now_us, connection);
+            self.on_progress(now, connection);
             return ConnectorEvent::Nothing;
         }
         let (address, target) = (address.clone(), target.clone());
         if self.cluster != ClusterId::UNKNOWN && welcome.cluster != self.cluster {
             let text = format!("belongs to cluster {}, expected {}", welcome.cluster, self.cluster);
             self.close(actions);
-            return self.on_wrong_node(now_us, address, Refusal::WrongCluster, text);
+            return self.on_wrong_node(now, address, Refusal::WrongCluster, text);
         }
         if self.sends_images && welcome.enabled < Version::BASE {
             let text = format!(
@@ -518,24 +514,24 @@ impl NodeConnector {
                 Version::BASE
             );
             self.close(actions);
-            return self.on_wrong_node(now_us, address, Refusal::NotReady, text);
+            return self.on_wrong_node(now, address, Refusal::NotReady, text);
         }
-        self.timeouts.on_connected(now_us);
+        self.timeouts.on_connected(now);
         if let Some((there, core)) = self.cut_at.take().filter(|(there, _)| *there != address) {
             self.close(actions);
             self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::None));
-            self.state = ConnectorState::Down { retry_at: now_us };
+            self.state = ConnectorState::Down { retry_at: now };
             return ConnectorEvent::Nothing;
         }
         self.cluster = welcome.cluster;
         self.answered = true;
         let missed = std::mem::take(&mut self.failed);
-        self.reachability.on_answer(now_us, &address);
-        self.failback.on_connected(now_us, &address, welcome.node);
+        self.reachability.on_answer(now, &address);
+        self.failback.on_connected(now, &address, welcome.node);
         self.refusals = HandshakeRefusals::default();
         self.cursor = Some(address.clone());
         self.last_errors.on_reached(&address);
-        self.take_guide(now_us, welcome.guide.clone());
+        self.take_guide(now, welcome.guide.clone());
         let (node, core) = (welcome.node, welcome.core);
         let home_lookup = String::new();
         self.state = ConnectorState::Established(Established {
@@ -543,12 +539,12 @@ impl NodeConnector {
             address,
             node,
             core,
-            since: now_us,
+            since: now,
             target,
             home_lookup,
             credit: welcome.credit,
             keepalive_at: None,
-            heard_at: now_us,
+            heard_at: now,
             pinged_at: None,
             missed,
         });
@@ -558,7 +554,7 @@ impl NodeConnector {
     /// A node to which the line returns says something, after it was asked for its status.
     fn on_checked<E>(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         connection: ConnectionId,
         reply: ClientReply,
         actions: &mut Vec<SessionAction<E>>,
@@ -568,7 +564,7 @@ impl NodeConnector {
             (ReadinessCheck::Asked(welcome), ClientReply::Status { status, condition: Some(condition), .. })
                 if is_ready_for_clients(&status, &condition) =>
             {
-                self.on_connected(now_us, connection, welcome, actions)
+                self.on_connected(now, connection, welcome, actions)
             }
             (ReadinessCheck::Asked(mut welcome), ClientReply::HomeInfo(guide)) => {
                 welcome.guide = guide;
@@ -576,13 +572,18 @@ impl NodeConnector {
                 ConnectorEvent::Nothing
             }
             _ => {
-                self.fail_over(now_us, actions);
+                self.fail_over(now, actions);
                 ConnectorEvent::Nothing
             }
         }
     }
 
-    fn on_connect_failed(&mut self, now_us: u64, connection: ConnectionId, failure: ConnectFailure) -> ConnectorEvent {
+    fn on_connect_failed(
+        &mut self,
+        now: Timestamp,
+        connection: ConnectionId,
+        failure: ConnectFailure,
+    ) -> ConnectorEvent {
         let ConnectorState::Dialing { connection: dialled, address, .. } = &self.state else {
             return ConnectorEvent::Nothing;
         };
@@ -593,19 +594,19 @@ impl NodeConnector {
         match failure {
             ConnectFailure::Unreachable { text } => {
                 self.last_errors.note(AddressError { address: address.clone(), refusal: None, text });
-                self.mark_failed(now_us);
+                self.mark_failed(now);
                 self.refusals.forget(&address);
                 self.on_failed(address)
             }
-            ConnectFailure::Refused { refusal, text } => self.on_wrong_node(now_us, address, refusal, text),
+            ConnectFailure::Refused { refusal, text } => self.on_wrong_node(now, address, refusal, text),
         }
     }
 
     /// A node refused the handshake. A wrong version ends the session only if no node has ever answered, and no other
     /// is left to try: one member may have missed an upgrade.
-    fn on_wrong_node(&mut self, now_us: u64, address: String, refusal: Refusal, text: String) -> ConnectorEvent {
+    fn on_wrong_node(&mut self, now: Timestamp, address: String, refusal: Refusal, text: String) -> ConnectorEvent {
         self.last_errors.note(AddressError { address: address.clone(), refusal: Some(refusal), text: text.clone() });
-        self.mark_failed(now_us);
+        self.mark_failed(now);
         match refusal {
             Refusal::WrongCluster | Refusal::NotPermitted => {
                 self.refusals.note(&address, refusal, text);
@@ -641,7 +642,7 @@ impl NodeConnector {
 
     fn on_reply<E>(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         reply: ClientReply,
         body: Option<BodyFacts>,
         actions: &mut Vec<SessionAction<E>>,
@@ -649,21 +650,21 @@ impl NodeConnector {
         match reply {
             ClientReply::Pong => ConnectorEvent::Nothing,
             ClientReply::HomeInfo(guide) => {
-                self.take_guide(now_us, guide);
+                self.take_guide(now, guide);
                 ConnectorEvent::Nothing
             }
             ClientReply::Welcome { .. } => {
                 self.note("a second welcome on one connection");
-                self.fail_over(now_us, actions);
+                self.fail_over(now, actions);
                 ConnectorEvent::Down
             }
             other => ConnectorEvent::Reply(other, body),
         }
     }
 
-    fn dial<E>(&mut self, now_us: u64, client: Option<&str>, actions: &mut Vec<SessionAction<E>>) {
+    fn dial<E>(&mut self, now: Timestamp, client: Option<&str>, actions: &mut Vec<SessionAction<E>>) {
         let next_attempt = self.next_attempt.take().map(Ok);
-        let choose = || self.choose(now_us, client).map(|(address, target)| (address, target, ReadinessCheck::None));
+        let choose = || self.choose(now, client).map(|(address, target)| (address, target, ReadinessCheck::None));
         let (address, target, check) = match next_attempt.unwrap_or_else(choose) {
             Ok(chosen) => chosen,
             Err(retry_at) => {
@@ -680,41 +681,41 @@ impl NodeConnector {
             target: target.clone(),
             cluster: self.cluster,
         });
-        let until = self.timeouts.on_dial(now_us, self.timeout_us(&address));
-        let until = until.min(now_us.saturating_add(self.reachability.on_dial(now_us, &address, &self.failed)));
+        let until = self.timeouts.on_dial(now, self.timeout(&address));
+        let until = until.min(now + self.reachability.on_dial(now, &address, &self.failed));
         self.state = ConnectorState::Dialing { connection, address, target, until, check };
     }
 
     /// How long to wait for a node that does not answer: less while there is another one that may.
-    fn timeout_us(&self, address: &str) -> u64 {
+    fn timeout(&self, address: &str) -> Duration {
         let has_other = self.candidates().iter().any(|other| other != address && !self.failed.contains(other));
-        if has_other { proto::time::micros(CONNECT_FIRST_MAX) } else { proto::time::micros(CONNECT_MAX) }
+        if has_other { CONNECT_FIRST_MAX } else { CONNECT_MAX }
     }
 
     /// The next address, or when to look again.
-    fn choose(&self, now_us: u64, client: Option<&str>) -> Result<(String, CoreSelector), u64> {
+    fn choose(&self, now: Timestamp, client: Option<&str>) -> Result<(String, CoreSelector), Timestamp> {
         // The welcome for a pool would name its home on the ring, and draw all its senders there.
         let named = client.filter(|client| !self.is_unpinned(client));
         let target = named.map_or(CoreSelector::Any, |client| CoreSelector::Client(client.to_owned()));
-        if let Some(home) = client.and_then(|client| self.home(now_us, client)) {
+        if let Some(home) = client.and_then(|client| self.home(now, client)) {
             return Ok((home.address.clone(), target));
         }
         let all = self.candidates();
         let failures = |address: &str| self.backoffs.get(address).map_or(0, |backoff| backoff.failures);
         if let Some(address) = self.reachability.choose(&all, failures) {
-            let due = self.backoffs.get(address).map_or(0, |backoff| backoff.avoid_until);
-            return if due > now_us { Err(due) } else { Ok((address.clone(), target)) };
+            let due = self.backoffs.get(address).map_or(Timestamp::ZERO, |backoff| backoff.avoid_until);
+            return if due > now { Err(due) } else { Ok((address.clone(), target)) };
         }
         let start = all.iter().position(|other| Some(other) == self.cursor.as_ref()).unwrap_or(0);
         for step in 0..all.len() {
             let address = &all[(start + step) % all.len()];
-            if !self.is_avoided(now_us, address) {
+            if !self.is_avoided(now, address) {
                 return Ok((address.clone(), target));
             }
         }
         let first =
             all.iter().filter_map(|address| self.backoffs.get(address)).map(|backoff| backoff.avoid_until).min();
-        Err(first.unwrap_or(now_us + proto::time::micros(BACKOFF_FIRST)))
+        Err(first.unwrap_or(now + BACKOFF_FIRST))
     }
 
     /// Addresses in the order of preference, none twice.
@@ -730,7 +731,7 @@ impl NodeConnector {
     }
 
     /// The home of `client`, if it seems reachable.
-    fn home(&self, now_us: u64, client: &str) -> Option<&NodeContact> {
+    fn home(&self, now: Timestamp, client: &str) -> Option<&NodeContact> {
         let home = self.known_home(client).filter(|home| home.cores > 0 && !home.address.is_empty())?;
         if self.reachability.excludes(&home.address) {
             return None;
@@ -738,19 +739,17 @@ impl NodeConnector {
         let backoff = self.backoffs.get(&home.address);
         // Any node serves a sender, so an unreachable home is not worth a try at every image.
         let is_hopeless = !self.needs_home
-            && backoff.is_some_and(|backoff| {
-                backoff.failures >= HOME_FAILURES_MAX
-                    && backoff.avoid_until.saturating_add(proto::time::micros(HOME_RETRY)) > now_us
-            });
-        (!is_hopeless && !self.is_avoided(now_us, &home.address)).then_some(home)
+            && backoff
+                .is_some_and(|backoff| backoff.failures >= HOME_FAILURES_MAX && backoff.avoid_until + HOME_RETRY > now);
+        (!is_hopeless && !self.is_avoided(now, &home.address)).then_some(home)
     }
 
     fn known_home(&self, client: &str) -> Option<&NodeContact> {
         self.guide.home().filter(|_| self.guide.name == client)
     }
 
-    fn is_avoided(&self, now_us: u64, address: &str) -> bool {
-        self.backoffs.get(address).is_some_and(|backoff| backoff.avoid_until > now_us)
+    fn is_avoided(&self, now: Timestamp, address: &str) -> bool {
+        self.backoffs.get(address).is_some_and(|backoff| backoff.avoid_until > now)
     }
 
     fn address(&self) -> Option<String> {
@@ -778,7 +777,7 @@ impl NodeConnector {
     }
 
     /// The present address failed: avoid it for a while, look for another one at once.
-    fn mark_failed(&mut self, now_us: u64) {
+    fn mark_failed(&mut self, now: Timestamp) {
         if let Some(up) = self.up().filter(|_| self.is_slow()) {
             let (address, core) = (up.address.clone(), up.core);
             self.next_attempt = Some((address.clone(), CoreSelector::Core(core), ReadinessCheck::None));
@@ -786,11 +785,11 @@ impl NodeConnector {
         }
         if let Some(address) = self.address() {
             let failures = self.backoffs.get(&address).map_or(0, |backoff| backoff.failures).saturating_add(1);
-            let avoid_until = now_us + self.backoff.wait_us(failures);
+            let avoid_until = now + self.backoff.delay(failures);
             self.forget_unknown_addresses();
             self.backoffs.insert(address, AddressBackoff { failures, avoid_until });
         }
-        self.state = ConnectorState::Down { retry_at: now_us };
+        self.state = ConnectorState::Down { retry_at: now };
     }
 
     /// Keeps `backoffs` bounded: removes addresses that are neither given nor a contact's.

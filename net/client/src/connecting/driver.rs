@@ -16,6 +16,7 @@ use rustix::event::{EventfdFlags, eventfd};
 use proto::checksum::crc64;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::ClusterId;
+use proto::time::Timestamp;
 
 use crate::connecting::actions::{BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
 use crate::connecting::connection::{Connection, DialEvent, Dialer, PartialBody};
@@ -109,8 +110,9 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.open.iter_mut().for_each(|(_, connection)| connection.limit_rate(bytes_per_second));
     }
 
-    pub(crate) fn now_us(&self) -> u64 {
-        self.started.elapsed().as_micros() as u64
+    /// The session's clock.
+    pub(crate) fn now(&self) -> Timestamp {
+        Timestamp::ZERO + self.started.elapsed()
     }
 
     /// Bytes of bodies received so far, whole or not.
@@ -118,7 +120,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.body_bytes
     }
 
-    /// The next message. Waits until `wake_at` (on the clock of `now_us`) or `until` at most.
+    /// The next message. Waits until `wake_at` (on the clock of `now`) or `until` at most.
     pub(crate) async fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<DriverInput<C>> {
         let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(Duration::from_micros(wake_at)));
         let due = [wake_at, until].into_iter().flatten().fold(Instant::now() + LISTEN_MAX, Instant::min);
@@ -137,7 +139,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
             if let Some((id, connection)) = self.open.as_mut().filter(|(_, connection)| connection.has_moved()) {
                 if now >= self.progress_at {
                     connection.forget_moves();
-                    self.progress_at = now + Duration::from_micros(proto::time::micros(PROGRESS_GAP));
+                    self.progress_at = now + PROGRESS_GAP;
                     return Some(DriverInput::Connection(ConnectionInput::Progress { connection: *id }));
                 }
                 until = until.min(self.progress_at);
@@ -212,7 +214,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.disconnect();
         self.dialing = Some(id);
         let goes_back = matches!(target, CoreSelector::Core(_)); // To the node that keeps a part of a chunk.
-        let timeout = Duration::from_micros(proto::time::micros(CONNECT_SLOW_MAX));
+        let timeout = CONNECT_SLOW_MAX;
         let mut dial = Dialer::new(self.runtime, self.key.clone(), target, cluster, timeout);
         if let Some(last) = self.rotation {
             // A node may welcome clients that it cannot serve, so the next attempt begins anywhere.

@@ -58,7 +58,7 @@ impl Options {
             nodes: nodes.into_iter().map(Into::into).collect(),
             cluster: ClusterId::UNKNOWN,
             routing: Routing::Home,
-            deadline: Some(Duration::from_micros(proto::time::micros(DEADLINE_DEFAULT))),
+            deadline: Some(DEADLINE_DEFAULT),
             idempotency_key: None,
             key: None,
             seals: SealOptions::default(),
@@ -110,7 +110,7 @@ impl Options {
             seed: random_u64(),
             session_key: u128::from(random_u64()) << 64 | u128::from(random_u64()),
             is_repeated: false,
-            deadline_us: self.deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX)),
+            deadline_us: self.deadline.map(proto::time::micros),
         })
     }
 

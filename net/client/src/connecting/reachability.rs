@@ -11,19 +11,22 @@
 //!      +------------> Open <---------------+   a named address answers
 //! ```
 
+use proto::time::Timestamp;
+
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Time for the first try of a named address, beyond twice what the last handshake took.
-const TRIAL_US: u64 = 250_000;
+const TRIAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// After this long, named addresses get another try: the one that failed may have been down.
-const CONFINED_US: u64 = 600_000_000;
+const CONFINED_TIME: Duration = Duration::from_secs(600);
 /// A confined client tries a named address only once each given one has failed more than this much more often.
 const ADVERTISED_PENALTY: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AdvertisedState {
     Untried,
-    Confined { since_us: u64 },
+    Confined { since: Timestamp },
     Open,
 }
 
@@ -32,13 +35,18 @@ enum AdvertisedState {
 pub(crate) struct Reachability {
     given: Vec<String>,
     state: AdvertisedState,
-    dialled_at: u64,
-    handshake_us: Option<u64>, // of the last connection
+    dialled_at: Timestamp,
+    handshake_time: Option<Duration>, // of the last connection
 }
 
 impl Reachability {
     pub(crate) fn new(given: &[String]) -> Reachability {
-        Reachability { given: given.to_vec(), state: AdvertisedState::Untried, dialled_at: 0, handshake_us: None }
+        Reachability {
+            given: given.to_vec(),
+            state: AdvertisedState::Untried,
+            dialled_at: Timestamp::ZERO,
+            handshake_time: None,
+        }
     }
 
     /// The addresses that came from the user.
@@ -63,21 +71,26 @@ impl Reachability {
     /// If the client is confined: which of `all` addresses is next, by their failures in a row.
     pub(crate) fn choose<'a>(&self, all: &'a [String], failures: impl Fn(&str) -> u32) -> Option<&'a String> {
         let penalty = |address: &str| if self.is_given(address) { 0 } else { ADVERTISED_PENALTY };
-        let all = self.is_confined().then_some(all)?;
+        if !self.is_confined() {
+            return None;
+        }
         all.iter().min_by_key(|address| failures(address).saturating_add(penalty(address)))
     }
 
     /// An attempt to connect begins. Returns how long it is worth waiting for, as far as it concerns this file.
-    pub(crate) fn on_dial(&mut self, now_us: u64, address: &str, failed: &BTreeSet<String>) -> u64 {
-        self.dialled_at = now_us;
+    pub(crate) fn on_dial(&mut self, now: Timestamp, address: &str, failed: &BTreeSet<String>) -> Duration {
+        self.dialled_at = now;
         let is_trial =
             self.state != AdvertisedState::Open && !self.is_given(address) && self.has_working_address(failed);
-        self.handshake_us.filter(|_| is_trial).map_or(u64::MAX, |handshake_us| TRIAL_US + 2 * handshake_us)
+        match self.handshake_time {
+            Some(handshake_time) if is_trial => TRIAL_TIMEOUT + 2 * handshake_time,
+            _ => Duration::MAX,
+        }
     }
 
     /// A node of the cluster has answered at `address`.
-    pub(crate) fn on_answer(&mut self, now_us: u64, address: &str) {
-        self.handshake_us = Some(now_us.saturating_sub(self.dialled_at));
+    pub(crate) fn on_answer(&mut self, now: Timestamp, address: &str) {
+        self.handshake_time = Some(now - self.dialled_at);
         if !self.is_given(address) {
             self.state = AdvertisedState::Open;
         }
@@ -85,14 +98,14 @@ impl Reachability {
 
     /// No node of the cluster has answered at `address`.
     pub(crate) fn on_failed(&mut self, address: &str) {
-        if self.state == AdvertisedState::Untried && self.handshake_us.is_some() && !self.is_given(address) {
-            self.state = AdvertisedState::Confined { since_us: self.dialled_at };
+        if self.state == AdvertisedState::Untried && self.handshake_time.is_some() && !self.is_given(address) {
+            self.state = AdvertisedState::Confined { since: self.dialled_at };
         }
     }
 
     /// Time passes.
-    pub(crate) fn advance(&mut self, now_us: u64) {
-        if matches!(self.state, AdvertisedState::Confined { since_us } if now_us >= since_us + CONFINED_US) {
+    pub(crate) fn advance(&mut self, now: Timestamp) {
+        if matches!(self.state, AdvertisedState::Confined { since } if now >= since + CONFINED_TIME) {
             self.release();
         }
     }

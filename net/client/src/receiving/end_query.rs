@@ -10,13 +10,14 @@
 
 use proto::client::ClientRequest;
 use proto::ids::{InboxSeq, RequestId};
+use proto::time::Timestamp;
 
 use crate::limits::END_RETRY;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EndPhase {
     Unasked,
-    Due { at: u64 },
+    Due { at: Timestamp },
     Asked,
     Known(InboxSeq),
     Reached,
@@ -37,7 +38,7 @@ impl EndQuery {
     /// Asks for the end, unless that is already under way.
     pub(crate) fn want(&mut self) {
         if matches!(self.phase, EndPhase::Unasked | EndPhase::Reached) {
-            self.phase = EndPhase::Due { at: 0 };
+            self.phase = EndPhase::Due { at: Timestamp::ZERO };
         }
     }
 
@@ -54,7 +55,7 @@ impl EndQuery {
     }
 
     /// When the home is to be asked, if at all.
-    pub(crate) fn wake_at(&self) -> Option<u64> {
+    pub(crate) fn wake_at(&self) -> Option<Timestamp> {
         match self.phase {
             EndPhase::Due { at } => Some(at),
             _ => None,
@@ -62,8 +63,8 @@ impl EndQuery {
     }
 
     /// The question, if it is due. The inbox is open.
-    pub(crate) fn ask(&mut self, now_us: u64) -> Option<ClientRequest> {
-        self.wake_at().filter(|at| now_us >= *at)?;
+    pub(crate) fn ask(&mut self, now: Timestamp) -> Option<ClientRequest> {
+        self.wake_at().filter(|at| now >= *at)?;
         self.phase = EndPhase::Asked;
         self.request += 1;
         Some(ClientRequest::InboxEnd { request: RequestId(self.request) })
@@ -76,10 +77,10 @@ impl EndQuery {
     }
 
     /// The home cannot answer now: asks again later. False if `request` is not the open question.
-    pub(crate) fn on_refused(&mut self, now_us: u64, request: RequestId) -> bool {
+    pub(crate) fn on_refused(&mut self, now: Timestamp, request: RequestId) -> bool {
         let is_mine = self.is_asked(request);
         if is_mine {
-            self.phase = EndPhase::Due { at: now_us + proto::time::micros(END_RETRY) };
+            self.phase = EndPhase::Due { at: now + END_RETRY };
         }
         is_mine
     }
@@ -87,7 +88,7 @@ impl EndQuery {
     /// The link is gone, and the question with it.
     pub(crate) fn on_down(&mut self) {
         if self.phase == EndPhase::Asked {
-            self.phase = EndPhase::Due { at: 0 };
+            self.phase = EndPhase::Due { at: Timestamp::ZERO };
         }
     }
 

@@ -18,6 +18,7 @@ use proto::client::{ClientReply, ClientRequest, ImageHead};
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq};
 use proto::name::{NameError, check_name};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use crate::connecting::actions::{BodyFacts, SessionAction, SessionFailure, SessionOptions};
 use crate::connecting::address_errors::AddressErrors;
@@ -41,13 +42,13 @@ pub struct InboxSession {
     stored_upto: InboxSeq,                        // everything up to here is durable
     partial: Option<PartialImage>,                // given out in part; may outlive its link
     ack_sent_upto: InboxSeq,                      // the last acknowledgement sent on this link; < next_seq
-    ack_sent_at: u64,
+    ack_sent_at: Timestamp,
     acked_upto: InboxSeq, // committed, as far as the home of this link knows
     incoming: Option<IncomingImage>,
     next_seq: InboxSeq, // the next Head on this link
     credit: u64,        // permitted on this link
     received: u64,      // body bytes on this link; <= credit
-    unknown_since: Option<u64>,
+    unknown_since: Option<Timestamp>,
     not_home_replies: u32, // answers of "not home" in a row
     end: EndQuery,
     is_claim_only: bool, // it gives no credit
@@ -61,7 +62,7 @@ enum InboxPhase {
     /// No inbox open on a link.
     Closed,
     /// `OpenInbox` was sent.
-    Asked { at: u64 },
+    Asked { at: Timestamp },
     /// Deliveries come.
     Open,
     /// Ended.
@@ -116,7 +117,7 @@ impl InboxSession {
             stored_upto: InboxSeq(0),
             partial: None,
             ack_sent_upto: InboxSeq(0),
-            ack_sent_at: 0,
+            ack_sent_at: Timestamp::ZERO,
             acked_upto: InboxSeq(0),
             incoming: None,
             next_seq: InboxSeq(0),
@@ -136,52 +137,53 @@ impl InboxSession {
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now_us: u64, input: InboxInput, actions: &mut Vec<SessionAction<InboxEvent>>) {
+        let now = Timestamp::from_micros(now_us);
         match input {
             InboxInput::Start if self.phase == InboxPhase::Idle => self.phase = InboxPhase::Closed,
             InboxInput::Start | InboxInput::Tick => {}
             InboxInput::Stored(seq) => self.on_stored(seq),
             InboxInput::AlreadyStored(seq) => self.on_had(seq),
-            InboxInput::Lost(seq) => self.on_lost(now_us, seq, actions),
+            InboxInput::Lost(seq) => self.on_lost(now, seq, actions),
             InboxInput::AskCaughtUp => self.end.want(),
-            InboxInput::Reopen => self.reopen(now_us, actions),
+            InboxInput::Reopen => self.reopen(now, actions),
             InboxInput::Connection(input) => {
-                let event = self.connector.on_input(now_us, input, actions);
-                self.on_connector_event(now_us, event, actions);
+                let event = self.connector.on_input(now, input, actions);
+                self.on_connector_event(now, event, actions);
             }
         }
         if matches!(self.phase, InboxPhase::Idle | InboxPhase::Failed) {
             return;
         }
         if let InboxPhase::Asked { at } = self.phase
-            && now_us >= self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))
+            && now >= self.connector.due_at(at, REQUEST_RETRY)
         {
             self.connector.note_refusal(Refusal::NotReady, "the node does not open the inbox");
-            self.fail_over(now_us, actions);
+            self.fail_over(now, actions);
         }
-        self.acknowledge(now_us, actions);
+        self.acknowledge(now, actions);
         self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
         self.grant_credit(actions);
-        self.ask_end(now_us, actions);
+        self.ask_end(now, actions);
         let name = self.name.clone();
-        let event = self.connector.advance(now_us, Some(&name), actions);
-        self.on_connector_event(now_us, event, actions);
+        let event = self.connector.advance(now, Some(&name), actions);
+        self.on_connector_event(now, event, actions);
     }
 
     /// When `InboxInput::Tick` is due, if at all.
     pub fn wake_at(&self) -> Option<u64> {
-        let mut connector = self.connector.wake_at();
+        self.next_tick().map(Timestamp::as_micros)
+    }
+
+    fn next_tick(&self) -> Option<Timestamp> {
+        let mut due = self.connector.wake_at();
         if self.phase == InboxPhase::Open {
-            connector = connector.min(self.end.wake_at().unwrap_or(u64::MAX));
+            due = due.min(self.end.wake_at().unwrap_or(Timestamp::MAX));
         }
         match self.phase {
             InboxPhase::Idle | InboxPhase::Failed => None,
-            InboxPhase::Asked { at } => {
-                Some(connector.min(self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))))
-            }
-            InboxPhase::Open if self.ready_upto() > self.ack_sent_upto => {
-                Some(connector.min(self.ack_sent_at + proto::time::micros(ACK_GAP)))
-            }
-            _ => Some(connector),
+            InboxPhase::Asked { at } => Some(due.min(self.connector.due_at(at, REQUEST_RETRY))),
+            InboxPhase::Open if self.ready_upto() > self.ack_sent_upto => Some(due.min(self.ack_sent_at + ACK_GAP)),
+            _ => Some(due),
         }
     }
 
@@ -226,24 +228,24 @@ impl InboxSession {
         self.connector.last_errors()
     }
 
-    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now: Timestamp, event: ConnectorEvent, actions: &mut Actions) {
         match event {
             ConnectorEvent::Nothing => {}
-            ConnectorEvent::Established(_) => self.on_up(now_us, actions),
+            ConnectorEvent::Established(_) => self.on_up(now, actions),
             ConnectorEvent::Down => self.on_down(),
-            ConnectorEvent::Reply(reply, body) => self.on_reply(now_us, reply, body, actions),
+            ConnectorEvent::Reply(reply, body) => self.on_reply(now, reply, body, actions),
             ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
         }
     }
 
-    fn on_up(&mut self, now_us: u64, actions: &mut Actions) {
-        if self.connector.is_away_from_home(now_us, &self.name) {
-            self.connector.switch_node(now_us, actions);
+    fn on_up(&mut self, now: Timestamp, actions: &mut Actions) {
+        if self.connector.is_away_from_home(now, &self.name) {
+            self.connector.switch_node(now, actions);
             return;
         }
         let connection = self.connector.up().expect("the line just came up").connection;
         (self.credit, self.received) = (if self.is_claim_only { 0 } else { INBOX_CREDIT_BYTES }, 0);
-        self.phase = InboxPhase::Asked { at: now_us };
+        self.phase = InboxPhase::Asked { at: now };
         let (resume_seq, resume_from) =
             self.partial.as_ref().map_or((InboxSeq(0), 0), |partial| (partial.head.seq, partial.end));
         let name = self.name.clone();
@@ -257,7 +259,7 @@ impl InboxSession {
         self.end.on_down();
     }
 
-    fn on_reply(&mut self, now_us: u64, reply: ClientReply, body: Option<BodyFacts>, actions: &mut Actions) {
+    fn on_reply(&mut self, now: Timestamp, reply: ClientReply, body: Option<BodyFacts>, actions: &mut Actions) {
         let open = self.phase == InboxPhase::Open;
         let verdict = match reply {
             ClientReply::InboxOpened { inbox, acked_upto } if matches!(self.phase, InboxPhase::Asked { .. }) => {
@@ -266,7 +268,7 @@ impl InboxSession {
             }
             ClientReply::Head(head) if open => self.on_head(head, actions),
             ClientReply::Chunk { inbox, seq, offset, .. } if open => {
-                self.on_chunk(now_us, inbox, seq, offset, body, actions)
+                self.on_chunk(now, inbox, seq, offset, body, actions)
             }
             ClientReply::Acked { inbox, upto } if open && Some(inbox) == self.inbox => {
                 if upto > self.acked_upto && upto <= self.stored_upto {
@@ -281,10 +283,10 @@ impl InboxSession {
             }
             ClientReply::Failure { request, refusal, text } => {
                 match request {
-                    Some(request) if self.end.on_refused(now_us, request) => {
+                    Some(request) if self.end.on_refused(now, request) => {
                         self.connector.note_refusal(refusal, &text);
                     }
-                    _ => self.on_failure(now_us, refusal, text, actions),
+                    _ => self.on_failure(now, refusal, text, actions),
                 }
                 Ok(())
             }
@@ -295,7 +297,7 @@ impl InboxSession {
         };
         if let Err(text) = verdict {
             self.connector.note_refusal(Refusal::BadRequest, text);
-            self.fail_over(now_us, actions);
+            self.fail_over(now, actions);
         }
     }
 
@@ -376,7 +378,7 @@ impl InboxSession {
 
     fn on_chunk(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         inbox: InboxId,
         seq: InboxSeq,
         offset: u64,
@@ -418,13 +420,13 @@ impl InboxSession {
         partial.end += body.length;
         actions.push(SessionAction::Event(InboxEvent::Write { seq, offset }));
         if whole {
-            self.on_whole(now_us, actions);
+            self.on_whole(now, actions);
         }
         Ok(())
     }
 
     /// The user has all bytes of the image. Finishes it, or throws it away if its checksum is wrong.
-    fn on_whole(&mut self, now_us: u64, actions: &mut Actions) {
+    fn on_whole(&mut self, now: Timestamp, actions: &mut Actions) {
         let partial = self.partial.take().expect("the caller just wrote its last byte");
         let (seq, expected, found) = (partial.head.seq, partial.head.fingerprint.checksum, partial.crc64);
         assert_eq!(partial.end, partial.head.fingerprint.length, "the last byte of {seq} was written");
@@ -436,7 +438,7 @@ impl InboxSession {
         actions.push(SessionAction::Event(InboxEvent::Corrupt { seq, expected, found }));
         actions.push(SessionAction::Event(InboxEvent::Abort { seq }));
         self.connector.note_refusal(Refusal::NotHeld, "the image arrived with a wrong checksum");
-        self.fail_over(now_us, actions);
+        self.fail_over(now, actions);
     }
 
     fn on_had(&mut self, seq: InboxSeq) {
@@ -457,46 +459,46 @@ impl InboxSession {
     }
 
     /// Reconnects, since the home delivers an image again only on a new connection.
-    fn on_lost(&mut self, now_us: u64, seq: InboxSeq, actions: &mut Actions) {
+    fn on_lost(&mut self, now: Timestamp, seq: InboxSeq, actions: &mut Actions) {
         let partly = self.partial.take_if(|partial| partial.head.seq == seq).is_some();
         let wholly = self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored)
             && self.delivered.remove(&seq).is_some();
         if partly || wholly {
-            self.reopen(now_us, actions);
+            self.reopen(now, actions);
         }
     }
 
-    fn reopen(&mut self, now_us: u64, actions: &mut Actions) {
+    fn reopen(&mut self, now: Timestamp, actions: &mut Actions) {
         if self.connector.up().is_some() {
-            self.connector.switch_node(now_us, actions);
+            self.connector.switch_node(now, actions);
             self.on_down();
         }
     }
 
-    fn on_failure(&mut self, now_us: u64, refusal: Refusal, text: String, actions: &mut Actions) {
+    fn on_failure(&mut self, now: Timestamp, refusal: Refusal, text: String, actions: &mut Actions) {
         if refusal == Refusal::NotHome && self.connector.is_at_home(&self.name) {
             // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only other nodes can
             // know whether it was replaced.
             self.connector.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
-            self.fail_over(now_us, actions);
+            self.fail_over(now, actions);
             return;
         }
         self.connector.note_refusal(refusal, &text);
         match refusal {
             Refusal::Superseded => self.fail(SessionFailure::Superseded { text }, actions),
             Refusal::UnknownReceiver => {
-                let since = *self.unknown_since.get_or_insert(now_us);
-                if now_us.saturating_sub(since) >= proto::time::micros(UNKNOWN_RECEIVER_GRACE) {
+                let since = *self.unknown_since.get_or_insert(now);
+                if now - since >= UNKNOWN_RECEIVER_GRACE {
                     self.fail(SessionFailure::UnknownReceiver { name: self.name.clone() }, actions);
                 } else {
-                    self.fail_over(now_us, actions);
+                    self.fail_over(now, actions);
                 }
             }
             _ if refusal.is_transient() => {
                 let name = self.name.clone();
                 // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring changes.
-                if self.connector.is_away_from_home(now_us, &name) {
-                    self.connector.switch_node(now_us, actions);
+                if self.connector.is_away_from_home(now, &name) {
+                    self.connector.switch_node(now, actions);
                     self.on_down();
                 } else if refusal == Refusal::NotHome {
                     // It is not this node's fault that the home does not answer.
@@ -504,11 +506,11 @@ impl InboxSession {
                     if self.not_home_replies > 1 {
                         self.connector.on_not_passed();
                     }
-                    let wait_us = self.connector.wait_us(self.not_home_replies).min(proto::time::micros(HOME_POLL_MAX));
-                    self.connector.pause(now_us, wait_us, actions);
+                    let wait = self.connector.delay(self.not_home_replies).min(HOME_POLL_MAX);
+                    self.connector.pause(now, wait, actions);
                     self.on_down();
                 } else {
-                    self.fail_over(now_us, actions);
+                    self.fail_over(now, actions);
                 }
             }
             _ => {
@@ -519,19 +521,19 @@ impl InboxSession {
     }
 
     /// Acknowledges what became durable, at most once in `ACK_GAP`.
-    fn acknowledge(&mut self, now_us: u64, actions: &mut Actions) {
+    fn acknowledge(&mut self, now: Timestamp, actions: &mut Actions) {
         let (InboxPhase::Open, Some(up), Some(inbox)) = (self.phase, self.connector.up(), self.inbox) else { return };
         let upto = self.ready_upto();
-        if upto <= self.ack_sent_upto || now_us < self.ack_sent_at.saturating_add(proto::time::micros(ACK_GAP)) {
+        if upto <= self.ack_sent_upto || now < self.ack_sent_at + ACK_GAP {
             return;
         }
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ack { inbox, upto } });
-        (self.ack_sent_upto, self.ack_sent_at) = (upto, now_us);
+        (self.ack_sent_upto, self.ack_sent_at) = (upto, now);
     }
 
-    fn ask_end(&mut self, now_us: u64, actions: &mut Actions) {
+    fn ask_end(&mut self, now: Timestamp, actions: &mut Actions) {
         let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
-        actions.extend(self.end.ask(now_us).map(|request| SessionAction::Send { connection: up.connection, request }));
+        actions.extend(self.end.ask(now).map(|request| SessionAction::Send { connection: up.connection, request }));
     }
 
     /// Everything up to here is stored, and this link's `Head`s named the same images.
@@ -560,8 +562,8 @@ impl InboxSession {
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::InboxCredit { credit } });
     }
 
-    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
-        self.connector.fail_over(now_us, actions);
+    fn fail_over(&mut self, now: Timestamp, actions: &mut Actions) {
+        self.connector.fail_over(now, actions);
         self.on_down();
     }
 

@@ -208,13 +208,13 @@ impl SenderDriver {
             state.is_bound = true;
             state.is_open = false;
         }
-        self.session.move_to(self.io.now_us(), cluster, &mut self.actions);
+        self.session.move_to(self.io.now(), cluster, &mut self.actions);
         self.step(SenderInput::Tick).await;
     }
 
     fn flush(&mut self) {
         self.io.flush();
-        self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
+        self.shared.moved_at.store(self.session.moved_at().as_micros(), Ordering::Relaxed);
         if self.session.session().is_none() {
             self.shared.lock().last_errors = self.session.last_errors();
         }
@@ -222,7 +222,7 @@ impl SenderDriver {
 
     async fn step(&mut self, input: SenderInput) {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.io.now_us(), input, &mut actions);
+        self.session.step(self.io.now().as_micros(), input, &mut actions);
         // `Failed` comes last, but the images that end before it report its reason.
         if let Some(SessionAction::Event(SenderEvent::Failed(failure))) = actions.last() {
             self.failure = Some(failure.clone());

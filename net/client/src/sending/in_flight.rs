@@ -12,6 +12,7 @@
 use proto::description::Description;
 use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::time::Timestamp;
 
 use crate::connecting::actions::AddressError;
 use crate::sending::events::{ImageJob, KeyedId, PoolInput};
@@ -26,7 +27,7 @@ pub(crate) enum SendStage {
     /// For a moment, to begin again.
     Pausing {
         /// Which moment.
-        until: u64,
+        until: Timestamp,
     },
     /// For the answer to a repeated `Begin`, which says where to go on.
     Asking,
@@ -56,12 +57,12 @@ pub(crate) struct InFlight {
     pub(crate) input: Option<PoolInput>,
     pub(crate) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
     stage: SendStage,
-    sent_end: u64,           // <= length; end of the bytes sent on this link
-    durable_end: u64,        // <= length; as last told
-    durable_best: u64,       // >= durable_end
-    pub(crate) sent_at: u64, // its last chunk, or else its first `Begin`
-    pub(crate) last_activity: u64,
-    pub(crate) progressed_at: u64,
+    sent_end: u64,                 // <= length; end of the bytes sent on this link
+    durable_end: u64,              // <= length; as last told
+    durable_best: u64,             // >= durable_end
+    pub(crate) sent_at: Timestamp, // its last chunk, or else its first `Begin`
+    pub(crate) last_activity: Timestamp,
+    pub(crate) progressed_at: Timestamp,
     pub(crate) refusals: u32, // in a row
     pub(crate) last_error: Option<AddressError>,
 }
@@ -77,7 +78,7 @@ pub(crate) enum ProgressChange {
 
 impl InFlight {
     /// An image whose first `Begin` is sent now, followed by its bytes.
-    pub(crate) fn new(job: ImageJob, description: Description, image: ImageId, now_us: u64) -> InFlight {
+    pub(crate) fn new(job: ImageJob, description: Description, image: ImageId, now: Timestamp) -> InFlight {
         InFlight {
             job,
             description,
@@ -89,9 +90,9 @@ impl InFlight {
             sent_end: 0,
             durable_end: 0,
             durable_best: 0,
-            sent_at: now_us,
-            last_activity: now_us,
-            progressed_at: now_us,
+            sent_at: now,
+            last_activity: now,
+            progressed_at: now,
             refusals: 0,
             last_error: None,
         }
@@ -123,20 +124,20 @@ impl InFlight {
         Some((self.sent_end, (self.length() - self.sent_end).min(CHUNK)))
     }
 
-    pub(crate) fn on_chunk_sent(&mut self, now_us: u64) {
+    pub(crate) fn on_chunk_sent(&mut self, now: Timestamp) {
         let (offset, length) = self.next_chunk().expect("the caller sent what next_chunk gave");
         self.sent_end = offset + length;
-        self.sent_at = now_us;
-        self.last_activity = now_us;
+        self.sent_at = now;
+        self.last_activity = now;
     }
 
-    pub(crate) fn become_stage(&mut self, next: SendStage, now_us: u64) {
+    pub(crate) fn become_stage(&mut self, next: SendStage, now: Timestamp) {
         assert!(self.stage.may_become(next), "{:?} becomes {next:?}", self.stage);
         self.stage = next;
-        self.last_activity = now_us;
+        self.last_activity = now;
     }
 
-    pub(crate) fn on_begin_answer(&mut self, now_us: u64, resume_from: u64) -> ProgressChange {
+    pub(crate) fn on_begin_answer(&mut self, now: Timestamp, resume_from: u64) -> ProgressChange {
         if resume_from > self.length() {
             return ProgressChange::Impossible;
         }
@@ -146,29 +147,29 @@ impl InFlight {
             // It answers a `Begin` from before the last refusal or lost link.
             SendStage::Parked | SendStage::Pausing { .. } => return ProgressChange::Nothing,
             SendStage::Asking => {
-                self.become_stage(SendStage::Sending, now_us);
+                self.become_stage(SendStage::Sending, now);
                 self.sent_end = resume_from;
             }
             SendStage::Sending => self.sent_end = resume_from,
         }
-        self.on_durable(now_us, resume_from)
+        self.on_durable(now, resume_from)
     }
 
-    pub(crate) fn on_progress(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
+    pub(crate) fn on_progress(&mut self, now: Timestamp, durable_end: u64) -> ProgressChange {
         if durable_end > self.length() {
             return ProgressChange::Impossible;
         }
         if self.stage == SendStage::Sending && durable_end > self.sent_end {
             self.sent_end = if durable_end == self.length() { durable_end } else { durable_end - durable_end % CHUNK };
         }
-        self.on_durable(now_us, durable_end)
+        self.on_durable(now, durable_end)
     }
 
-    fn on_durable(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
-        self.last_activity = now_us;
+    fn on_durable(&mut self, now: Timestamp, durable_end: u64) -> ProgressChange {
+        self.last_activity = now;
         if durable_end > self.durable_best {
             self.durable_best = durable_end;
-            self.progressed_at = now_us;
+            self.progressed_at = now;
             self.refusals = 0;
         }
         if durable_end == self.durable_end {

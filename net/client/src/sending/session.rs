@@ -16,6 +16,7 @@
 //! an image in flight is in `sendable` exactly if it has a next chunk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use proto::client::{Begin, ClientReply, ClientRequest};
 use proto::description::{Description, Details};
@@ -24,6 +25,7 @@ use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::inbox_for;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::refusal::Refusal;
+use proto::time::{Timestamp, micros};
 
 use crate::connecting::actions::{
     ConnectionId, RequestKey, Routing, SessionAction, SessionFailure, SessionOptions, Welcome,
@@ -46,12 +48,12 @@ pub struct SenderSession {
     connector: NodeConnector,
     routing: Routing,
     receiver_last: String, // the first one of the image that was submitted last
-    receiver_since: u64,
+    receiver_since: Timestamp,
     sender: String,
     key: u128,
     is_repeated: bool,          // the key may have been used before
     repeated: Option<Sequence>, // the image that was decided then
-    deadline_us: Option<u64>,
+    deadline: Option<Duration>,
     phase: SenderPhase,
     is_strict: bool, // see `make_strict`
     is_halted: bool,
@@ -68,11 +70,11 @@ pub struct SenderSession {
     spent: u64,
     image_bytes_max: u64,
     accepted_here: u64, // on this link
-    accepted_at: u64,
-    progressed_at: u64,
-    credit_at: u64,
-    retries_end: u64, // no image pauses for longer
-    tick_at: u64,
+    accepted_at: Timestamp,
+    progressed_at: Timestamp,
+    credit_at: Timestamp,
+    retries_end: Timestamp, // no image pauses for longer
+    tick_at: Timestamp,
 }
 
 /// The order in which images were begun.
@@ -86,7 +88,7 @@ struct QueuedImage {
     description: Description,
     keyed: Option<KeyedId>,
     input: Option<PoolInput>,
-    since: u64,
+    since: Timestamp,
     is_worth_moving: bool, // to the home of its receiver
 }
 
@@ -113,12 +115,12 @@ impl SenderSession {
             connector: NodeConnector::new(&options, false).for_images(),
             routing: options.routing,
             receiver_last: String::new(),
-            receiver_since: 0,
+            receiver_since: Timestamp::ZERO,
             sender: sender.to_owned(),
             key: options.session_key,
             is_repeated: options.is_repeated,
             repeated: None,
-            deadline_us: options.deadline_us,
+            deadline: options.deadline_us.map(Duration::from_micros),
             phase: SenderPhase::Idle,
             is_strict: false,
             is_halted: false,
@@ -135,85 +137,86 @@ impl SenderSession {
             spent: 0,
             image_bytes_max: u64::MAX,
             accepted_here: 0,
-            accepted_at: 0,
-            progressed_at: 0,
-            credit_at: 0,
-            retries_end: 0,
-            tick_at: u64::MAX,
+            accepted_at: Timestamp::ZERO,
+            progressed_at: Timestamp::ZERO,
+            credit_at: Timestamp::ZERO,
+            retries_end: Timestamp::ZERO,
+            tick_at: Timestamp::MAX,
         })
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now_us: u64, input: SenderInput, actions: &mut Vec<SessionAction<SenderEvent>>) {
+        let now = Timestamp::from_micros(now_us);
         match input {
             SenderInput::Start if self.phase == SenderPhase::Idle => {
                 self.phase = SenderPhase::Opening;
-                self.open(now_us, None, self.key);
-                self.progressed_at = now_us;
+                self.open(now, None, self.key);
+                self.progressed_at = now;
             }
             SenderInput::Start => {}
-            SenderInput::Tick => self.tick_at = now_us,
-            SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), None, actions),
-            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), None, actions),
+            SenderInput::Tick => self.tick_at = now,
+            SenderInput::Submit(job) => self.on_submit(now, (job, Details::default(), None), None, actions),
+            SenderInput::SubmitWith(job, details) => self.on_submit(now, (job, details, None), None, actions),
             SenderInput::SubmitOutput(job, details, place, output) => self.on_submit(
-                now_us,
+                now,
                 (job, details, None),
                 Some(PoolInput { place, is_passed: false, output, proof: 0 }),
                 actions,
             ),
             SenderInput::SubmitPass(job, details, place) => self.on_submit(
-                now_us,
+                now,
                 (job, details, None),
                 Some(PoolInput { place, is_passed: true, output: 0, proof: 0 }),
                 actions,
             ),
             SenderInput::SubmitResult(job, details, place) => self.on_submit(
-                now_us,
+                now,
                 (job, details, None),
                 Some(PoolInput { place, is_passed: false, output: 0, proof: 0 }),
                 actions,
             ),
             SenderInput::SubmitOf(job, details, input) => {
-                self.on_submit(now_us, (job, details, None), Some(input), actions)
+                self.on_submit(now, (job, details, None), Some(input), actions)
             }
             SenderInput::SubmitKeyed(job, details, keyed) => {
-                self.on_submit(now_us, (job, details, Some(keyed)), None, actions)
+                self.on_submit(now, (job, details, Some(keyed)), None, actions)
             }
             SenderInput::OpenKey { key, secret } => match self.submit_refusal() {
                 Some((refusal, text)) => {
                     actions.push(SessionAction::Event(SenderEvent::Refused { key, refusal, text }))
                 }
-                None => self.open(now_us, Some(key), secret),
+                None => self.open(now, Some(key), secret),
             },
             SenderInput::Withdraw { key, unsent } => {
                 self.spent -= unsent; // No node will give credit back for what it never got.
-                self.on_withdraw(now_us, key);
+                self.on_withdraw(now, key);
             }
             SenderInput::Connection(input) => {
-                let event = self.connector.on_input(now_us, input, actions);
-                self.on_connector_event(now_us, event, actions);
+                let event = self.connector.on_input(now, input, actions);
+                self.on_connector_event(now, event, actions);
             }
         }
         if matches!(self.phase, SenderPhase::Idle | SenderPhase::Failed) {
             return;
         }
-        if now_us >= self.tick_at {
-            self.on_tick(now_us, actions);
+        if now >= self.tick_at {
+            self.on_tick(now, actions);
         }
-        self.ask_for_sessions(now_us, actions);
-        let may_begin = self.ensure_best_node(now_us, actions);
-        self.pump(now_us, may_begin, actions);
+        self.ask_for_sessions(now, actions);
+        let may_begin = self.ensure_best_node(now, actions);
+        self.pump(now, may_begin, actions);
         let client = self.next_receiver();
-        let event = self.connector.advance(now_us, client.as_deref(), actions);
-        self.on_connector_event(now_us, event, actions);
-        self.schedule(now_us);
+        let event = self.connector.advance(now, client.as_deref(), actions);
+        self.on_connector_event(now, event, actions);
+        self.schedule(now);
     }
 
     /// When `SenderInput::Tick` is due, if at all.
     pub fn wake_at(&self) -> Option<u64> {
         match self.phase {
             SenderPhase::Idle | SenderPhase::Failed => None,
-            _ => Some(self.tick_at.min(self.connector.wake_at())),
+            _ => Some(self.tick_at.min(self.connector.wake_at()).as_micros()),
         }
     }
 
@@ -223,7 +226,7 @@ impl SenderSession {
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
-    pub fn moved_at(&self) -> u64 {
+    pub fn moved_at(&self) -> Timestamp {
         self.connector.moved_at()
     }
 
@@ -258,15 +261,15 @@ impl SenderSession {
     }
 
     /// Leaves its session, and opens one in that cluster. It must be idle.
-    pub(crate) fn move_to(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Actions) {
+    pub(crate) fn move_to(&mut self, now: Timestamp, cluster: ClusterId, actions: &mut Actions) {
         assert!(self.is_idle(), "{} images are unfinished in phase {:?}", self.keys.len(), self.phase);
         actions.extend(self.end().map(|(connection, request)| SessionAction::Send { connection, request }));
-        self.connector.move_to(now_us, cluster, actions);
+        self.connector.move_to(now, cluster, actions);
         self.phase = SenderPhase::Opening;
         self.next_sequence = Sequence(1);
         self.repeated = None;
-        self.progressed_at = now_us;
-        self.open(now_us, None, self.key);
+        self.progressed_at = now;
+        self.open(now, None, self.key);
     }
 
     /// See `Sender::halt_at_passing_refusal`.
@@ -320,7 +323,7 @@ impl SenderSession {
 
     fn on_submit(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         (job, details, keyed): (ImageJob, Details, Option<KeyedId>),
         input: Option<PoolInput>,
         actions: &mut Actions,
@@ -337,10 +340,10 @@ impl SenderSession {
                 let is_usual = self.receiver_last.is_empty() || self.receiver_last == job.receivers[0];
                 if self.receiver_last != job.receivers[0] {
                     self.receiver_last.clone_from(&job.receivers[0]);
-                    self.receiver_since = now_us;
+                    self.receiver_since = now;
                 }
                 let is_worth_moving = is_usual || job.fingerprint.length >= MOVE_FOR_BYTES;
-                self.waiting.push_back(QueuedImage { job, description, keyed, input, since: now_us, is_worth_moving });
+                self.waiting.push_back(QueuedImage { job, description, keyed, input, since: now, is_worth_moving });
             }
             Err((refusal, text)) => {
                 actions.push(SessionAction::Event(SenderEvent::Refused { key: job.key, refusal, text }))
@@ -348,88 +351,88 @@ impl SenderSession {
         }
     }
 
-    fn on_withdraw(&mut self, now_us: u64, key: RequestKey) {
+    fn on_withdraw(&mut self, now: Timestamp, key: RequestKey) {
         match self.keys.get(&key).copied() {
             None => {}
             Some(None) => {
                 self.keys.remove(&key);
                 self.waiting.retain(|waiting| waiting.job.key != key);
             }
-            Some(Some(order)) => drop(self.abandon(now_us, order)),
+            Some(Some(order)) => drop(self.abandon(now, order)),
         }
     }
 
-    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now: Timestamp, event: ConnectorEvent, actions: &mut Actions) {
         match event {
             ConnectorEvent::Nothing => {}
-            ConnectorEvent::Established(welcome) => self.on_up(now_us, &welcome, actions),
-            ConnectorEvent::Down => self.on_down(now_us),
-            ConnectorEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
+            ConnectorEvent::Established(welcome) => self.on_up(now, &welcome, actions),
+            ConnectorEvent::Down => self.on_down(now),
+            ConnectorEvent::Reply(reply, _) => self.on_reply(now, reply, actions),
             ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
         }
     }
 
-    fn on_up(&mut self, now_us: u64, welcome: &Welcome, actions: &mut Actions) {
-        (self.credit, self.spent, self.credit_at) = (welcome.credit, 0, now_us);
+    fn on_up(&mut self, now: Timestamp, welcome: &Welcome, actions: &mut Actions) {
+        (self.credit, self.spent, self.credit_at) = (welcome.credit, 0, now);
         self.image_bytes_max = welcome.image_bytes_max;
         self.accepted_here = 0;
-        self.accepted_at = now_us;
-        self.retries_end = self.retries_end.max(now_us); // A pause may have ended while there was no link.
+        self.accepted_at = now;
+        self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no link.
         let parked = |flight: &InFlight| flight.stage() == SendStage::Parked;
         let again: Vec<SendOrder> =
             self.flights.iter().filter(|(_, flight)| parked(flight)).map(|(order, _)| *order).collect();
         for order in again {
-            self.begin_again(now_us, order, actions);
+            self.begin_again(now, order, actions);
         }
     }
 
-    fn on_down(&mut self, now_us: u64) {
+    fn on_down(&mut self, now: Timestamp) {
         self.sendable.clear();
         for flight in self.flights.values_mut() {
             // A pausing image keeps its pause: it begins again on the link that is up then.
             if matches!(flight.stage(), SendStage::Asking | SendStage::Sending) {
-                flight.become_stage(SendStage::Parked, now_us);
+                flight.become_stage(SendStage::Parked, now);
             }
         }
         self.session_opens.ask_again();
     }
 
-    fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
+    fn on_reply(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::Credit { credit } => {
                 self.credit = self.credit.max(credit);
-                self.credit_at = now_us;
+                self.credit_at = now;
             }
             ClientReply::SessionOpened { request, session, next, accepted } => {
-                self.on_session_opened(now_us, request, (session, next, accepted), actions);
+                self.on_session_opened(now, request, (session, next, accepted), actions);
             }
             ClientReply::BeginReply { image, resume_from } => {
                 let is_wasted = self.is_wasting(image, resume_from);
-                self.apply_progress(now_us, image, actions, |flight| flight.on_begin_answer(now_us, resume_from));
+                self.apply_progress(now, image, actions, |flight| flight.on_begin_answer(now, resume_from));
                 if is_wasted {
-                    self.fail_over(now_us, actions);
+                    self.fail_over(now, actions);
                 }
             }
             ClientReply::Progress { image, durable_end } => {
-                self.apply_progress(now_us, image, actions, |flight| flight.on_progress(now_us, durable_end));
+                self.apply_progress(now, image, actions, |flight| flight.on_progress(now, durable_end));
             }
             ClientReply::Accepted { image, records, holders, full: _, timeline } => {
                 let Some(&order) = self.orders.get(&image) else { return };
                 let used = self.flights.len() as u64;
                 let flight = self.finish(order);
                 if let Some(window) = &mut self.window {
-                    window.on_accepted(1, used, now_us.saturating_sub(flight.sent_at));
+                    window.on_accepted(1, used, micros(now - flight.sent_at));
                 }
                 self.connector.on_success();
                 self.accepted_here += 1;
-                (self.accepted_at, self.progressed_at) = (now_us, now_us);
+                (self.accepted_at, self.progressed_at) = (now, now);
                 let key = flight.job.key;
                 actions.push(SessionAction::Event(SenderEvent::Accepted { key, image, records, holders, timeline }));
             }
-            ClientReply::Refused { image, refusal, text } => self.on_refused(now_us, image, refusal, text, actions),
+            ClientReply::Refused { image, refusal, text } => self.on_refused(now, image, refusal, text, actions),
             ClientReply::Failure { request, refusal, text } => {
                 self.connector.note_refusal(refusal, &text);
-                self.on_failure(now_us, request, refusal, text, actions);
+                self.on_failure(now, request, refusal, text, actions);
             }
             replies_of!(line, receiver, questions) => {}
         }
@@ -443,13 +446,13 @@ impl SenderSession {
 
     fn on_session_opened(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         request: RequestId,
         (session, next, accepted): (SessionId, Sequence, Sequence),
         actions: &mut Actions,
     ) {
         let Some(opening) = self.session_opens.take(request) else { return };
-        self.session_opens.on_opened(now_us);
+        self.session_opens.on_opened(now);
         if let Some(key) = opening.key {
             return actions.push(SessionAction::Event(SenderEvent::KeyOpened { key, session, next, accepted }));
         }
@@ -458,14 +461,14 @@ impl SenderSession {
             self.next_sequence = Sequence(next.0 - 1);
             self.repeated = Some(self.next_sequence);
         }
-        self.progressed_at = now_us;
+        self.progressed_at = now;
         self.connector.on_success();
         actions.push(SessionAction::Event(SenderEvent::SessionOpened { session }));
     }
 
     fn apply_progress(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         image: ImageId,
         actions: &mut Actions,
         change: impl FnOnce(&mut InFlight) -> ProgressChange,
@@ -478,17 +481,17 @@ impl SenderSession {
         match moved {
             ProgressChange::Nothing => {}
             ProgressChange::Durable(durable_end) => {
-                self.progressed_at = now_us;
+                self.progressed_at = now;
                 actions.push(SessionAction::Event(SenderEvent::Progress { key, durable_end }));
             }
             ProgressChange::Impossible => {
                 self.connector.note_refusal(Refusal::BadRequest, "the node reported bytes beyond the image's end");
-                self.fail_over(now_us, actions);
+                self.fail_over(now, actions);
             }
         }
     }
 
-    fn on_refused(&mut self, now_us: u64, image: ImageId, refusal: Refusal, text: String, actions: &mut Actions) {
+    fn on_refused(&mut self, now: Timestamp, image: ImageId, refusal: Refusal, text: String, actions: &mut Actions) {
         let Some(&order) = self.orders.get(&image) else { return };
         let last_error = self.connector.note_refusal(refusal, &text);
         if refusal == Refusal::SessionUnknown && self.flights[&order].keyed.is_none() {
@@ -500,7 +503,7 @@ impl SenderSession {
             if self.is_strict && may_pass && self.flights[&order].is_chained() {
                 self.halt_after(order, actions);
             }
-            let InFlight { job, description, keyed, input, is_decided, .. } = self.abandon(now_us, order);
+            let InFlight { job, description, keyed, input, is_decided, .. } = self.abandon(now, order);
             if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(job.key, None);
@@ -509,7 +512,7 @@ impl SenderSession {
                     description,
                     keyed,
                     input,
-                    since: now_us,
+                    since: now,
                     is_worth_moving: false,
                 });
                 return;
@@ -525,26 +528,24 @@ impl SenderSession {
         }
         flight.refusals = flight.refusals.saturating_add(1);
         let refusals = flight.refusals;
-        let until = now_us + self.connector.wait_us(refusals);
-        self.pause(now_us, order, until);
-        let fruitless =
-            now_us.saturating_sub(self.accepted_at) > proto::time::micros(ASK_AFTER) || self.accepted_here == 0;
-        if is_wasted || refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.connector.has_other(now_us)
-        {
-            self.fail_over(now_us, actions);
+        let until = now + self.connector.delay(refusals);
+        self.pause(now, order, until);
+        let fruitless = now - self.accepted_at > ASK_AFTER || self.accepted_here == 0;
+        if is_wasted || refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.connector.has_other(now) {
+            self.fail_over(now, actions);
         }
     }
 
     fn on_failure(
         &mut self,
-        now_us: u64,
+        now: Timestamp,
         request: Option<RequestId>,
         refusal: Refusal,
         text: String,
         actions: &mut Actions,
     ) {
         let Some(request) = request else {
-            return self.fail_over(now_us, actions); // The connection ends.
+            return self.fail_over(now, actions); // The connection ends.
         };
         let Some(opening) = self.session_opens.take(request) else { return };
         if !refusal.is_transient() {
@@ -555,23 +556,22 @@ impl SenderSession {
             };
         }
         let refusals = opening.refusals.saturating_add(1);
-        self.session_opens.add(SessionOpen { ask_at: now_us + self.connector.wait_us(refusals), refusals, ..opening });
-        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.flights.is_empty() && self.connector.has_other(now_us)
-        {
-            self.fail_over(now_us, actions);
+        self.session_opens.add(SessionOpen { ask_at: now + self.connector.delay(refusals), refusals, ..opening });
+        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.flights.is_empty() && self.connector.has_other(now) {
+            self.fail_over(now, actions);
         }
     }
 
     /// Begins images again whose pause is over or that had no news for long, and gives up those past their deadline.
-    fn on_tick(&mut self, now_us: u64, actions: &mut Actions) {
-        self.give_up(now_us, actions);
+    fn on_tick(&mut self, now: Timestamp, actions: &mut Actions) {
+        self.give_up(now, actions);
         // On a slow line, a request waits behind the bytes of images.
         let asked_at = self.session_opens.asked_at().map(|at| at.max(self.progressed_at));
-        if asked_at.is_some_and(|at| now_us >= self.connector.due_at(at, proto::time::micros(REQUEST_RETRY))) {
+        if asked_at.is_some_and(|at| now >= self.connector.due_at(at, REQUEST_RETRY)) {
             self.session_opens.ask_again();
             self.connector.note_refusal(Refusal::NotReady, "the node does not answer the request for a session");
-            if self.connector.has_other(now_us) {
-                self.fail_over(now_us, actions);
+            if self.connector.has_other(now) {
+                self.fail_over(now, actions);
             }
         }
         if self.connector.up().is_none() {
@@ -580,25 +580,25 @@ impl SenderSession {
         let credit_at = self.credit_at;
         let is_due = |flight: &InFlight| match flight.stage() {
             SendStage::Parked => true,
-            SendStage::Pausing { until } => until <= now_us,
-            SendStage::Asking => now_us >= self.connector.due_at(flight.last_activity, proto::time::micros(ASK_AFTER)),
+            SendStage::Pausing { until } => until <= now,
+            SendStage::Asking => now >= self.connector.due_at(flight.last_activity, ASK_AFTER),
             SendStage::Sending => {
                 let since =
                     if flight.waits_for_credit() { flight.last_activity.max(credit_at) } else { flight.last_activity };
-                now_us >= self.connector.due_at(since, proto::time::micros(ASK_AFTER))
+                now >= self.connector.due_at(since, ASK_AFTER)
             }
         };
         let due: Vec<SendOrder> =
             self.flights.iter().filter(|(_, flight)| is_due(flight)).map(|(order, _)| *order).collect();
         for order in due {
-            self.begin_again(now_us, order, actions);
+            self.begin_again(now, order, actions);
         }
     }
 
-    fn give_up(&mut self, now_us: u64, actions: &mut Actions) {
-        let Some(deadline_us) = self.deadline_us else { return };
+    fn give_up(&mut self, now: Timestamp, actions: &mut Actions) {
+        let Some(deadline) = self.deadline else { return };
         let moved_at = self.connector.moved_at();
-        let is_over = |since: u64| now_us.saturating_sub(since.max(moved_at)) >= deadline_us;
+        let is_over = |since: Timestamp| now - since.max(moved_at) >= deadline;
         let moving = self.progressed_at;
         let late: Vec<SendOrder> = self
             .flights
@@ -612,7 +612,7 @@ impl SenderSession {
             .map(|(order, _)| *order)
             .collect();
         for order in late {
-            let flight = self.abandon(now_us, order);
+            let flight = self.abandon(now, order);
             let mut last_errors = self.connector.last_errors();
             // The node may have served others since it refused this image.
             flight.last_error.into_iter().for_each(|last_error| last_errors.note_unless_newer(last_error));
@@ -633,15 +633,15 @@ impl SenderSession {
         }
     }
 
-    fn open(&mut self, now_us: u64, key: Option<RequestKey>, secret: u128) {
-        self.session_opens.add(SessionOpen { key, secret, since: now_us, ask_at: now_us, refusals: 0 });
+    fn open(&mut self, now: Timestamp, key: Option<RequestKey>, secret: u128) {
+        self.session_opens.add(SessionOpen { key, secret, since: now, ask_at: now, refusals: 0 });
     }
 
-    fn ask_for_sessions(&mut self, now_us: u64, actions: &mut Actions) {
+    fn ask_for_sessions(&mut self, now: Timestamp, actions: &mut Actions) {
         let Some(up) = self.connector.up() else { return };
         let asked_max =
             self.window.as_ref().map_or(usize::MAX, |window| SESSION_OPENS_FIRST.max(window.size() as usize));
-        self.session_opens.ask(now_us, asked_max, |request, opening| {
+        self.session_opens.ask(now, asked_max, |request, opening| {
             let is_temporary = opening.key.is_none() && !self.is_repeated;
             let request =
                 ClientRequest::OpenSession { request, sender: self.sender.clone(), key: opening.secret, is_temporary };
@@ -651,20 +651,20 @@ impl SenderSession {
 
     /// Whether further images may begin here. If one waits, it is the time to find a better node. The sender goes there
     /// once nothing is in flight, so no byte is sent twice.
-    fn ensure_best_node(&mut self, now_us: u64, actions: &mut Actions) -> bool {
+    fn ensure_best_node(&mut self, now: Timestamp, actions: &mut Actions) -> bool {
         let (Some(up), Some(next), Some(_)) = (self.connector.up(), self.waiting.front(), self.session()) else {
             return true;
         };
         let is_idle = self.flights.is_empty();
-        let is_steady = now_us >= up.since.max(self.receiver_since) + proto::time::micros(MOVE_AFTER);
+        let is_steady = now >= up.since.max(self.receiver_since) + MOVE_AFTER;
         match self.routing {
             Routing::Home if next.is_worth_moving && (is_idle || is_steady) => {
                 let receiver = inbox_for(&next.job.receivers[0], &self.sender);
                 if !self.connector.look_up_home(&receiver, actions) {
                     return !is_idle;
                 }
-                let is_away_from_home = self.connector.is_away_from_home(now_us, &receiver);
-                let is_due_back = self.connector.is_failback_due(now_us) && self.connector.is_unpinned(&receiver);
+                let is_away_from_home = self.connector.is_away_from_home(now, &receiver);
+                let is_due_back = self.connector.is_failback_due(now) && self.connector.is_unpinned(&receiver);
                 if !is_away_from_home && !is_due_back {
                     return true;
                 }
@@ -672,22 +672,22 @@ impl SenderSession {
                     return false;
                 }
                 if is_away_from_home {
-                    self.connector.switch_node(now_us, actions)
+                    self.connector.switch_node(now, actions)
                 } else {
-                    self.connector.fail_back(now_us, actions)
+                    self.connector.fail_back(now, actions)
                 }
             }
-            Routing::Rotate if is_idle && self.accepted_here > 0 && self.connector.has_other(now_us) => {
-                self.connector.switch_node(now_us, actions);
+            Routing::Rotate if is_idle && self.accepted_here > 0 && self.connector.has_other(now) => {
+                self.connector.switch_node(now, actions);
             }
             Routing::Home | Routing::Rotate | Routing::Any | Routing::Fixed => return true,
         }
-        self.on_down(now_us);
+        self.on_down(now);
         false
     }
 
     /// Sends what credit and window allow: the oldest image first, then new ones.
-    fn pump(&mut self, now_us: u64, may_begin: bool, actions: &mut Actions) {
+    fn pump(&mut self, now: Timestamp, may_begin: bool, actions: &mut Actions) {
         let (Some(connection), Some(session)) = (self.connector.up().map(|up| up.connection), self.session()) else {
             return;
         };
@@ -703,20 +703,20 @@ impl SenderSession {
                 if length > left {
                     return;
                 }
-                flight.on_chunk_sent(now_us);
+                flight.on_chunk_sent(now);
                 let (key, image) = (flight.job.key, flight.image);
                 let length = u32::try_from(length).expect("a chunk is smaller than 4 GiB");
                 actions.push(SessionAction::Event(SenderEvent::SendChunk { connection, key, image, offset, length }));
                 self.spent += u64::from(length);
                 self.update_sendable(order);
-            } else if !may_begin || !self.begin_next(now_us, session, left, actions) {
+            } else if !may_begin || !self.begin_next(now, session, left, actions) {
                 return;
             }
         }
     }
 
     /// Gives the next waiting image its sequence and announces it, if window and credit allow; false if not.
-    fn begin_next(&mut self, now_us: u64, session: SessionId, left: u64, actions: &mut Actions) -> bool {
+    fn begin_next(&mut self, now: Timestamp, session: SessionId, left: u64, actions: &mut Actions) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
         let (key, length) = (waiting.job.key, waiting.job.fingerprint.length);
         if length > self.image_bytes_max {
@@ -739,7 +739,7 @@ impl SenderSession {
         let QueuedImage { job, description, keyed, input, .. } =
             self.waiting.pop_front().expect("it was there a moment ago");
         let is_decided = keyed.map_or(self.repeated == Some(own.sequence), |keyed| keyed.is_recall);
-        let mut flight = InFlight::new(job, description, image, now_us);
+        let mut flight = InFlight::new(job, description, image, now);
         (flight.keyed, flight.input, flight.is_decided) = (keyed, input, is_decided);
         let order = self.next_order;
         self.next_order.0 += 1;
@@ -750,23 +750,23 @@ impl SenderSession {
         self.update_sendable(order);
         actions.push(SessionAction::Event(SenderEvent::Begun { key, image }));
         if is_decided {
-            self.begin_again(now_us, order, actions);
+            self.begin_again(now, order, actions);
         } else {
             self.send_begin(order, false, actions);
         }
         true
     }
 
-    fn pause(&mut self, now_us: u64, order: SendOrder, until: u64) {
+    fn pause(&mut self, now: Timestamp, order: SendOrder, until: Timestamp) {
         let flight = self.flights.get_mut(&order).expect("the caller found it in flight");
-        flight.become_stage(SendStage::Pausing { until }, now_us);
+        flight.become_stage(SendStage::Pausing { until }, now);
         self.update_sendable(order);
         self.retries_end = self.retries_end.max(until);
     }
 
-    fn begin_again(&mut self, now_us: u64, order: SendOrder, actions: &mut Actions) {
+    fn begin_again(&mut self, now: Timestamp, order: SendOrder, actions: &mut Actions) {
         let flight = self.flights.get_mut(&order).expect("the caller found it in flight");
-        flight.become_stage(SendStage::Asking, now_us);
+        flight.become_stage(SendStage::Asking, now);
         self.update_sendable(order);
         self.send_begin(order, true, actions);
     }
@@ -796,9 +796,9 @@ impl SenderSession {
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
     }
 
-    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
-        self.connector.fail_over(now_us, actions);
-        self.on_down(now_us);
+    fn fail_over(&mut self, now: Timestamp, actions: &mut Actions) {
+        self.connector.fail_over(now, actions);
+        self.on_down(now);
     }
 
     fn fail(&mut self, failure: SessionFailure, actions: &mut Actions) {
@@ -847,13 +847,13 @@ impl SenderSession {
     }
 
     /// Finishes an image that was not accepted. The one that names it is announced again.
-    fn abandon(&mut self, now_us: u64, order: SendOrder) -> InFlight {
+    fn abandon(&mut self, now: Timestamp, order: SendOrder) -> InFlight {
         let flight = self.finish(order);
         if flight.is_chained()
             && let Some((&order, next)) = self.flights.range(order..).find(|(_, later)| later.is_chained())
             && matches!(next.stage(), SendStage::Asking | SendStage::Sending)
         {
-            self.pause(now_us, order, now_us);
+            self.pause(now, order, now);
         }
         flight
     }
@@ -868,18 +868,17 @@ impl SenderSession {
     }
 
     /// Ticks are rare while all goes well, since a program may have thousands of senders.
-    fn schedule(&mut self, now_us: u64) {
+    fn schedule(&mut self, now: Timestamp) {
         if self.keys.is_empty() && self.session_opens.count() == 0 {
-            self.tick_at = u64::MAX;
+            self.tick_at = Timestamp::MAX;
             return;
         }
-        let gap_us = if now_us <= self.retries_end || self.session_opens.has_unasked() {
-            proto::time::micros(SENDER_TICK)
+        let gap = if now <= self.retries_end || self.session_opens.has_unasked() {
+            SENDER_TICK
         } else {
-            (self.deadline_us.unwrap_or(u64::MAX) / 16)
-                .clamp(proto::time::micros(SENDER_TICK), proto::time::micros(SENDER_QUIET_TICK))
+            (self.deadline.unwrap_or(Duration::MAX) / 16).clamp(SENDER_TICK, SENDER_QUIET_TICK)
         };
-        self.tick_at = if self.tick_at <= now_us { now_us + gap_us } else { self.tick_at.min(now_us + gap_us) };
+        self.tick_at = if self.tick_at <= now { now + gap } else { self.tick_at.min(now + gap) };
     }
 
     /// The lowest sequence of the sender's own session that is not finished.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::ids::RequestId;
+use proto::time::Timestamp;
 
 use crate::connecting::actions::RequestKey;
 
@@ -11,8 +12,8 @@ use crate::connecting::actions::RequestKey;
 pub(crate) struct SessionOpen {
     pub(crate) key: Option<RequestKey>, // none for the sender's own
     pub(crate) secret: u128,
-    pub(crate) since: u64,
-    pub(crate) ask_at: u64, // when it is sent next, or was sent
+    pub(crate) since: Timestamp,
+    pub(crate) ask_at: Timestamp, // when it is sent next, or was sent
     pub(crate) refusals: u32,
 }
 
@@ -21,7 +22,7 @@ pub(crate) struct SessionOpens {
     unasked: Vec<SessionOpen>,
     asked: BTreeMap<RequestId, SessionOpen>, // on the present link
     request_last: u64,
-    opened_at: u64,
+    opened_at: Timestamp,
 }
 
 impl SessionOpens {
@@ -34,7 +35,7 @@ impl SessionOpens {
     }
 
     /// When the oldest request without an answer was sent.
-    pub(crate) fn asked_at(&self) -> Option<u64> {
+    pub(crate) fn asked_at(&self) -> Option<Timestamp> {
         self.asked.values().next().map(|opening| opening.ask_at)
     }
 
@@ -43,12 +44,12 @@ impl SessionOpens {
     }
 
     /// Sends those that are due, until `asked_max` are under way.
-    pub(crate) fn ask(&mut self, now_us: u64, asked_max: usize, mut send: impl FnMut(RequestId, SessionOpen)) {
+    pub(crate) fn ask(&mut self, now: Timestamp, asked_max: usize, mut send: impl FnMut(RequestId, SessionOpen)) {
         let free_slots = asked_max.saturating_sub(self.asked.len());
-        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us).take(free_slots) {
+        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now).take(free_slots) {
             self.request_last += 1;
             let request = RequestId(self.request_last);
-            self.asked.insert(request, SessionOpen { ask_at: now_us, ..opening });
+            self.asked.insert(request, SessionOpen { ask_at: now, ..opening });
             send(request, opening);
         }
     }
@@ -59,8 +60,8 @@ impl SessionOpens {
     }
 
     /// A session is open. That is progress for those that wait behind it.
-    pub(crate) fn on_opened(&mut self, now_us: u64) {
-        self.opened_at = now_us;
+    pub(crate) fn on_opened(&mut self, now: Timestamp) {
+        self.opened_at = now;
     }
 
     /// No answer is expected any more to those that were sent.
@@ -69,7 +70,7 @@ impl SessionOpens {
     }
 
     /// Gives up those of idempotency keys for which `is_over` holds, given the time since which they have waited.
-    pub(crate) fn take_late(&mut self, is_over: impl Fn(u64) -> bool) -> Vec<RequestKey> {
+    pub(crate) fn take_late(&mut self, is_over: impl Fn(Timestamp) -> bool) -> Vec<RequestKey> {
         let opened_at = self.opened_at;
         let is_late = |opening: &mut SessionOpen| opening.key.is_some() && is_over(opening.since.max(opened_at));
         let asked = self.asked.extract_if(.., |_, opening| is_late(opening)).map(|(_, opening)| opening);

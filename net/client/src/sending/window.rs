@@ -1,6 +1,8 @@
 //! How much a sender has under way. More than the cluster takes within a second only queues up, and holds up everybody
 //! else.
 
+use std::time::Duration;
+
 use crate::limits::{QUEUED_TIME, UNQUEUED_MAX};
 
 /// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
@@ -9,13 +11,13 @@ use crate::limits::{QUEUED_TIME, UNQUEUED_MAX};
 pub struct SendWindow {
     size: u64,
     size_max: u64,
-    unqueued_us: Option<u64>, // what an acceptance takes without a queue, as far as is known
+    base_latency: Option<Duration>, // what an acceptance takes without a queue, as far as is known
 }
 
 impl SendWindow {
     /// It begins with `size`.
     pub fn new(size: u64, size_max: u64) -> SendWindow {
-        SendWindow { size, size_max, unqueued_us: None }
+        SendWindow { size, size_max, base_latency: None }
     }
 
     /// How much may be under way.
@@ -25,18 +27,19 @@ impl SendWindow {
 
     /// An image of `size` was accepted `took_us` after its last byte was sent. `used` includes it.
     pub fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
-        let unqueued_us = self.unqueued_us.unwrap_or(proto::time::micros(UNQUEUED_MAX)).min(took_us);
-        self.unqueued_us = Some(unqueued_us);
+        let took = Duration::from_micros(took_us);
+        let base_latency = self.base_latency.unwrap_or(UNQUEUED_MAX).min(took);
+        self.base_latency = Some(base_latency);
         // One image is stored while the next one is sent.
         let size_min = self.size_max.min(2 * size);
-        if took_us <= unqueued_us + proto::time::micros(QUEUED_TIME) {
+        if took <= base_latency + QUEUED_TIME {
             let growth = if 2 * used >= self.size { size } else { 0 };
             self.size = self.size_max.min(self.size + growth);
         } else if self.size > size_min {
             self.size = size_min.max(self.size - size);
         } else {
             // So little of its own makes no queue: the cluster has become slower, or is farther away.
-            self.unqueued_us = Some(took_us.min(proto::time::micros(UNQUEUED_MAX)));
+            self.base_latency = Some(took.min(UNQUEUED_MAX));
         }
     }
 }
