@@ -259,12 +259,13 @@ impl RelaySession {
                 actions.push(SessionAction::Event(RelayEvent::Ask(open)));
             }
             ClientReply::InboxOpened { inbox, acked_upto } => {
-                (self.home, self.home_failures) = (HomeConnection::Open(inbox), 0);
+                self.home = HomeConnection::Open(inbox);
+                self.home_failures = 0;
                 self.is_overtaken |= acked_upto > self.acked_upto;
                 self.acked_upto = acked_upto;
             }
             ClientReply::Head(head) if self.skips.is_none() => self.on_head(now, head, actions),
-            ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now, (seq, offset, crc32), actions),
+            ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now, seq, offset, crc32, actions),
             ClientReply::Acked { upto, .. } => {
                 self.acked_upto = self.acked_upto.max(upto);
                 if self.skips.is_some_and(|skipped| skipped <= self.acked_upto) {
@@ -297,7 +298,8 @@ impl RelaySession {
     }
 
     fn on_head(&mut self, now: Timestamp, head: ImageHead, actions: &mut Actions) {
-        let (seq, length) = (head.seq, head.fingerprint.length);
+        let seq = head.seq;
+        let length = head.fingerprint.length;
         self.is_overtaken = false;
         if self.incoming.is_some_and(|incoming| incoming.seq != seq) {
             // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster permits.
@@ -310,8 +312,13 @@ impl RelaySession {
         if self.images.back().is_some_and(|last| last.head.seq == seq) {
             self.images.pop_back();
         }
-        self.incoming = (!head.is_damaged).then_some(IncomingChunks { seq, length, end: 0, from: 0 });
-        self.skips = head.is_damaged.then_some(seq);
+        if head.is_damaged {
+            self.incoming = None;
+            self.skips = Some(seq);
+        } else {
+            self.incoming = Some(IncomingChunks { seq, length, end: 0, from: 0 });
+            self.skips = None;
+        }
         let is_done = head.is_damaged;
         self.images.push_back(RelayedImage { head: Box::new(head), sent: 0, sent_at: now, is_done, is_plain: false });
         if self.skips.is_some() {
@@ -347,7 +354,7 @@ impl RelaySession {
         actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
     }
 
-    fn on_chunk(&mut self, now: Timestamp, (seq, offset, crc32): (InboxSeq, u64, u32), actions: &mut Actions) {
+    fn on_chunk(&mut self, now: Timestamp, seq: InboxSeq, offset: u64, crc32: u32, actions: &mut Actions) {
         let Some(incoming) = self.incoming.as_mut().filter(|incoming| incoming.seq == seq) else { return };
         let length = (incoming.length - offset).min(CHUNK_BYTES_MAX as u64);
         self.received += length;
@@ -356,11 +363,16 @@ impl RelaySession {
         if incoming.end == incoming.length {
             self.incoming = None;
         }
-        let (Some(up), RemotePhase::Open(session), true) = (self.connector.up(), self.phase, is_needed) else { return };
+        if !is_needed {
+            return;
+        }
+        let Some(up) = self.connector.up() else { return };
+        let RemotePhase::Open(session) = self.phase else { return };
         let Some(relayed) = self.images.back_mut().filter(|relayed| relayed.head.seq == seq) else { return };
         relayed.sent += length;
         relayed.sent_at = now;
-        (self.spent, self.last_activity) = (self.spent + length, now);
+        self.spent += length;
+        self.last_activity = now;
         let image = ImageId { session, sequence: Sequence(seq.0) };
         actions.push(SessionAction::Event(RelayEvent::Forward(up.connection, ChunkHead { image, offset, crc32 })));
     }
@@ -369,7 +381,9 @@ impl RelaySession {
         match event {
             ConnectorEvent::Nothing => {}
             ConnectorEvent::Established(welcome) => {
-                (self.credit, self.spent, self.last_activity) = (welcome.credit, 0, now);
+                self.credit = welcome.credit;
+                self.spent = 0;
+                self.last_activity = now;
                 self.unreached_at = None;
             }
             ConnectorEvent::Down => self.start_over(now, "", actions),
@@ -382,7 +396,8 @@ impl RelaySession {
     fn on_reply(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::SessionOpened { request, session, .. } if self.phase == RemotePhase::Asked(request) => {
-                (self.phase, self.last_activity) = (RemotePhase::Open(session), now);
+                self.phase = RemotePhase::Open(session);
+                self.last_activity = now;
                 self.connector.on_success();
                 if self.skips.is_none() {
                     self.begin(session, true, actions);
@@ -402,7 +417,9 @@ impl RelaySession {
                 let is_first = relayed.sent == 0;
                 if !self.is_streaming && is_first {
                     self.is_streaming = true;
-                    self.incoming.iter_mut().for_each(|incoming| incoming.from = resume_from);
+                    if let Some(incoming) = &mut self.incoming {
+                        incoming.from = resume_from;
+                    }
                 } else if self.lacks(image, resume_from) {
                     self.start_over(now, "the other cluster lost bytes on the way", actions);
                 }
@@ -462,7 +479,9 @@ impl RelaySession {
         let length = relayed.head.fingerprint.length;
         self.status.images += 1;
         self.status.bytes += length;
-        (self.failures, self.last_activity, self.is_streaming) = (0, now, true);
+        self.failures = 0;
+        self.last_activity = now;
+        self.is_streaming = true;
         self.status.text.clear();
         // The own node sends only a few hundred images ahead, which fill no window if they are small.
         self.window.on_accepted(length, self.window.size(), micros(took));
@@ -472,8 +491,11 @@ impl RelaySession {
 
     /// What still comes of it is not needed.
     fn skip_rest_of(&mut self, image: ImageId) {
-        let incoming = self.incoming.iter_mut().filter(|incoming| incoming.seq.0 == image.sequence.0);
-        incoming.for_each(|incoming| incoming.from = incoming.length);
+        if let Some(incoming) = &mut self.incoming
+            && incoming.seq.0 == image.sequence.0
+        {
+            incoming.from = incoming.length;
+        }
     }
 
     fn on_plain(&mut self, now: Timestamp, image: ImageId) {
@@ -515,7 +537,7 @@ impl RelaySession {
     fn find(&mut self, image: ImageId) -> Option<&mut RelayedImage> {
         let first = self.images.front()?.head.seq.0;
         let at = usize::try_from(image.sequence.0.checked_sub(first)?).ok()?;
-        self.images.get_mut(at).filter(|_| self.phase == RemotePhase::Open(image.session))
+        if self.phase == RemotePhase::Open(image.session) { self.images.get_mut(at) } else { None }
     }
 
     /// Acknowledges the images that are done, up to the first one that is not.
@@ -558,13 +580,16 @@ impl RelaySession {
     }
 
     fn open_session(&mut self, now: Timestamp, actions: &mut Actions) {
-        let (RemotePhase::Closed, Some(up), false) = (self.phase, self.connector.up(), self.images.is_empty()) else {
+        if self.phase != RemotePhase::Closed || self.images.is_empty() {
             return;
-        };
+        }
+        let Some(up) = self.connector.up() else { return };
         self.requests += 1;
         let request = RequestId(self.requests);
-        (self.phase, self.last_activity) = (RemotePhase::Asked(request), now);
-        let (sender, key) = (session_sender(self.relay.source), self.relay.session_key());
+        self.phase = RemotePhase::Asked(request);
+        self.last_activity = now;
+        let sender = session_sender(self.relay.source);
+        let key = self.relay.session_key();
         let request = ClientRequest::OpenSession { request, sender, key, is_temporary: false };
         actions.push(SessionAction::Send { connection: up.connection, request });
     }
@@ -620,8 +645,11 @@ impl RelaySession {
         self.phase = RemotePhase::Closed;
         self.images.clear();
         self.aside = None;
-        (self.incoming, self.skips, self.is_streaming) = (None, None, false);
-        (self.received, self.credit_granted) = (0, 0);
+        self.incoming = None;
+        self.skips = None;
+        self.is_streaming = false;
+        self.received = 0;
+        self.credit_granted = 0;
         self.window = SendWindow::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX);
     }
 }

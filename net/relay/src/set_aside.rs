@@ -101,7 +101,9 @@ impl SettingAside {
 
 /// Moves the images from the outbox to an inbox for each of their receivers.
 fn orders_to_move(relay: &RelayTask, refused: &RefusedImages) -> Option<Vec<ClientRequest>> {
-    let (request, name, inbox) = (REQUEST, &relay.outbox, refused.outbox);
+    let request = REQUEST;
+    let name = &relay.outbox;
+    let inbox = refused.outbox;
     let inboxes = refused.receivers.iter().map(|receiver| set_aside_inbox(&relay.link.name, receiver));
     let inboxes = Vec::from_iter(BTreeSet::from_iter(inboxes));
     let register =

@@ -70,9 +70,10 @@ struct ClusterChoice {
 
 impl ClusterChoice {
     fn from_options(options: &Options) -> Option<Arc<ClusterChoice>> {
-        options.is_cluster_ambiguous().then(|| {
-            Arc::new(ClusterChoice { options: options.clone(), is_made: false.into(), has_missed: false.into() })
-        })
+        if !options.is_cluster_ambiguous() {
+            return None;
+        }
+        Some(Arc::new(ClusterChoice { options: options.clone(), is_made: false.into(), has_missed: false.into() }))
     }
 }
 
@@ -399,12 +400,14 @@ impl AsyncClient {
             let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto, unregister };
             match self.ask_about_inbox(InboxRequest::Drop(&drop)).await {
                 Ok(part) => {
-                    (all.images, all.bytes) = (all.images + part.images, all.bytes + part.bytes);
+                    all.images += part.images;
+                    all.bytes += part.bytes;
                     all.left = part.left;
                 }
                 // The inbox is already gone: the answer to an earlier attempt was lost.
                 Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) if unregister => {
-                    (all.left.images, all.left.bytes) = (0, 0);
+                    all.left.images = 0;
+                    all.left.bytes = 0;
                 }
                 Err(error) => return Err(error),
             }
@@ -477,7 +480,10 @@ impl AsyncClient {
         let had_missed = choice.has_missed.fetch_or(reply.is_unknown_receiver(), Ordering::AcqRel);
         // The cluster that did not know it may have been stopped since.
         let is_in_doubt = reply.is_unknown_receiver() || reply.is_timeout() && had_missed;
-        let Some(receiver) = rpc.receiver().filter(|_| is_in_doubt).map(std::slice::from_ref) else {
+        if !is_in_doubt {
+            return false;
+        }
+        let Some(receiver) = rpc.receiver().map(std::slice::from_ref) else {
             return false;
         };
         let Some(cluster) = other_cluster(self.runtime, &choice.options, reply.cluster, receiver).await else {

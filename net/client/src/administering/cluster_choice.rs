@@ -63,7 +63,10 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
         warn_of_several(&clusters);
         return options;
     }
-    let wanted = receiver.filter(|_| best == ClusterFit::KnowsReceiver).unwrap_or("any receiver");
+    let wanted = match receiver {
+        Some(name) if best == ClusterFit::KnowsReceiver => name,
+        _ => "any receiver",
+    };
     for (_, other) in &fits[1..] {
         foreign_clusters::warn(
             &clusters[other].join(", "),

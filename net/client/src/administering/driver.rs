@@ -176,10 +176,13 @@ impl<C: Send + 'static> RequestDriver<C> {
         for action in &self.actions {
             if let SessionAction::Event(RequestEvent::Failed(failure)) = action {
                 self.failure = Some(failure.clone());
-                self.affinity.iter().for_each(|affinity| affinity.on_failure(self.session.cluster(), failure));
+                if let Some(affinity) = &self.affinity {
+                    affinity.on_failure(self.session.cluster(), failure);
+                }
             } else if matches!(action, SessionAction::Event(RequestEvent::Answered { key, .. }) if Some(*key) == self.naming)
+                && let Some(affinity) = &self.affinity
             {
-                self.affinity.iter().for_each(|affinity| affinity.on_known_receiver(self.session.cluster()));
+                affinity.on_known_receiver(self.session.cluster());
             }
         }
         let restored = self.io.restored;

@@ -249,7 +249,9 @@ pub(super) async fn find_all_to_erase(client: &mut AsyncClient, query: &Query) -
     while let Some(query) = rest {
         let mut page = find_to_erase(client, &query).await?;
         rest = query.after(&page);
-        page.images.iter_mut().for_each(forget_description);
+        for image in &mut page.images {
+            forget_description(image);
+        }
         matches.append(&mut page.images);
         check_count(matches.len())?;
     }
@@ -327,7 +329,9 @@ async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
         // Workers went on until now.
         let mut later = FamilyMembers::new();
         gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
-        later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
+        for (record, image) in later {
+            erasure.members.entry(record).or_insert(image);
+        }
     }
     erasure.originals.truncate(from);
     Ok(())
@@ -509,7 +513,8 @@ async fn plan(
 
 fn forget_description(image: &mut FoundImage) {
     image.description = Description::default();
-    (image.results, image.forwards) = Default::default();
+    image.results = Vec::new();
+    image.forwards = Vec::new();
 }
 
 /// A search as the arguments of `helio erase`, for the audit trail. One without a filter, or with an empty one, is

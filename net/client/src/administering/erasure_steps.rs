@@ -58,7 +58,8 @@ pub(super) fn sorted(
 
 /// The records of its input and of its original.
 pub(super) fn parents(image: &FoundImage) -> impl Iterator<Item = LogIndex> {
-    image.input.into_iter().chain((image.original_record != image.record).then_some(image.original_record))
+    let original = if image.original_record == image.record { None } else { Some(image.original_record) };
+    image.input.into_iter().chain(original)
 }
 
 /// For places that must go in this order. The phases never descend.

@@ -50,11 +50,16 @@ pub(super) async fn family_of(client: &mut AsyncClient, images: &[FoundImage]) -
 
 /// See `AsyncClient::sealed_inboxes`.
 pub(super) async fn sealed_inboxes(client: &mut AsyncClient, name: &str) -> Result<Vec<String>, ClientError> {
-    let mut names = Vec::from_iter(Some(name.to_owned()).filter(|name| !name.is_empty()));
-    let mut after = name.is_empty().then(String::new);
+    let mut names = Vec::new();
+    let mut after = None;
+    if name.is_empty() {
+        after = Some(String::new());
+    } else {
+        names.push(name.to_owned());
+    }
     while let Some(last) = after {
         let page = client.inboxes("", &last).await?;
-        after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
+        after = if page.more { page.inboxes.last().map(|last| last.name.clone()) } else { None };
         names.extend(page.inboxes.into_iter().map(|inbox| inbox.name).filter(|name| check_name(name).is_ok()));
     }
     let mut sealed = Vec::new();
@@ -86,7 +91,8 @@ pub(super) async fn gather(
         let mut rest = Some(query);
         while let Some(query) = rest {
             let page = client.find(&query).await?;
-            (rest, seen) = (query.after(&page), page.applied);
+            rest = query.after(&page);
+            seen = page.applied;
             for mut image in page.images {
                 if records.insert(image.record) && image.results.len() + image.forwards.len() > 0 {
                     unasked.push(image.record);

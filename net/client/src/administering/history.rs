@@ -90,7 +90,9 @@ impl AsyncClient {
     pub async fn find_first(&mut self, query: &Query, count: usize) -> Result<Vec<FoundImage>, ClientError> {
         let mut images = Vec::new();
         let mut rest = Some(query.clone());
-        while let Some(mut query) = rest.filter(|_| images.len() < count) {
+        while let Some(mut query) = rest
+            && images.len() < count
+        {
             query.limit = (query.limit as usize).min(count - images.len()) as u32;
             let page = self.find(&query).await?;
             rest = query.after(&page);
@@ -291,7 +293,8 @@ impl AsyncClient {
             };
             let is_last = page.events.len() < EVENTS_PAGE;
             all.events.extend(page.events);
-            (all.forgotten, all.forgotten_ms) = (page.forgotten, page.forgotten_ms);
+            all.forgotten = page.forgotten;
+            all.forgotten_ms = page.forgotten_ms;
             if is_last {
                 return Ok(all);
             }

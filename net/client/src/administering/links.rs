@@ -40,7 +40,8 @@ pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> 
     addresses.truncate(LINK_ADDRESSES_MAX);
     let random = || getrandom::u64().map_err(|_| ClientError::ThreadEnded);
     let key = u128::from(random()?) << 64 | u128::from(random()?);
-    let (name, image_bytes_max) = (name.to_owned(), welcome.image_bytes_max);
+    let name = name.to_owned();
+    let image_bytes_max = welcome.image_bytes_max;
     Ok(Link {
         name,
         addresses,

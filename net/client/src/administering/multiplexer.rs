@@ -109,7 +109,7 @@ async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex
         for (key, reply) in requests.replies.drain(..) {
             let RpcCompletion { cluster, restored, .. } = reply;
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            let answered_at = reply.is_answer().then(Instant::now).or(known.answered_at);
+            let answered_at = if reply.is_answer() { Some(Instant::now()) } else { known.answered_at };
             *known = ConnectionInfo { answered_at, cluster, restored, has_failed: requests.failure.is_some() };
             // It fails only if the call was cancelled.
             if let Some(reply_to) = waiting.remove(&key) {

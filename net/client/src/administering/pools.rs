@@ -95,7 +95,8 @@ impl AsyncClient {
 
     /// The same without workers, for each pool that the key may read and that had images or workers under this leader.
     pub async fn pool_activities(&mut self) -> Result<Vec<PoolActivity>, ClientError> {
-        let (mut all, mut first) = (Vec::new(), InboxId(0));
+        let mut all = Vec::new();
+        let mut first = InboxId(0);
         loop {
             let page = self.ask_activity("", first).await?;
             all.extend(page.pools);

@@ -198,7 +198,8 @@ impl<F: FnMut(ProbeSample)> ProbeRun<'_, F> {
                 if let Some(since) = self.open.remove(&request) {
                     let now = Instant::now();
                     self.report.committed += 1;
-                    let (latency, at) = (now - since, now - self.started);
+                    let latency = now - since;
+                    let at = now - self.started;
                     (self.on_sample)(ProbeSample { latency, at, index });
                 }
                 Ok(())

@@ -71,7 +71,9 @@ impl Replay {
         places.sort_unstable();
         places.dedup();
         let mut plan = ReplayPlan::default();
-        places.iter().for_each(|place| plan.left.push(place.0, place.0));
+        for place in &places {
+            plan.left.push(place.0, place.0);
+        }
         Replay { forward, plan, places }
     }
 

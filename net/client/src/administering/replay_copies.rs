@@ -63,7 +63,9 @@ async fn first_places(
     copies.made_of = BTreeSet::from_iter(stages.iter().map(|stage| stage.original)).into_iter().collect();
     let mut firsts = BTreeMap::new();
     let mut rest = Some(copies);
-    while let Some(copies) = rest.filter(|_| !stages.is_empty()) {
+    while let Some(copies) = rest
+        && !stages.is_empty()
+    {
         let found = client.find(&copies).await?;
         rest = copies.after(&found);
         for image in &found.images {

@@ -563,7 +563,8 @@ impl RequestSession {
             if open.asked.is_some() || open.ask_at > now {
                 continue;
             }
-            (open.asked, open.ask_at) = (Some(connection), now);
+            open.asked = Some(connection);
+            open.ask_at = now;
             let request = *request;
             let request = match &open.rpc {
                 Rpc::Register(name, seal) => {

@@ -52,10 +52,11 @@ impl AddressErrors {
 
     /// A stranger answers at this address, so its refusal says nothing about the client's own cluster.
     pub(crate) fn count_as_down(&mut self, address: &str) {
-        self.list
-            .iter_mut()
-            .filter(|last_error| last_error.address == address)
-            .for_each(|last_error| last_error.refusal = None);
+        for error in &mut self.list {
+            if error.address == address {
+                error.refusal = None;
+            }
+        }
     }
 
     /// The node did what was asked.
@@ -88,7 +89,9 @@ impl AddressErrors {
 impl FromIterator<AddressError> for AddressErrors {
     fn from_iter<I: IntoIterator<Item = AddressError>>(last_errors: I) -> AddressErrors {
         let mut all = AddressErrors::default();
-        last_errors.into_iter().for_each(|last_error| all.note(last_error));
+        for last_error in last_errors {
+            all.note(last_error);
+        }
         all
     }
 }

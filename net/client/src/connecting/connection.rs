@@ -449,7 +449,8 @@ impl Connection {
 
     /// Sends `out` and then `body`. What has not left after `wait` is the backlog.
     fn write_with(&mut self, mut body: &[u8], wait: Duration) -> io::Result<()> {
-        let (sent, mut until) = (self.socket.sent(), None);
+        let sent = self.socket.sent();
+        let mut until = None;
         let is_done = loop {
             let head = &self.out[self.out_sent..];
             if head.is_empty() && body.is_empty() && !self.socket.has_unsent() {

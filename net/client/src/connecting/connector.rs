@@ -192,7 +192,9 @@ impl NodeConnector {
     pub fn last_errors(&self) -> AddressErrors {
         let mut last_errors = self.last_errors.clone();
         if self.is_outage() {
-            self.refusals.addresses().for_each(|address| last_errors.count_as_down(address));
+            for address in self.refusals.addresses() {
+                last_errors.count_as_down(address);
+            }
         }
         if self.reachability.is_confined() && self.reachability.has_working_address(&self.failed) {
             // That the other nodes cannot be reached from here does not mean that they are down.
@@ -236,7 +238,8 @@ impl NodeConnector {
             if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
                 self.unpinned_receiver = home.address.is_empty().then(|| guide.name.clone());
             }
-            (self.guide, self.older_since) = (guide, None);
+            self.guide = guide;
+            self.older_since = None;
         }
     }
 
@@ -305,7 +308,9 @@ impl NodeConnector {
                         self.timeouts.on_pong(now - pinged_at);
                     } else if let ClientReply::Credit { credit } = reply {
                         if credit <= up.credit {
-                            (up.keepalive_at, self.moved_at, self.was_slow) = (Some(now), now, true);
+                            up.keepalive_at = Some(now);
+                            self.moved_at = now;
+                            self.was_slow = true;
                         }
                         up.credit = up.credit.max(credit);
                     } else if let ClientReply::Failure { request: None, .. } = reply {
@@ -472,7 +477,9 @@ impl NodeConnector {
                 *until = self.timeouts.on_step(now, base)
             }
             ConnectorState::Established(up) if up.connection == on => {
-                (up.heard_at, up.pinged_at, self.moved_at) = (now, None, now)
+                up.heard_at = now;
+                up.pinged_at = None;
+                self.moved_at = now;
             }
             ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {} // Of an older link.
         }
@@ -500,7 +507,8 @@ impl NodeConnector {
             self.on_progress(now, connection);
             return ConnectorEvent::Nothing;
         }
-        let (address, target) = (address.clone(), target.clone());
+        let address = address.clone();
+        let target = target.clone();
         if self.cluster != ClusterId::UNKNOWN && welcome.cluster != self.cluster {
             let text = format!("belongs to cluster {}, expected {}", welcome.cluster, self.cluster);
             self.close(actions);
@@ -532,7 +540,8 @@ impl NodeConnector {
         self.cursor = Some(address.clone());
         self.last_errors.on_reached(&address);
         self.take_guide(now, welcome.guide.clone());
-        let (node, core) = (welcome.node, welcome.core);
+        let node = welcome.node;
+        let core = welcome.core;
         let home_lookup = String::new();
         self.state = ConnectorState::Established(Established {
             connection,
@@ -745,7 +754,7 @@ impl NodeConnector {
     }
 
     fn known_home(&self, client: &str) -> Option<&NodeContact> {
-        self.guide.home().filter(|_| self.guide.name == client)
+        if self.guide.name == client { self.guide.home() } else { None }
     }
 
     fn is_avoided(&self, now: Timestamp, address: &str) -> bool {
@@ -778,8 +787,11 @@ impl NodeConnector {
 
     /// The present address failed: avoid it for a while, look for another one at once.
     fn mark_failed(&mut self, now: Timestamp) {
-        if let Some(up) = self.up().filter(|_| self.is_slow()) {
-            let (address, core) = (up.address.clone(), up.core);
+        if let Some(up) = self.up()
+            && self.is_slow()
+        {
+            let address = up.address.clone();
+            let core = up.core;
             self.next_attempt = Some((address.clone(), CoreSelector::Core(core), ReadinessCheck::None));
             self.cut_at = Some((address, core));
         }
@@ -794,7 +806,8 @@ impl NodeConnector {
 
     /// Keeps `backoffs` bounded: removes addresses that are neither given nor a contact's.
     fn forget_unknown_addresses(&mut self) {
-        let (nodes, contacts) = (&self.nodes, &self.guide.contacts);
+        let nodes = &self.nodes;
+        let contacts = &self.guide.contacts;
         if self.backoffs.len() > nodes.len() + contacts.len() {
             let is_known =
                 |address: &String| nodes.contains(address) || contacts.iter().any(|other| other.address == *address);

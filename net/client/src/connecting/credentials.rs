@@ -199,7 +199,8 @@ impl Credentials {
 
     /// Why those who trust the same authorities would refuse the own certificate now, with the remedy.
     pub fn certificate_problem(&self) -> Option<String> {
-        let (certificate, verifier) = (self.certificate()?, self.verifier());
+        let certificate = self.certificate()?;
+        let verifier = self.verifier();
         let error = match verifier {
             Ok(verifier) => verifier.verify_client_cert(certificate, &[], UnixTime::now()).err()?,
             Err(error) => return Some(error.to_string()),

@@ -107,7 +107,9 @@ impl<C: Send + 'static> ConnectionDriver<C> {
     /// For this connection and all later ones.
     pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
         self.rate = Some(bytes_per_second);
-        self.open.iter_mut().for_each(|(_, connection)| connection.limit_rate(bytes_per_second));
+        if let Some((_, connection)) = &mut self.open {
+            connection.limit_rate(bytes_per_second);
+        }
     }
 
     /// The session's clock.
@@ -131,11 +133,14 @@ impl<C: Send + 'static> ConnectionDriver<C> {
                 tokio::task::coop::consume_budget().await;
             }
             // Before looking, so that a command is either seen or rings.
-            self.sender.wakeup.iter().for_each(|wakeup| wakeup.arm());
+            if let Some(wakeup) = &self.sender.wakeup {
+                wakeup.arm();
+            }
             if let Some(input) = self.listen_now() {
                 return Some(input);
             }
-            let (now, mut until) = (Instant::now(), due);
+            let now = Instant::now();
+            let mut until = due;
             if let Some((id, connection)) = self.open.as_mut().filter(|(_, connection)| connection.has_moved()) {
                 if now >= self.progress_at {
                     connection.forget_moves();
@@ -293,7 +298,9 @@ impl<C: Send + 'static> ConnectionDriver<C> {
                 if let Some(cut) = self.cut.take() {
                     connection.offer(cut);
                 }
-                self.rate.into_iter().for_each(|rate| connection.limit_rate(rate));
+                if let Some(rate) = self.rate {
+                    connection.limit_rate(rate);
+                }
                 self.restored = connection.restored;
                 self.open = Some((id, connection));
                 ConnectionInput::Connected { connection: id, welcome: Box::new(welcome) }
@@ -306,8 +313,10 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         let Some((_, connection)) = &self.open else { return self.runtime.sleep(timeout).await };
         let event = self.sender.wakeup.as_ref().map(|wakeup| wakeup.event.as_fd());
         let waited = connection.wait(event, Some(timeout)).await;
-        if let Some((_, true)) = self.attempt(|_| waited) {
-            self.sender.wakeup.iter().for_each(|wakeup| wakeup.reset());
+        if let Some((_, true)) = self.attempt(|_| waited)
+            && let Some(wakeup) = &self.sender.wakeup
+        {
+            wakeup.reset();
         }
     }
 
@@ -352,7 +361,9 @@ impl<C> CommandSender<C> {
 
     fn post(&self, messages: DriverMessage<C>) -> bool {
         let is_sent = self.sender.send(messages).is_ok();
-        self.wakeup.iter().for_each(|wakeup| wakeup.wake());
+        if let Some(wakeup) = &self.wakeup {
+            wakeup.wake();
+        }
         #[cfg(feature = "tokio")]
         self.notify.notify_one();
         is_sent

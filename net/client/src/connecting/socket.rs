@@ -159,8 +159,10 @@ impl NodeSocket {
 
     /// While the rate allows nothing, time makes room and the socket does not.
     fn within_rate(&self, wanted: PollFlags, timeout: Option<Duration>) -> (PollFlags, Option<Duration>) {
-        let limiter = self.limiter.as_ref().filter(|_| wanted.contains(PollFlags::OUT));
-        match limiter.and_then(|limiter| limiter.pause(Instant::now())) {
+        if !wanted.contains(PollFlags::OUT) {
+            return (wanted, timeout);
+        }
+        match self.limiter.as_ref().and_then(|limiter| limiter.pause(Instant::now())) {
             Some(pause) => (wanted - PollFlags::OUT, Some(timeout.map_or(pause, |timeout| timeout.min(pause)))),
             None => (wanted, timeout),
         }
@@ -206,7 +208,9 @@ impl NodeSocket {
             Ok((0, 0)) => Err(ErrorKind::WriteZero.into()),
             Ok((taken, sent)) => {
                 self.sent += sent as u64;
-                self.limiter.iter_mut().for_each(|limiter| limiter.spend(sent));
+                if let Some(limiter) = &mut self.limiter {
+                    limiter.spend(sent);
+                }
                 Ok(Some(taken))
             }
             Err(Errno::AGAIN | Errno::INTR) => Ok(None),

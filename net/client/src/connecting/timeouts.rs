@@ -45,12 +45,14 @@ impl Timeouts {
 
     /// A step of connecting is done. Returns when the next one is given up.
     pub(crate) fn on_step(&mut self, now: Timestamp, base: Duration) -> Timestamp {
-        (self.round_trip, self.step_at) = (now - self.step_at, now);
+        self.round_trip = now - self.step_at;
+        self.step_at = now;
         now + self.timeout(base).min(CONNECT_SLOW_MAX)
     }
 
     pub(crate) fn on_connected(&mut self, now: Timestamp) {
-        (self.round_trip, self.unanswered) = (now - self.step_at, 0);
+        self.round_trip = now - self.step_at;
+        self.unanswered = 0;
     }
 
     pub(crate) fn on_unanswered(&mut self) {
@@ -75,6 +77,7 @@ impl Timeouts {
 
     /// A node was given up for its silence.
     pub(crate) fn on_silent(&mut self, now: Timestamp) {
-        (self.silence, self.silent_at) = ((2 * self.silence).min(SILENCE_MAX), now);
+        self.silence = (2 * self.silence).min(SILENCE_MAX);
+        self.silent_at = now;
     }
 }

@@ -31,7 +31,11 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let invalid_at = text.find(|letter| letter == '\0' || (is_malformed && letter == char::REPLACEMENT_CHARACTER));
     // UTF-8 that was appended to UTF-16 pairs up to valid characters, and the last one swallows its line feed.
     let is_mixed = bytes.ends_with(b"\n") && !text.ends_with('\n');
-    let Some(end) = invalid_at.or(is_mixed.then_some(text.len())) else { return Ok(plain(&text)) };
+    let end = match invalid_at {
+        Some(at) => at,
+        None if is_mixed => text.len(),
+        None => return Ok(plain(&text)),
+    };
     let line = 1 + text[..end].matches('\n').count();
     let text = format!(
         "line {line} is in an unknown encoding (a file must be all UTF-8, or all UTF-16 with a byte order mark): \

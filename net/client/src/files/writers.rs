@@ -50,7 +50,11 @@ pub fn is_open_for_writing(file: &File) -> Option<bool> {
     }
     let mut facts = MaybeUninit::<libc::statfs>::uninit();
     // SAFETY: `facts` has room for what the kernel writes, and is read only if it did.
-    let kind =
-        unsafe { (libc::fstatfs(file.as_raw_fd(), facts.as_mut_ptr()) == 0).then(|| facts.assume_init().f_type)? };
-    (!NETWORK_FILESYSTEMS.contains(&(kind as u32))).then_some(true)
+    let kind = unsafe {
+        if libc::fstatfs(file.as_raw_fd(), facts.as_mut_ptr()) != 0 {
+            return None;
+        }
+        facts.assume_init().f_type
+    };
+    if NETWORK_FILESYSTEMS.contains(&(kind as u32)) { None } else { Some(true) }
 }

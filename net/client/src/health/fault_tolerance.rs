@@ -108,7 +108,10 @@ impl StopBlocker {
     /// `None` if the node is sure to have no last copy.
     pub fn for_losing(found: &Observations<'_>, node: NodeId) -> Option<StopBlocker> {
         let Some(member) = found.member(node) else { return Some(StopBlocker::NoMember) };
-        Remainder::new(found, Some(node)).last_copies(found, member).filter(|_| found.stored(node) > 0)
+        if found.stored(node) == 0 {
+            return None;
+        }
+        Remainder::new(found, Some(node)).last_copies(found, member)
     }
 }
 
@@ -165,7 +168,10 @@ impl<'a> Remainder<'a> {
         if let Some(sets) = found.newest_condition().and_then(|newest_condition| newest_condition.holder_sets.as_ref())
         {
             let last = LastCopies::count(node, sets, |other| !doubted.contains(&other));
-            return (last.images > 0).then(|| StopBlocker::Doubt(last.unconfirmed_holders.into_iter().collect()));
+            if last.images == 0 {
+                return None;
+            }
+            return Some(StopBlocker::Doubt(last.unconfirmed_holders.into_iter().collect()));
         }
         // A very large cluster does not say who shares images, so any nodes may.
         let is_exact = found.newest_condition().is_some() && self.doubted.iter().all(|other| !other.up);

@@ -22,10 +22,15 @@ const MEMORY_PERCENT: u64 = 80;
 pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut issues = Vec::from_iter(stopping_issue(found));
     // One cluster's members say nothing about the nodes of another.
-    let Some(newest) = found.newest().filter(|_| !found.is_mixed) else { return issues };
+    if found.is_mixed {
+        return issues;
+    }
+    let Some(newest) = found.newest() else { return issues };
     let damaged =
         newest.damaged + found.newest_condition().map_or(0, |newest_condition| newest_condition.damaged_retained);
-    issues.extend((damaged > 0).then_some(HealthIssue::Damaged { images: damaged }));
+    if damaged > 0 {
+        issues.push(HealthIssue::Damaged { images: damaged });
+    }
     issues.extend(found.members().flat_map(|member| data_issues(found, member)));
     issues.extend(found.members().filter_map(|member| absence(found, member)));
     issues.extend(found.members().flat_map(|member| runtime_issues(found, member)));
@@ -44,10 +49,12 @@ pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
         issues.push(HealthIssue::FewNodes { copies: found.copies() });
     }
     if let Some(memory) = found.memory() {
-        issues.extend(
-            (MEMORY_PERCENT..100).contains(&memory.image_percent()).then_some(HealthIssue::ImageMemory { memory }),
-        );
-        issues.extend((memory.key_percent() >= MEMORY_PERCENT).then_some(HealthIssue::KeyMemory { memory }));
+        if (MEMORY_PERCENT..100).contains(&memory.image_percent()) {
+            issues.push(HealthIssue::ImageMemory { memory });
+        }
+        if memory.key_percent() >= MEMORY_PERCENT {
+            issues.push(HealthIssue::KeyMemory { memory });
+        }
     }
     issues.extend(zone_issues(found));
     issues.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
@@ -89,8 +96,10 @@ pub(super) fn stopping_issue(found: &Observations<'_>) -> Option<HealthIssue> {
         && found.voters().all(|voter| !found.runs(voter) || found.is_log_full(voter.node))
     {
         Some(HealthIssue::CannotStore { able: 0, copies })
+    } else if able < copies {
+        Some(HealthIssue::CannotStore { able, copies })
     } else {
-        (able < copies).then_some(HealthIssue::CannotStore { able, copies })
+        None
     }
 }
 
@@ -104,7 +113,9 @@ fn data_issues(found: &Observations<'_>, member: &Member) -> Vec<HealthIssue> {
         let (forbidden, failed): (Vec<_>, Vec<_>) =
             condition.failed_drives.iter().partition(|drive| drive.is_forbidden && !drive.is_retired);
         issues.extend(forbidden.iter().map(|drive| HealthIssue::FileForbidden { node, path: drive.file.clone() }));
-        issues.extend((condition.stranded > 0).then_some(HealthIssue::Stranded { node, images: condition.stranded }));
+        if condition.stranded > 0 {
+            issues.push(HealthIssue::Stranded { node, images: condition.stranded });
+        }
         for drive in failed {
             issues.push(if drive.is_incomplete && !drive.is_retired && !drive.is_late {
                 HealthIssue::FilesAbsent { node, path: drive.path.clone() }
@@ -113,12 +124,17 @@ fn data_issues(found: &Observations<'_>, member: &Member) -> Vec<HealthIssue> {
             });
         }
         let paths = condition.missing_files.clone();
-        issues.extend((!paths.is_empty()).then_some(HealthIssue::FilesDeleted { node, paths }));
+        if !paths.is_empty() {
+            issues.push(HealthIssue::FilesDeleted { node, paths });
+        }
         issues.extend(condition.shortages.iter().map(|what| HealthIssue::Shortage { node, what: what.clone() }));
         // A shortage keeps the log from growing, too, and says better why.
-        issues
-            .extend((condition.is_log_full && condition.shortages.is_empty()).then_some(HealthIssue::LogFull { node }));
-        issues.extend(condition.is_log_unreadable.then_some(HealthIssue::LogUnreadable { node }));
+        if condition.is_log_full && condition.shortages.is_empty() {
+            issues.push(HealthIssue::LogFull { node });
+        }
+        if condition.is_log_unreadable {
+            issues.push(HealthIssue::LogUnreadable { node });
+        }
     }
     issues
 }
@@ -129,7 +145,7 @@ fn absence(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
     if found.contradicted_by(node).is_some() {
         None // Starting it again would be the wrong remedy.
     } else if found.runs(member) {
-        (!member.up).then_some(HealthIssue::CountsAsDown { node })
+        if member.up { None } else { Some(HealthIssue::CountsAsDown { node }) }
     } else if found.is_gone(node) {
         Some(HealthIssue::Gone { node })
     } else if member.up || !found.has_majority() {
@@ -148,16 +164,29 @@ fn runtime_issues(found: &Observations<'_>, member: &Member) -> Vec<HealthIssue>
     let fetched = unreadable.saturating_sub(condition.map_or(0, |condition| condition.stranded));
     let repairs = found.repairs(node);
     let unreached: Vec<_> = found.unreached(node).collect();
-    let all = [
-        (!unreached.is_empty()).then_some(HealthIssue::Cut { node, unreached }),
-        found.is_full(node).then_some(HealthIssue::Full { node }),
-        (fetched > 0).then_some(HealthIssue::Unreadable { node, images: fetched }),
-        (repairs > unreadable).then_some(HealthIssue::Repairing { node, images: repairs }),
-        status.is_repairing_log.then_some(HealthIssue::RepairingLog { node }),
-        status.is_log_corrupt.then_some(HealthIssue::LogCorrupt { node }),
-        found.is_behind(member).then_some(HealthIssue::Behind { node }),
-    ];
-    all.into_iter().flatten().collect()
+    let mut issues = Vec::new();
+    if !unreached.is_empty() {
+        issues.push(HealthIssue::Cut { node, unreached });
+    }
+    if found.is_full(node) {
+        issues.push(HealthIssue::Full { node });
+    }
+    if fetched > 0 {
+        issues.push(HealthIssue::Unreadable { node, images: fetched });
+    }
+    if repairs > unreadable {
+        issues.push(HealthIssue::Repairing { node, images: repairs });
+    }
+    if status.is_repairing_log {
+        issues.push(HealthIssue::RepairingLog { node });
+    }
+    if status.is_log_corrupt {
+        issues.push(HealthIssue::LogCorrupt { node });
+    }
+    if found.is_behind(member) {
+        issues.push(HealthIssue::Behind { node });
+    }
+    issues
 }
 
 fn stall(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
@@ -165,12 +194,10 @@ fn stall(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
     let uploads = condition.stalled_uploads;
     let deliveries = condition.stalled_deliveries;
     let relays = condition.stalled_relays;
-    (uploads > 0 || deliveries > 0 || relays > 0).then_some(HealthIssue::Stalled {
-        node: member.node,
-        uploads,
-        deliveries,
-        relays,
-    })
+    if uploads == 0 && deliveries == 0 && relays == 0 {
+        return None;
+    }
+    Some(HealthIssue::Stalled { node: member.node, uploads, deliveries, relays })
 }
 
 fn slowness(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
@@ -212,21 +239,25 @@ pub(super) fn zone_issues(found: &Observations<'_>) -> Vec<HealthIssue> {
         return issues;
     }
     let nodes: Vec<_> = found.members().filter(|member| member.zone.is_empty()).map(|member| member.node).collect();
-    issues.extend((!nodes.is_empty()).then_some(HealthIssue::NoZone { nodes }));
+    if !nodes.is_empty() {
+        issues.push(HealthIssue::NoZone { nodes });
+    }
     let storing: BTreeSet<&str> = found.storage_members().map(|member| member.zone.as_str()).collect();
     let copies = found.copies();
-    issues.extend((copies < 2 || storing.len() < 2).then_some(HealthIssue::OneZoneStores { copies }));
+    if copies < 2 || storing.len() < 2 {
+        issues.push(HealthIssue::OneZoneStores { copies });
+    }
     let images = found.newest_condition().map_or(0, |newest_condition| newest_condition.in_one_zone);
-    issues.extend((images > 0).then_some(HealthIssue::CopiesInOneZone { images }));
+    if images > 0 {
+        issues.push(HealthIssue::CopiesInOneZone { images });
+    }
     let voting: Vec<&str> = found.voters().map(|voter| voter.zone.as_str()).collect();
     let voters = voting.len();
     for zone in zones {
         let inside = voting.iter().filter(|other| **other == zone).count();
-        issues.extend((2 * inside >= voters).then(|| HealthIssue::VotersInOneZone {
-            zone: zone.into(),
-            inside,
-            voters,
-        }));
+        if 2 * inside >= voters {
+            issues.push(HealthIssue::VotersInOneZone { zone: zone.into(), inside, voters });
+        }
     }
     issues
 }

@@ -8,7 +8,9 @@ const NAMES_MAX: usize = 8;
 /// "1 image", "2,000 images".
 pub(super) fn counted(count: u64, noun: &str) -> String {
     let mut digits = count.to_string();
-    (1..digits.len()).rev().skip(2).step_by(3).for_each(|place| digits.insert(place, ','));
+    for place in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(place, ',');
+    }
     format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

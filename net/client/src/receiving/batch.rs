@@ -134,8 +134,11 @@ impl FileBatch {
     fn sync_drafts(&self, mut files: Vec<File>) -> Result<(), ClientError> {
         for (CompleteDraft { head, partial, .. }, file) in self.images.iter().zip(&files) {
             self.directory.finish(file).map_err(|error| self.directory.at(partial, error))?;
-            let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
-            if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
+            if self.naming == Naming::Paths
+                && !head.is_damaged
+                && let Some(time) = head.details.modified()
+                && let Err(error) = set_modified(file, time)
+            {
                 let path = naming::own_path(head);
                 tracing::warn!(?path, %error, "the file does not have the image's modification time");
             }
@@ -202,7 +205,9 @@ impl FileBatch {
         let may_remove = self.invalidate_proofs(images).is_ok();
         for (image, name) in images.iter().zip(names) {
             if may_remove {
-                image.names_with(name).for_each(|name| drop(self.directory.remove(&name)));
+                for name in image.names_with(name) {
+                    let _ = self.directory.remove(&name);
+                }
             } else {
                 let _ = self.record.erase(image.head.seq);
             }
@@ -213,7 +218,8 @@ impl FileBatch {
     /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of an
     /// earlier one.
     fn plan(&self, images: &[CompleteDraft]) -> Result<(Vec<Option<String>>, ReservedNames), ClientError> {
-        let (mut planned, mut reserved) = (Vec::new(), ReservedNames::new());
+        let mut planned = Vec::new();
+        let mut reserved = ReservedNames::new();
         for image in images {
             // A new folder might take a name that is reserved.
             let lacks_folder = || self.directory.has(&self.wanted_path(image)).is_err();
@@ -303,7 +309,9 @@ impl FileBatch {
         CompleteDraft { head, content, draft, .. }: &CompleteDraft,
         name: &str,
     ) -> Result<(), ClientError> {
-        let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
+        let seq = head.seq;
+        let image = head.image;
+        let checksum = head.fingerprint.checksum;
         let entry = RecordEntry { seq, image, checksum, content: *content, file: name.to_owned() };
         let failed = |error| self.directory.at(RECORD, error);
         self.record.write(&entry).map_err(failed)?;

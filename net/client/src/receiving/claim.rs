@@ -68,7 +68,8 @@ impl AsyncInboxClaim {
                 return Ok(Some(claim));
             }
             if until.is_some_and(|until| Instant::now() >= until) {
-                let (seconds, last_errors) = (options.deadline_seconds(), claim.session.last_errors());
+                let seconds = options.deadline_seconds();
+                let last_errors = claim.session.last_errors();
                 return Err(ClientError::TimedOut { what: "claiming the inbox", seconds, last_errors });
             }
             input = claim.listen(until).await;

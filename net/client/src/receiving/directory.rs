@@ -50,7 +50,9 @@ pub(super) struct RenameTarget<'a> {
 impl RenameTarget<'_> {
     /// Renames a file of the top, unless the new name is taken: then returns false.
     pub fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
-        is_renamed(rename_new((self.top, from), (&self.folder, last_part(to))))
+        let source = NameIn { folder: self.top, name: from };
+        let target = NameIn { folder: &self.folder, name: last_part(to) };
+        is_renamed(rename_new(source, target))
     }
 
     /// As `rename_in`. With `leaves_whiteout`, the old name becomes a whiteout in the same step, where that is possible.
@@ -68,7 +70,9 @@ impl RenameTarget<'_> {
 
     /// The reverse of `rename_in`.
     pub fn rename_out(&self, from: &str, to: &str) -> io::Result<bool> {
-        is_renamed(rename_new((&self.folder, last_part(from)), (self.top, to)))
+        let source = NameIn { folder: &self.folder, name: last_part(from) };
+        let target = NameIn { folder: self.top, name: to };
+        is_renamed(rename_new(source, target))
     }
 }
 
@@ -173,7 +177,7 @@ impl LockedDirectory {
     /// Whether anything has this name.
     pub fn has(&self, name: &str) -> io::Result<bool> {
         let (folder, name) = self.folder_of(name)?;
-        Ok(exists((&folder, name))?)
+        Ok(exists(&folder, name)?)
     }
 
     /// Whether this name at the top is a whiteout: a character device with the number 0.
@@ -195,7 +199,8 @@ impl LockedDirectory {
     /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
     /// with a '/' after each folder. New folders are durable only after `sync`.
     pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
-        let (mut folder, mut path) = (FolderHandle::Top(self.top.handle()), String::new());
+        let mut folder = FolderHandle::Top(self.top.handle());
+        let mut path = String::new();
         for names in levels {
             let mut made = Err(ErrorKind::NotFound.into());
             for name in names {
@@ -205,7 +210,8 @@ impl LockedDirectory {
                 }
             }
             let (inner, name) = made?;
-            (folder, path) = (FolderHandle::Inner(inner), path + &name + "/");
+            folder = FolderHandle::Inner(inner);
+            path = path + &name + "/";
         }
         Ok(path)
     }
@@ -310,10 +316,12 @@ impl LockedDirectory {
         name: &'a str,
         on_the_way: fn(&File) -> io::Result<()>,
     ) -> io::Result<(FolderHandle<'_>, &'a str)> {
-        let (mut folder, mut rest) = (FolderHandle::Top(self.top.handle()), name);
+        let mut folder = FolderHandle::Top(self.top.handle());
+        let mut rest = name;
         while let Some((first, after)) = rest.split_once('/') {
             on_the_way(&folder)?;
-            (folder, rest) = (FolderHandle::Inner(open_folder(&folder, first)?), after);
+            folder = FolderHandle::Inner(open_folder(&folder, first)?);
+            rest = after;
         }
         Ok((folder, rest))
     }
@@ -358,11 +366,15 @@ fn is_renamed(outcome: Result<(), Errno>) -> io::Result<bool> {
 }
 
 /// A name in a folder.
-type NameIn<'a> = (&'a File, &'a str);
+#[derive(Clone, Copy)]
+struct NameIn<'a> {
+    folder: &'a File,
+    name: &'a str,
+}
 
 /// Renames a file in the safest way that the filesystem has. Fails with `EXIST` if the new name is taken.
 fn rename_new(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
-    match renameat_with(source.0, source.1, target.0, target.1, RenameFlags::NOREPLACE) {
+    match renameat_with(source.folder, source.name, target.folder, target.name, RenameFlags::NOREPLACE) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_by_link(source, target),
         renamed => renamed,
     }
@@ -370,10 +382,10 @@ fn rename_new(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
 
 /// For filesystems that cannot refuse to replace a file, such as NFS.
 fn rename_by_link(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
-    match linkat(source.0, source.1, target.0, target.1, AtFlags::empty()) {
+    match linkat(source.folder, source.name, target.folder, target.name, AtFlags::empty()) {
         Ok(()) => {
             // The file has its name. If the old one stays, the next start removes it.
-            let _ = unlinkat(source.0, source.1, AtFlags::empty());
+            let _ = unlinkat(source.folder, source.name, AtFlags::empty());
             Ok(())
         }
         Err(Errno::PERM | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_after_check(source, target),
@@ -384,10 +396,14 @@ fn rename_by_link(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
 /// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not another
 /// program that creates this very name between the two calls.
 fn rename_after_check(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
-    if exists(target)? { Err(Errno::EXIST) } else { renameat(source.0, source.1, target.0, target.1) }
+    if exists(target.folder, target.name)? {
+        Err(Errno::EXIST)
+    } else {
+        renameat(source.folder, source.name, target.folder, target.name)
+    }
 }
 
-fn exists((folder, name): NameIn<'_>) -> Result<bool, Errno> {
+fn exists(folder: &File, name: &str) -> Result<bool, Errno> {
     match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(_) => Ok(true),
         Err(Errno::NOENT) => Ok(false),
@@ -441,10 +457,11 @@ mod tests {
             fs::write(path.join("partial"), "new").unwrap();
             fs::write(path.join("file"), "old").unwrap();
             symlink("gone", path.join("link")).unwrap();
+            let at = |name| super::NameIn { folder: &here, name };
             for taken in ["file", "link"] {
-                assert_eq!(rename((&here, "partial"), (&here, taken)), Err(Errno::EXIST));
+                assert_eq!(rename(at("partial"), at(taken)), Err(Errno::EXIST));
             }
-            rename((&here, "partial"), (&here, "free")).unwrap();
+            rename(at("partial"), at("free")).unwrap();
             let read = |name| fs::read_to_string(path.join(name)).ok();
             assert_eq!(
                 ["partial", "file", "link", "free"].map(read),

@@ -118,13 +118,15 @@ impl DirectoryInbox {
         }
         let mut left = count;
         let mut outcome = self.take(&mut left, 0, timeout);
-        let (mut stored, until) = (Vec::new(), Instant::now() + BATCHES_TIME_MAX);
+        let mut stored = Vec::new();
+        let until = Instant::now() + BATCHES_TIME_MAX;
         loop {
             // Nothing can be acknowledged any more, so the next receiver gets these images.
             if matches!(outcome, Err(ClientError::Session(_))) {
                 self.store.discard();
             }
-            let (mut places, before) = (self.store.places(), stored.len());
+            let mut places = self.store.places();
+            let before = stored.len();
             if places.is_empty() {
                 break;
             }
@@ -164,7 +166,9 @@ impl DirectoryInbox {
                 Ok(None) | Err(ClientError::TimedOut { .. }) => break,
                 Err(error) => return Err(error),
             }
-            (*left, taken, wait) = (*left - 1, taken + 1, BATCH_LINGER);
+            *left -= 1;
+            taken += 1;
+            wait = BATCH_LINGER;
         }
         Ok(())
     }

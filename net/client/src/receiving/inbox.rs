@@ -232,7 +232,8 @@ impl AsyncInbox {
         self.run(InboxInput::Start)?;
         while self.opened.is_none() {
             if until.is_some_and(|until| Instant::now() >= until) {
-                let (seconds, last_errors) = (options.deadline_seconds(), self.session.last_errors());
+                let seconds = options.deadline_seconds();
+                let last_errors = self.session.last_errors();
                 return Err(ClientError::TimedOut { what: "opening the inbox", seconds, last_errors });
             }
             self.wait_aside(until).await?;

@@ -73,7 +73,8 @@ pub(super) fn with_id(name: &str, head: &ImageHead) -> String {
 
 /// The names that begin with the image's place.
 pub(super) fn place_names(head: &ImageHead, ending: &str, naming: Naming) -> impl Iterator<Item = String> {
-    let (place, safe) = (format!("{:0SEQUENCE_DIGITS$}", head.seq.0), safe_name(&head.name));
+    let place = format!("{:0SEQUENCE_DIGITS$}", head.seq.0);
+    let safe = safe_name(&head.name);
     // With paths, a sender could have taken every name that can be foreseen, and the filesystem may refuse all of them.
     let unforeseen =
         (naming == Naming::Paths).then(|| format!("{place}-{:016x}{ending}", getrandom::u64().unwrap_or(0)));

@@ -68,7 +68,9 @@ impl DeliveryProofs {
             self.whiteouts = lines.into();
         }
         // They may belong to another user.
-        left.iter().for_each(|name| drop(directory.remove(name)));
+        for name in &left {
+            let _ = directory.remove(name);
+        }
         Ok(self.whiteouts.back().map(|(seq, _)| *seq))
     }
 

@@ -274,7 +274,8 @@ fn parse_draft(text: &str) -> Option<DraftLine> {
 
 fn parse_entry(text: &str) -> Option<RecordEntry> {
     let mut words = text.splitn(6, ' ');
-    let (seq, image) = (InboxSeq(words.next()?.parse().ok()?), words.next()?.parse().ok()?);
+    let seq = InboxSeq(words.next()?.parse().ok()?);
+    let image = words.next()?.parse().ok()?;
     let checksum = u64::from_str_radix(words.next()?, 16).ok()?;
     let length = words.next()?.parse().ok()?;
     let content = Fingerprint { length, checksum: u64::from_str_radix(words.next()?, 16).ok()? };

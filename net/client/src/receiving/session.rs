@@ -20,6 +20,7 @@ use proto::name::{NameError, check_name};
 use proto::refusal::Refusal;
 use proto::time::Timestamp;
 
+use crate::connecting::actions::ConnectionId;
 use crate::connecting::actions::{BodyFacts, SessionAction, SessionFailure, SessionOptions};
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
@@ -99,6 +100,33 @@ struct IncomingImage {
     end: u64,    // of the bytes that came on this link; 0 before the first chunk
     begun: bool, // a chunk came
     skip: bool,  // the user has it already
+}
+
+/// How a node broke the delivery protocol. The session then tries another node.
+#[derive(Debug, thiserror::Error)]
+enum DeliveryError {
+    #[error("a delivery before the inbox was opened")]
+    NotOpen,
+    #[error("an image of another inbox")]
+    OtherInbox,
+    #[error("an image out of order")]
+    OutOfOrder,
+    #[error("an image before the last one was complete")]
+    PreviousIncomplete,
+    #[error("an image without bytes")]
+    Empty,
+    #[error("another image at a place that is not acknowledged yet")]
+    PlaceReused,
+    #[error("a chunk without an image")]
+    ChunkWithoutHead,
+    #[error("a chunk of another image")]
+    ChunkOfOtherImage,
+    #[error("more bytes than permitted")]
+    CreditExceeded,
+    #[error("a chunk out of place")]
+    ChunkMisplaced,
+    #[error("a chunk that overlaps earlier ones")]
+    ChunkOverlaps,
 }
 
 type Actions = Vec<SessionAction<InboxEvent>>;
@@ -244,7 +272,8 @@ impl InboxSession {
             return;
         }
         let connection = self.connector.up().expect("the line just came up").connection;
-        (self.credit, self.received) = (if self.is_claim_only { 0 } else { INBOX_CREDIT_BYTES }, 0);
+        self.credit = if self.is_claim_only { 0 } else { INBOX_CREDIT_BYTES };
+        self.received = 0;
         self.phase = InboxPhase::Asked { at: now };
         let (resume_seq, resume_from) =
             self.partial.as_ref().map_or((InboxSeq(0), 0), |partial| (partial.head.seq, partial.end));
@@ -290,13 +319,13 @@ impl InboxSession {
                 }
                 Ok(())
             }
-            ClientReply::Head(_) | ClientReply::Chunk { .. } => Err("a delivery before the inbox was opened"),
+            ClientReply::Head(_) | ClientReply::Chunk { .. } => Err(DeliveryError::NotOpen),
             // Nothing waits for them in this phase, or they are of another inbox.
             ClientReply::InboxOpened { .. } | ClientReply::Acked { .. } => Ok(()),
             replies_of!(line, sender, questions) => Ok(()),
         };
-        if let Err(text) = verdict {
-            self.connector.note_refusal(Refusal::BadRequest, text);
+        if let Err(error) = verdict {
+            self.connector.note_refusal(Refusal::BadRequest, &error.to_string());
             self.fail_over(now, actions);
         }
     }
@@ -308,7 +337,8 @@ impl InboxSession {
             return;
         }
         self.next_seq = InboxSeq(acked_upto.0 + 1);
-        (self.ack_sent_upto, self.acked_upto) = (acked_upto, acked_upto);
+        self.ack_sent_upto = acked_upto;
+        self.acked_upto = acked_upto;
         // The home delivers nothing that is acknowledged, whoever stored it.
         self.stored_upto = self.stored_upto.max(acked_upto);
         self.advance_stored();
@@ -316,14 +346,15 @@ impl InboxSession {
             self.abort(actions);
         }
         self.phase = InboxPhase::Open;
-        (self.unknown_since, self.not_home_replies) = (None, 0);
+        self.unknown_since = None;
+        self.not_home_replies = 0;
         self.connector.on_success();
         actions.push(SessionAction::Event(InboxEvent::Opened { inbox, acked_upto }));
     }
 
-    fn on_head(&mut self, head: ImageHead, actions: &mut Actions) -> Result<(), &'static str> {
+    fn on_head(&mut self, head: ImageHead, actions: &mut Actions) -> Result<(), DeliveryError> {
         if Some(head.inbox) != self.inbox {
-            return Err("an image of another inbox");
+            return Err(DeliveryError::OtherInbox);
         }
         if head.is_damaged && self.incoming.is_some_and(|incoming| incoming.seq == head.seq) {
             // The last copy was lost while its chunks were being sent.
@@ -331,13 +362,13 @@ impl InboxSession {
             self.next_seq = head.seq;
         }
         if head.seq != self.next_seq {
-            return Err("an image out of order");
+            return Err(DeliveryError::OutOfOrder);
         }
         if self.is_incoming() {
-            return Err("an image before the last one was complete");
+            return Err(DeliveryError::PreviousIncomplete);
         }
         if head.fingerprint.length == 0 {
-            return Err("an image without bytes");
+            return Err(DeliveryError::Empty);
         }
         let skip = self.has(&head);
         if !skip {
@@ -352,7 +383,8 @@ impl InboxSession {
             }
             return Ok(());
         }
-        let (seq, length) = (head.seq, head.fingerprint.length);
+        let seq = head.seq;
+        let length = head.fingerprint.length;
         self.incoming = Some(IncomingImage { seq, length, end: 0, begun: false, skip });
         if skip || self.partial.as_ref().is_some_and(|partial| *partial.head == head) {
             return Ok(());
@@ -365,10 +397,10 @@ impl InboxSession {
     }
 
     /// Forgets what the user had at a place that now has another image: the cluster was restored from an older copy.
-    fn forget(&mut self, seq: InboxSeq) -> Result<(), &'static str> {
+    fn forget(&mut self, seq: InboxSeq) -> Result<(), DeliveryError> {
         if self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored) {
             // When the user reports the old image as stored, that would count for the new one.
-            return Err("another image at a place that is not acknowledged yet");
+            return Err(DeliveryError::PlaceReused);
         }
         self.delivered.remove(&seq);
         self.stored_upto = self.stored_upto.min(InboxSeq(seq.0 - 1));
@@ -384,20 +416,22 @@ impl InboxSession {
         offset: u64,
         body: Option<BodyFacts>,
         actions: &mut Actions,
-    ) -> Result<(), &'static str> {
-        let (Some(incoming), Some(body)) = (&mut self.incoming, body) else { return Err("a chunk without an image") };
+    ) -> Result<(), DeliveryError> {
+        let (Some(incoming), Some(body)) = (&mut self.incoming, body) else {
+            return Err(DeliveryError::ChunkWithoutHead);
+        };
         if Some(inbox) != self.inbox || seq != incoming.seq {
-            return Err("a chunk of another image");
+            return Err(DeliveryError::ChunkOfOtherImage);
         }
         self.received = self.received.saturating_add(body.length);
         if self.received > self.credit {
-            return Err("more bytes than permitted");
+            return Err(DeliveryError::CreditExceeded);
         }
         // The home may resume where this receiver stopped, or start over.
         let held = self.partial.as_ref().filter(|partial| partial.head.seq == seq).map_or(0, |partial| partial.end);
         let in_place = if incoming.begun { offset == incoming.end } else { offset == 0 || offset == held };
         if !in_place || body.length > incoming.length.saturating_sub(offset) {
-            return Err("a chunk out of place");
+            return Err(DeliveryError::ChunkMisplaced);
         }
         incoming.begun = true;
         incoming.end = offset + body.length;
@@ -414,7 +448,7 @@ impl InboxSession {
             return Ok(()); // Came before the link broke.
         }
         if offset != partial.end {
-            return Err("a chunk that overlaps earlier ones");
+            return Err(DeliveryError::ChunkOverlaps);
         }
         partial.crc64 = crc64_combine(partial.crc64, body.crc64, body.length);
         partial.end += body.length;
@@ -428,7 +462,9 @@ impl InboxSession {
     /// The user has all bytes of the image. Finishes it, or throws it away if its checksum is wrong.
     fn on_whole(&mut self, now: Timestamp, actions: &mut Actions) {
         let partial = self.partial.take().expect("the caller just wrote its last byte");
-        let (seq, expected, found) = (partial.head.seq, partial.head.fingerprint.checksum, partial.crc64);
+        let seq = partial.head.seq;
+        let expected = partial.head.fingerprint.checksum;
+        let found = partial.crc64;
         assert_eq!(partial.end, partial.head.fingerprint.length, "the last byte of {seq} was written");
         if expected == found {
             self.delivered.insert(seq, ReceivedImage::new(&partial.head));
@@ -522,18 +558,25 @@ impl InboxSession {
 
     /// Acknowledges what became durable, at most once in `ACK_GAP`.
     fn acknowledge(&mut self, now: Timestamp, actions: &mut Actions) {
-        let (InboxPhase::Open, Some(up), Some(inbox)) = (self.phase, self.connector.up(), self.inbox) else { return };
+        let Some(connection) = self.open_connection() else { return };
+        let Some(inbox) = self.inbox else { return };
         let upto = self.ready_upto();
         if upto <= self.ack_sent_upto || now < self.ack_sent_at + ACK_GAP {
             return;
         }
-        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ack { inbox, upto } });
-        (self.ack_sent_upto, self.ack_sent_at) = (upto, now);
+        actions.push(SessionAction::Send { connection, request: ClientRequest::Ack { inbox, upto } });
+        self.ack_sent_upto = upto;
+        self.ack_sent_at = now;
+    }
+
+    /// The connection on which the inbox is open.
+    fn open_connection(&self) -> Option<ConnectionId> {
+        if self.phase == InboxPhase::Open { Some(self.connector.up()?.connection) } else { None }
     }
 
     fn ask_end(&mut self, now: Timestamp, actions: &mut Actions) {
-        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
-        actions.extend(self.end.ask(now).map(|request| SessionAction::Send { connection: up.connection, request }));
+        let Some(connection) = self.open_connection() else { return };
+        actions.extend(self.end.ask(now).map(|request| SessionAction::Send { connection, request }));
     }
 
     /// Everything up to here is stored, and this link's `Head`s named the same images.
@@ -549,7 +592,7 @@ impl InboxSession {
 
     /// Raises the credit in steps, unless too many images wait to be stored.
     fn grant_credit(&mut self, actions: &mut Actions) {
-        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
+        let Some(connection) = self.open_connection() else { return };
         let credit = self.received.saturating_add(INBOX_CREDIT_BYTES);
         if self.is_claim_only || credit < self.credit + INBOX_CREDIT_STEP_BYTES {
             return;
@@ -559,7 +602,7 @@ impl InboxSession {
             return;
         }
         self.credit = credit;
-        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::InboxCredit { credit } });
+        actions.push(SessionAction::Send { connection, request: ClientRequest::InboxCredit { credit } });
     }
 
     fn fail_over(&mut self, now: Timestamp, actions: &mut Actions) {

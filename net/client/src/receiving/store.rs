@@ -199,7 +199,9 @@ impl FileStore {
 
     /// Throws away the images that are whole.
     pub fn discard(&mut self) {
-        self.whole.drain(..).for_each(|(image, _)| drop(self.directory.remove(&image.partial)));
+        for (image, _) in self.whole.drain(..) {
+            let _ = self.directory.remove(&image.partial);
+        }
     }
 
     /// The current image is whole. `content` is the fingerprint of its file.
@@ -217,7 +219,8 @@ impl FileStore {
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
     fn unseal(&mut self) -> Result<Fingerprint, ClientError> {
         let (head, sealed) = self.current.as_ref().expect("`begin` was first");
-        let (fingerprint, is_ours) = (head.fingerprint, head.name == seal::OUTER_NAME);
+        let fingerprint = head.fingerprint;
+        let is_ours = head.name == seal::OUTER_NAME;
         let mut start = [0; seal::MAGIC.len()];
         let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;
         if is_sealed && self.keys.is_none() {
@@ -243,7 +246,9 @@ impl FileStore {
         let directory = &self.directory;
         let failed = |error| directory.at(&self.partial, error);
         if !self.seals.keeps_unopened {
-            let (seq, sender, own) = (head.seq, head.sender, self.seals.own.clone());
+            let seq = head.seq;
+            let sender = head.sender;
+            let own = self.seals.own.clone();
             return Err(ClientError::Unopened { seq, sender, own, error });
         }
         let mut file = directory.create(&self.partial).map_err(failed)?;
@@ -416,7 +421,9 @@ fn fingerprint_of_text(text: &str) -> Fingerprint {
 }
 
 pub(super) fn fingerprint_of(source: &mut impl Read) -> io::Result<Fingerprint> {
-    let (mut sums, mut length, mut buffer) = (ChunkChecksums::new(), 0, vec![0; READ_BUFFER_BYTES]);
+    let mut sums = ChunkChecksums::new();
+    let mut length = 0;
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
     loop {
         match source.read(&mut buffer) {
             Ok(0) => return Ok(Fingerprint { length, checksum: sums.finish().1 }),

@@ -156,8 +156,9 @@ impl SenderDriver {
                 self.step(SenderInput::Connection(input)).await;
             }
             DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
-                let (details, keyed, input) =
-                    (image.image.description.details().clone(), image.keyed, image.input.take());
+                let details = image.image.description.details().clone();
+                let keyed = image.keyed;
+                let input = image.input.take();
                 self.running.insert(job.key, image);
                 self.step(match (keyed, input) {
                     (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
@@ -300,11 +301,14 @@ impl SenderDriver {
             }
             SenderEvent::Accepted { key, image, records, holders, timeline } => {
                 let Some(running) = self.running.get(&key) else { return };
-                let (fingerprint, elapsed) = (running.image.fingerprint, running.begun.elapsed());
+                let fingerprint = running.image.fingerprint;
+                let elapsed = running.begun.elapsed();
                 let index = records.last().copied().unwrap_or_default();
                 let past = (timeline != 0).then_some(TimelinePosition { timeline, index });
                 running.slot.lock().note_accepted(fingerprint.length, past);
-                past.into_iter().for_each(|past| self.shared.lock().note_past(past));
+                if let Some(past) = past {
+                    self.shared.lock().note_past(past);
+                }
                 self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed })).await;
             }
             SenderEvent::Refused { key, refusal, text } => {

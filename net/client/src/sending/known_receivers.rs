@@ -69,7 +69,9 @@ fn lines_to_add(path: &Path, pinned: &[String], receivers: &[String], seals: &[S
             continue;
         }
         if !known.is_empty() && !pinned.contains(found) {
-            let (name, known, found) = (name.clone(), known.to_owned(), found.clone());
+            let name = name.clone();
+            let known = known.to_owned();
+            let found = found.clone();
             return Err(SendError::KeyChanged { name, known, found, file: path.to_owned() });
         }
         lines.push(format!("{name} {found}\n"));

@@ -59,7 +59,8 @@ impl PendingImage {
                 state.has_thread = true;
                 state = self.slot.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
-            let (outcome, durable_end) = (state.outcome.take(), state.durable_end);
+            let outcome = state.outcome.take();
+            let durable_end = state.durable_end;
             drop(state);
             if reported != Some(durable_end) {
                 reported = Some(durable_end);
@@ -139,13 +140,17 @@ impl OutcomeSlot {
     pub(crate) fn finish(&self, outcome: Result<Receipt, SendError>) {
         let mut state = self.lock();
         if !state.done {
-            (state.done, state.outcome) = (true, Some(outcome));
-            let (waker, has_thread) = (state.waker.take(), state.has_thread);
+            state.done = true;
+            state.outcome = Some(outcome);
+            let waker = state.waker.take();
+            let has_thread = state.has_thread;
             drop(state); // First, or whoever wakes up waits for the lock.
             if has_thread {
                 self.changed.notify_all();
             }
-            waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         }
     }
 }

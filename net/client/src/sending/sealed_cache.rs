@@ -65,7 +65,9 @@ impl SealedCache {
         &self,
         session: u128,
         source: &dyn ImageSource,
-        (description, receivers, seals): (&Description, &[String], u64),
+        description: &Description,
+        receivers: &[String],
+        seals: u64,
         seal: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<CachedImage> {
         let no_folder = || {
@@ -78,7 +80,8 @@ impl SealedCache {
         fs::create_dir_all(folder)?;
         self.cleaned.call_once(|| remove_old(folder));
         let plain = compute_checksums(source)?.fingerprint;
-        let (name, details) = (description.name(), description.details());
+        let name = description.name();
+        let details = description.details();
         let content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
         let note_of = |details: &Details| {
             let mut content = content.clone();

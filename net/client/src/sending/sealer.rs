@@ -135,8 +135,7 @@ impl Sealer {
         };
         let outer = Description::named(seal::OUTER_NAME);
         if let Some(secret) = secret.or(self.secret) {
-            let kept =
-                self.cache.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
+            let kept = self.cache.prepare(secret, &*source, &description, &receivers, number, seal).map_err(failed)?;
             let CachedImage { source, fingerprint, seals, repeat: cache_files } = kept;
             return Ok(Outgoing {
                 source,
@@ -152,7 +151,8 @@ impl Sealer {
         seal(&mut sealed).map_err(failed)?;
         let source = source_of(sealed).map_err(failed)?;
         let reading = compute_checksums(&*source).map_err(failed)?;
-        let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
+        let fingerprint = reading.fingerprint;
+        let chunks = Some(reading.chunks);
         Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, cache_files: None })
     }
 
@@ -209,7 +209,8 @@ impl Sealer {
         }
         if let Some(at) = seals.iter().position(String::is_empty) {
             let with = seals.iter().position(|seal| !seal.is_empty()).expect("else the list is empty");
-            let (open, sealed) = (receivers[at].clone(), receivers[with].clone());
+            let open = receivers[at].clone();
+            let sealed = receivers[with].clone();
             return Err(SendError::MixedSeals { open, sealed });
         }
         Ok(seals)

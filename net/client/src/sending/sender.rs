@@ -83,7 +83,8 @@ impl AsyncSender {
         options.rotate_nodes();
         let mut of_session = options.session()?;
         if let Some(key) = &options.idempotency_key {
-            (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);
+            of_session.session_key = session_key(sender, key);
+            of_session.is_repeated = true;
         }
         let session = SenderSession::new(of_session, sender)
             .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
@@ -228,7 +229,8 @@ impl AsyncSender {
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
     /// and only whole chunks count as progress of an image.
     pub fn watch_transfer(&self) -> impl FnMut() -> bool + Send + 'static {
-        let (shared, mut known) = (self.shared.clone(), 0);
+        let shared = self.shared.clone();
+        let mut known = 0;
         move || {
             let moved_at = shared.moved_at.load(Ordering::Relaxed);
             std::mem::replace(&mut known, moved_at) != moved_at
@@ -315,7 +317,7 @@ impl AsyncSender {
     }
 
     fn command(&self, command: SenderCommand) -> Result<(), ClientError> {
-        self.commander.send(command).then_some(()).ok_or_else(|| self.shared.end_error())
+        if self.commander.send(command) { Ok(()) } else { Err(self.shared.end_error()) }
     }
 }
 

@@ -156,31 +156,35 @@ impl SenderSession {
             }
             SenderInput::Start => {}
             SenderInput::Tick => self.tick_at = now,
-            SenderInput::Submit(job) => self.on_submit(now, (job, Details::default(), None), None, actions),
-            SenderInput::SubmitWith(job, details) => self.on_submit(now, (job, details, None), None, actions),
+            SenderInput::Submit(job) => self.on_submit(now, job, Details::default(), None, None, actions),
+            SenderInput::SubmitWith(job, details) => self.on_submit(now, job, details, None, None, actions),
             SenderInput::SubmitOutput(job, details, place, output) => self.on_submit(
                 now,
-                (job, details, None),
+                job,
+                details,
+                None,
                 Some(PoolInput { place, is_passed: false, output, proof: 0 }),
                 actions,
             ),
             SenderInput::SubmitPass(job, details, place) => self.on_submit(
                 now,
-                (job, details, None),
+                job,
+                details,
+                None,
                 Some(PoolInput { place, is_passed: true, output: 0, proof: 0 }),
                 actions,
             ),
             SenderInput::SubmitResult(job, details, place) => self.on_submit(
                 now,
-                (job, details, None),
+                job,
+                details,
+                None,
                 Some(PoolInput { place, is_passed: false, output: 0, proof: 0 }),
                 actions,
             ),
-            SenderInput::SubmitOf(job, details, input) => {
-                self.on_submit(now, (job, details, None), Some(input), actions)
-            }
+            SenderInput::SubmitOf(job, details, input) => self.on_submit(now, job, details, None, Some(input), actions),
             SenderInput::SubmitKeyed(job, details, keyed) => {
-                self.on_submit(now, (job, details, Some(keyed)), None, actions)
+                self.on_submit(now, job, details, Some(keyed), None, actions)
             }
             SenderInput::OpenKey { key, secret } => match self.submit_refusal() {
                 Some((refusal, text)) => {
@@ -245,9 +249,12 @@ impl SenderSession {
 
     /// The last message of a sender that has nothing under way: the cluster may forget its session. One with a user's key stays.
     pub fn end(&self) -> Option<(ConnectionId, ClientRequest)> {
-        let (session, up) = (self.session()?, self.connector.up()?);
-        (self.keys.is_empty() && !self.is_repeated)
-            .then_some((up.connection, ClientRequest::EndSession { session, key: self.key }))
+        if !self.keys.is_empty() || self.is_repeated {
+            return None;
+        }
+        let session = self.session()?;
+        let up = self.connector.up()?;
+        Some((up.connection, ClientRequest::EndSession { session, key: self.key }))
     }
 
     /// The cluster; unknown until it has answered.
@@ -317,14 +324,18 @@ impl SenderSession {
         if self.is_halted {
             return Some((Refusal::Busy, "an earlier image must be sent again first, by a new sender".to_owned()));
         }
-        let is_full = self.keys.len().max(self.session_opens.count()) >= IMAGES_SUBMITTED_MAX;
-        is_full.then(|| (Refusal::Busy, format!("{IMAGES_SUBMITTED_MAX} images wait already")))
+        if self.keys.len().max(self.session_opens.count()) >= IMAGES_SUBMITTED_MAX {
+            return Some((Refusal::Busy, format!("{IMAGES_SUBMITTED_MAX} images wait already")));
+        }
+        None
     }
 
     fn on_submit(
         &mut self,
         now: Timestamp,
-        (job, details, keyed): (ImageJob, Details, Option<KeyedId>),
+        job: ImageJob,
+        details: Details,
+        keyed: Option<KeyedId>,
         input: Option<PoolInput>,
         actions: &mut Actions,
     ) {
@@ -373,7 +384,9 @@ impl SenderSession {
     }
 
     fn on_up(&mut self, now: Timestamp, welcome: &Welcome, actions: &mut Actions) {
-        (self.credit, self.spent, self.credit_at) = (welcome.credit, 0, now);
+        self.credit = welcome.credit;
+        self.spent = 0;
+        self.credit_at = now;
         self.image_bytes_max = welcome.image_bytes_max;
         self.accepted_here = 0;
         self.accepted_at = now;
@@ -404,7 +417,7 @@ impl SenderSession {
                 self.credit_at = now;
             }
             ClientReply::SessionOpened { request, session, next, accepted } => {
-                self.on_session_opened(now, request, (session, next, accepted), actions);
+                self.on_session_opened(now, request, session, next, accepted, actions);
             }
             ClientReply::BeginReply { image, resume_from } => {
                 let is_wasted = self.is_wasting(image, resume_from);
@@ -425,7 +438,8 @@ impl SenderSession {
                 }
                 self.connector.on_success();
                 self.accepted_here += 1;
-                (self.accepted_at, self.progressed_at) = (now, now);
+                self.accepted_at = now;
+                self.progressed_at = now;
                 let key = flight.job.key;
                 actions.push(SessionAction::Event(SenderEvent::Accepted { key, image, records, holders, timeline }));
             }
@@ -448,7 +462,9 @@ impl SenderSession {
         &mut self,
         now: Timestamp,
         request: RequestId,
-        (session, next, accepted): (SessionId, Sequence, Sequence),
+        session: SessionId,
+        next: Sequence,
+        accepted: Sequence,
         actions: &mut Actions,
     ) {
         let Some(opening) = self.session_opens.take(request) else { return };
@@ -615,7 +631,9 @@ impl SenderSession {
             let flight = self.abandon(now, order);
             let mut last_errors = self.connector.last_errors();
             // The node may have served others since it refused this image.
-            flight.last_error.into_iter().for_each(|last_error| last_errors.note_unless_newer(last_error));
+            if let Some(last_error) = flight.last_error {
+                last_errors.note_unless_newer(last_error);
+            }
             actions.push(SessionAction::Event(SenderEvent::GaveUp { key: flight.job.key, begun: true, last_errors }));
         }
         for key in self.session_opens.take_late(|since| is_over(since.max(moving))) {
@@ -704,7 +722,8 @@ impl SenderSession {
                     return;
                 }
                 flight.on_chunk_sent(now);
-                let (key, image) = (flight.job.key, flight.image);
+                let key = flight.job.key;
+                let image = flight.image;
                 let length = u32::try_from(length).expect("a chunk is smaller than 4 GiB");
                 actions.push(SessionAction::Event(SenderEvent::SendChunk { connection, key, image, offset, length }));
                 self.spent += u64::from(length);
@@ -718,7 +737,8 @@ impl SenderSession {
     /// Gives the next waiting image its sequence and announces it, if window and credit allow; false if not.
     fn begin_next(&mut self, now: Timestamp, session: SessionId, left: u64, actions: &mut Actions) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
-        let (key, length) = (waiting.job.key, waiting.job.fingerprint.length);
+        let key = waiting.job.key;
+        let length = waiting.job.fingerprint.length;
         if length > self.image_bytes_max {
             self.waiting.pop_front();
             self.keys.remove(&key);
@@ -740,7 +760,9 @@ impl SenderSession {
             self.waiting.pop_front().expect("it was there a moment ago");
         let is_decided = keyed.map_or(self.repeated == Some(own.sequence), |keyed| keyed.is_recall);
         let mut flight = InFlight::new(job, description, image, now);
-        (flight.keyed, flight.input, flight.is_decided) = (keyed, input, is_decided);
+        flight.keyed = keyed;
+        flight.input = input;
+        flight.is_decided = is_decided;
         let order = self.next_order;
         self.next_order.0 += 1;
         self.next_sequence.0 += u64::from(keyed.is_none());
@@ -774,7 +796,12 @@ impl SenderSession {
     fn send_begin(&self, order: SendOrder, resumes: bool, actions: &mut Actions) {
         let Some(up) = self.connector.up() else { return };
         let flight @ InFlight { job, description, image, keyed, input, .. } = &self.flights[&order];
-        let before = || self.flights.range(..order).rev().find(|(_, earlier)| earlier.is_chained());
+        let after = if flight.is_chained() {
+            let before = self.flights.range(..order).rev().find(|(_, earlier)| earlier.is_chained());
+            before.map(|(_, earlier)| earlier.image)
+        } else {
+            None
+        };
         let begin = Begin {
             key: keyed.map_or(self.key, |keyed| keyed.secret),
             cluster: self.connector.cluster(),
@@ -787,7 +814,7 @@ impl SenderSession {
             sender: self.sender.clone(),
             origin: None,
             seals: job.seals,
-            after: flight.is_chained().then(before).flatten().map(|(_, earlier)| earlier.image),
+            after,
             input: input.as_ref().map(|input| input.place.clone()),
             reuses_input: flight.passes(),
             output: input.as_ref().map_or(0, |input| input.output),

@@ -125,9 +125,12 @@ pub(crate) struct SourceChecksums {
 /// Reads a source once, in pieces that stay in the processor's cache for both checksums.
 pub(crate) fn compute_checksums(source: &dyn ImageSource) -> io::Result<SourceChecksums> {
     let length = source.length();
-    let (mut checksum, mut chunks, mut buffer) = (CRC64_EMPTY, Vec::new(), Vec::new());
+    let mut checksum = CRC64_EMPTY;
+    let mut chunks = Vec::new();
+    let mut buffer = Vec::new();
     for start in (0..length).step_by(CHUNK_BYTES_MAX) {
-        let (end, mut sums) = (length.min(start + CHUNK_BYTES_MAX as u64), ChunkChecksums::new());
+        let end = length.min(start + CHUNK_BYTES_MAX as u64);
+        let mut sums = ChunkChecksums::new();
         for offset in (start..end).step_by(CHECKSUM_PIECE_BYTES) {
             sums.update(bytes_of(source, offset, CHECKSUM_PIECE_BYTES.min((end - offset) as usize), &mut buffer)?);
         }

@@ -100,14 +100,15 @@ impl LeaseGrant {
     }
 }
 
-pub(super) fn jobs_of(pool: (ClusterId, InboxId), grant: LeaseGrant) -> Vec<Job> {
-    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.is_shared)).collect()
+pub(super) fn jobs_of(cluster: ClusterId, inbox: InboxId, grant: LeaseGrant) -> Vec<Job> {
+    grant.images.into_iter().map(|leased| job_of(cluster, inbox, leased, grant.is_shared)).collect()
 }
 
-fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+fn job_of(cluster: ClusterId, inbox: InboxId, LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
     let proof = ImageProof::from_image(&image);
     let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
-    let (receivers, index) = (Vec::new(), LogIndex(0));
+    let receivers = Vec::new();
+    let index = LogIndex(0);
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
     Job {
         head,

@@ -73,9 +73,9 @@ impl Lineage {
     /// Of the image with this id, sender, name and details.
     pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Lineage {
         let origin = details.origin().unwrap_or(sender).to_owned();
-        let known_here = |pool: &str| match link_of(sender).filter(|_| !pool.contains('@')) {
-            Some(link) => format!("{pool}@{link}"),
-            None => pool.to_owned(),
+        let known_here = |pool: &str| match link_of(sender) {
+            Some(link) if !pool.contains('@') => format!("{pool}@{link}"),
+            _ => pool.to_owned(),
         };
         let pools = details.label(OUTPUT_OF_LABEL).into_iter().flat_map(|pools| pools.split(',')).map(known_here);
         Lineage { image, name: name.to_owned(), origin, details: details.clone(), pools: pools.collect() }
@@ -166,7 +166,9 @@ impl Lineage {
         labels.retain(|key, _| !changes.removed.iter().any(|removed| is_within(key, removed)));
         labels.extend(changes.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         labels.insert(INPUT_LABEL, &input);
-        labels.extend((!pools.is_empty()).then_some((OUTPUT_OF_LABEL, pools.as_str())));
+        if !pools.is_empty() {
+            labels.insert(OUTPUT_OF_LABEL, &pools);
+        }
         for (key, value) in labels {
             details = details.with_worked_label(key, value)?;
         }
@@ -200,7 +202,9 @@ impl ResultChanges {
                 self.remove_label(key);
             }
         }
-        labels.labels().for_each(|(key, value)| self.set_label(key, value));
+        for (key, value) in labels.labels() {
+            self.set_label(key, value);
+        }
         Ok(())
     }
 }

@@ -50,7 +50,8 @@ impl PoolDirectory {
             let own = Options { cluster: owner.cluster, ..options };
             worker = Worker::open(own, name).map_err(|error| store.explain(error))?;
         }
-        let ((cluster, inbox), path) = (worker.place(), directory.to_owned());
+        let (cluster, inbox) = worker.place();
+        let path = directory.to_owned();
         match store.owner() {
             Some(owner) if owner.cluster != cluster => {
                 return Err(ClientError::DirectoryOfOtherCluster { path, found: owner.cluster });

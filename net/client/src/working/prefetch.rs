@@ -66,7 +66,10 @@ impl PrefetchSizer {
     pub fn on_returned(&mut self, now: Duration) {
         let Some((began, jobs)) = self.call.take() else { return };
         let time = now.saturating_sub(began) / jobs;
-        let mean = self.job_time.filter(|_| time < PREFETCH_TIME).map_or(time, |mean| (mean * 7 + time) / 8);
+        let mean = match self.job_time {
+            Some(mean) if time < PREFETCH_TIME => (mean * 7 + time) / 8,
+            _ => time,
+        };
         self.job_time = Some(mean);
         // A whole batch is fetched during a call, unless it would be given back meanwhile.
         let next_call = if time * jobs < PREFETCH_HOLD_MAX { jobs } else { 0 };

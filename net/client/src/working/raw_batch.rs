@@ -36,7 +36,10 @@ impl<'a> RawBatch<'a> {
             worker.0.pursue(Goal::Take(Some(images.clamp(1, LEASE_BATCH_IMAGES_MAX as usize) as u32), timeout)),
         )?;
         worker.0.on_activity(JobActivity::Waiting);
-        Ok((!jobs.is_empty()).then_some(RawBatch { worker, jobs, read: 0, unread: None, rejected: Vec::new() }))
+        if jobs.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(RawBatch { worker, jobs, read: 0, unread: None, rejected: Vec::new() }))
     }
 
     /// Its images.

@@ -481,8 +481,10 @@ impl WorkerSession {
         }
         self.progress.jobs.clear();
         let leases = [take(&mut self.taken), self.take_ahead(), take(&mut self.returning)].concat();
-        (!leases.is_empty())
-            .then(|| WorkerAction::Ask(self.give_back_shared(RequestPurpose::Settle, &leases, GiveBackKind::Untouched)))
+        if leases.is_empty() {
+            return None;
+        }
+        Some(WorkerAction::Ask(self.give_back_shared(RequestPurpose::Settle, &leases, GiveBackKind::Untouched)))
     }
 
     fn finish_alone(&mut self) -> Option<WorkerAction> {
@@ -542,7 +544,8 @@ impl WorkerSession {
         if taken.lease_ms > 0 || !taken.images.is_empty() {
             self.lease_time = Duration::from_millis(taken.lease_ms);
         }
-        let jobs = jobs_of(self.pool, taken);
+        let (cluster, inbox) = self.pool;
+        let jobs = jobs_of(cluster, inbox, taken);
         self.proofs.note(&jobs);
         jobs
     }
@@ -568,7 +571,8 @@ impl WorkerSession {
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.lease == lease) else { return };
         attempt.knows_rules = true;
         attempt.renew_at = match answer {
-            Some(taken) => (!taken.is_over).then(|| now + Duration::from_millis(taken.lease_ms) / RENEWALS_PER_LEASE),
+            Some(taken) if taken.is_over => None,
+            Some(taken) => Some(now + Duration::from_millis(taken.lease_ms) / RENEWALS_PER_LEASE),
             None => Some(now + WORKER_PAUSE),
         };
         // The job's own result ends its lease, too.

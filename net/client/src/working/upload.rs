@@ -36,7 +36,7 @@ pub(crate) struct UploadSettings {
 impl OutcomeUpload {
     /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
     pub fn new(job: &Job, outcome: &Outcome, settings: &UploadSettings) -> Result<OutcomeUpload, Fault> {
-        let outer = job.outer.as_deref().filter(|_| !settings.reveals_details);
+        let outer = if settings.reveals_details { None } else { job.outer.as_deref() };
         let whole = Lineage::from_head(&job.head);
         let views = LineageViews { plain: outer.map(|outer| Lineage::from_head(outer).hidden(&whole)), whole };
         let place = PoolPlace { name: settings.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
@@ -84,7 +84,7 @@ impl OutcomeUpload {
 
     /// The result, if there is nothing else.
     pub fn into_result(self) -> Option<Image> {
-        self.result.filter(|_| self.outputs.is_empty())
+        if self.outputs.is_empty() { self.result } else { None }
     }
 
     /// The number of the first output that is not accepted.

@@ -80,7 +80,7 @@ impl FolderLocation {
 
     /// The location of the mount point, unless that is one of the system's.
     pub(super) fn drive(&self) -> Option<FolderLocation> {
-        self.ancestors().last().filter(|_| !self.is_on_system())
+        if self.is_on_system() { None } else { self.ancestors().last() }
     }
 
     /// This folder and those above it, without the mount point. Nothing is mounted on any of them.
@@ -154,7 +154,7 @@ impl fmt::Display for FolderLocation {
 pub(super) fn unescape(mut text: &[u8]) -> OsString {
     let mut bytes = Vec::new();
     while let Some((&first, rest)) = text.split_first() {
-        let digits = rest.get(..3).filter(|_| first == b'\\');
+        let digits = if first == b'\\' { rest.get(..3) } else { None };
         let escaped = digits.and_then(|digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok());
         bytes.push(escaped.unwrap_or(first));
         text = if escaped.is_some() { &rest[3..] } else { rest };

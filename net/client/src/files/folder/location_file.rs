@@ -97,7 +97,9 @@ impl<'a> LocationFile<'a> {
         let Some(last) = others.len().checked_sub(NOTES_MAX) else { return Ok(()) };
         others.sort_by_cached_key(|file| file.metadata().and_then(|found| found.modified()).ok());
         // Another process may be removing them, too.
-        others[..=last].iter().for_each(|file| drop(fs::remove_file(file)));
+        for file in &others[..=last] {
+            let _ = fs::remove_file(file);
+        }
         Ok(())
     }
 }

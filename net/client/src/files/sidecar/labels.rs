@@ -69,7 +69,8 @@ pub(super) fn unwrapped(text: &str) -> &str {
     let inner = text.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     match serde_json::from_str::<[&RawValue; 1]>(text) {
         Ok([only]) => only.get(),
-        Err(error) => inner.filter(|_| no_number(text, &error).is_some()).unwrap_or(text),
+        Err(error) if no_number(text, &error).is_some() => inner.unwrap_or(text),
+        Err(_) => text,
     }
 }
 

@@ -47,7 +47,7 @@ impl AsyncSender {
             Box::pin(self.look_for(receivers, looked_at.is_some())).await?;
             *looked_at = Some(Instant::now());
         }
-        Ok((!self.shared.lock().is_bound).then_some(looked_at))
+        if self.shared.lock().is_bound { Ok(None) } else { Ok(Some(looked_at)) }
     }
 
     async fn look_for(&self, receivers: &[String], has_missed: bool) -> Result<(), ClientError> {

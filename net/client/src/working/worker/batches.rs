@@ -22,7 +22,8 @@ impl AsyncWorker {
                 let mut pieces = self.pieces(job).with_whole(small.remove(&job.head.seq));
                 loop {
                     let piece = pieces.next().await;
-                    let (has_failed, is_whole) = (piece.is_err(), matches!(piece, Ok(None)));
+                    let has_failed = piece.is_err();
+                    let is_whole = matches!(piece, Ok(None));
                     if !give(piece) || has_failed {
                         return;
                     }

@@ -142,7 +142,10 @@ impl AsyncWorker {
 
     /// Only once, since a filter returns nothing on purpose.
     pub(super) fn warn_of_no_result(&mut self, job: &Job) {
-        let Some(results) = self.results.as_ref().filter(|_| self.warns_of_no_result) else { return };
+        if !self.warns_of_no_result {
+            return;
+        }
+        let Some(results) = &self.results else { return };
         self.warns_of_no_result = false;
         tracing::warn!(
             pool = self.pool.name,

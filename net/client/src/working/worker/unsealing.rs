@@ -95,7 +95,10 @@ fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: im
     let unwritten = |error| ClientError::File { path: head.name.as_str().into(), error };
     let first = next()?.unwrap_or_default();
     let is_sealed = first.starts_with(seal::MAGIC);
-    let keys = own.as_deref().filter(|_| is_sealed).map(load_keys).transpose()?.flatten();
+    let keys = match &own {
+        Some(path) if is_sealed => load_keys(path)?,
+        _ => None,
+    };
     let unopened = |error| ClientError::Unopened { seq: head.seq, sender: head.sender.clone(), own, error };
     let Some(keys) = keys else {
         // Without keys, a file that was encrypted by hand is a file like any other.
