@@ -89,7 +89,7 @@ pub use receiving::inbox::AsyncInbox;
 pub use receiving::inbox::{Delivery, ImageSink, Inbox};
 pub use receiving::layout::{Layout, LayoutError};
 pub use receiving::naming::Naming;
-pub use receiving::record::receiver::receiver_of;
+pub use receiving::record::receiver_of;
 pub use receiving::store::StoredFile;
 pub use sending::image::Image;
 #[cfg(feature = "tokio")]

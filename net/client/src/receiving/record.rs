@@ -16,17 +16,16 @@
 //! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
-pub(crate) mod receiver;
-
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use proto::checksum::{crc32, crc64};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq};
 use proto::limits::{FILE_NAME_BYTES_MAX, NAME_BYTES_MAX};
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
 
 use crate::limits::INBOX_RECORD_PLACES;
 use crate::receiving::directory::LockedDirectory;
@@ -220,6 +219,15 @@ impl ReceiveRecord {
         let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
         Ok(text.and_then(|text| text.split(' ').next()?.parse().ok()).map(InboxSeq))
     }
+}
+
+/// The cluster and the receiver whose images are stored in this directory, if it has a readable record of that. The receiver may
+/// be running.
+pub fn receiver_of(directory: &Path) -> Option<(ClusterId, String)> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = rustix::fs::open(directory.join(RECORD), flags, Mode::empty()).ok()?;
+    let owner = parse_owner(&read_line::<LINE_BYTES>(&file.into(), 0).ok()??)?;
+    Some((owner.cluster, owner.receiver))
 }
 
 fn line_offset(seq: InboxSeq) -> u64 {

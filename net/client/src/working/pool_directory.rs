@@ -20,7 +20,7 @@ use crate::receiving::layout::Layout;
 use crate::receiving::naming::Naming;
 use crate::receiving::record::DirectoryOwner;
 use crate::receiving::store::{FileStore, StoredFile};
-use crate::working::Goal;
+use crate::working::actions::Goal;
 use crate::working::worker::batches::{ChunkResult, READ_AHEAD};
 use crate::working::worker::{Ending, Job, Worker};
 

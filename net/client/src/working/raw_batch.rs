@@ -6,8 +6,8 @@ use futures_lite::future::block_on;
 use proto::lease_batches::LEASE_BATCH_IMAGES_MAX;
 
 use crate::error::ClientError;
+use crate::working::actions::{Goal, JobActivity};
 use crate::working::worker::{Ending, Fault, Job, Worker};
-use crate::working::{Goal, JobActivity};
 
 /// Leased images of a pool. Sealed ones stay sealed. The leases are renewed until the batch ends, however long that takes.
 #[derive(Debug)]

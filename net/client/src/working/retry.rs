@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use proto::refusal::Refusal;
+
+use crate::connecting::actions::SessionFailure;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
 use crate::limits::{WORKER_PAUSE, WORKER_WARNING_INTERVAL};
-use crate::working::RetryDecision;
 
 /// A worker's retries and warnings during an outage.
 #[derive(Clone, Debug, Default)]
@@ -44,5 +46,34 @@ impl RetryState {
         if self.warned.take().is_some() && !self.is_stopped() {
             tracing::warn!(pool, "the wait is over, and work goes on");
         }
+    }
+}
+
+/// What the program does about a request that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetryDecision {
+    /// Pause, and send the same request again.
+    Repeat,
+    /// Go on without an answer. The image comes back when its lease runs out.
+    GiveUp,
+    /// End with the error.
+    Fail,
+}
+
+impl RetryDecision {
+    /// Only a worker that `is_endless` outlasts outages.
+    pub fn for_error(error: &ClientError, is_endless: bool, is_stopped: bool) -> RetryDecision {
+        // A key file may be replaced after its key was revoked.
+        let may_pass = matches!(
+            error,
+            ClientError::TimedOut { .. }
+                | ClientError::KeyUnusable { .. }
+                | ClientError::Refused { refusal: Refusal::NoSpace, .. }
+                | ClientError::Session(SessionFailure::Refused { refusal: Refusal::NotPermitted, .. })
+        );
+        if !(is_endless && may_pass) {
+            return RetryDecision::Fail;
+        }
+        if is_stopped { RetryDecision::GiveUp } else { RetryDecision::Repeat }
     }
 }

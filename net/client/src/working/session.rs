@@ -24,11 +24,13 @@ use super::lease_proofs::LeaseProofs;
 use super::mutant::WorkerMutant;
 use super::prefetch::{Batching, PrefetchSizer, batch_of};
 use super::status::WorkerStatus;
-use super::{Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, RequestPurpose, Signals, WorkerAction};
 use crate::error::SendError;
 use crate::limits::{
     BATCH_POLL_INTERVAL, DEFERRED_BYTES_MAX, DEFERRED_JOBS_MAX, DONE_DELAY, HUNG_GRACE, LEASE_WAIT, PREFETCH_BYTES_MAX,
     PREFETCH_HOLD_MAX, RENEWAL_POLL_INTERVAL, WORKER_PAUSE,
+};
+use crate::working::actions::{
+    Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, RequestPurpose, Signals, WorkerAction,
 };
 
 /// A lease is renewed early enough to find another node if this one is silent.

@@ -7,7 +7,7 @@ use proto::pools::InboxAction;
 
 use super::{AsyncWorker, DeferredJob, Ending, Job, JobGuard, Outcome, Worker};
 use crate::error::{ClientError, SendError};
-use crate::working::{Goal, Signals, WorkerAction};
+use crate::working::actions::{Goal, Signals, WorkerAction};
 
 /// Hears what has become of a job that was given to `finish_behind`.
 pub(super) type OnEnd<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);

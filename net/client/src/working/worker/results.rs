@@ -8,9 +8,9 @@ use super::{AsyncWorker, Ending, Fault, Job, ResultSender, Worker};
 use crate::connecting::actions::SessionFailure;
 use crate::error::{ClientError, SendError};
 use crate::sending::sender::{AsyncSender, PendingImage};
+use crate::working::actions::{JobActivity, JobEnd};
 use crate::working::outcome::{Outcome, ResultBody};
 use crate::working::upload::{OutcomeUpload, UploadSettings};
-use crate::working::{JobActivity, JobEnd};
 
 #[blocking(Worker)]
 impl AsyncWorker {

@@ -14,7 +14,7 @@ use super::pipeline::OnEnd;
 use super::{AsyncWorker, Batching, Ending, Fault, Job, Outcome, Worker};
 use crate::error::SendError;
 use crate::limits::RENEWAL_POLL_INTERVAL;
-use crate::working::Goal;
+use crate::working::actions::Goal;
 
 impl Worker {
     /// Calls `work` with each image until it is stopped, and outlasts any outage. `work` returns the bytes of the result, or `None` if

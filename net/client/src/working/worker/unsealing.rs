@@ -12,7 +12,7 @@ use super::{AsyncWorker, Ending, Job, Worker};
 use crate::error::ClientError;
 use crate::receiving::inbox::opened_head;
 use crate::receiving::store::load_keys;
-use crate::working::JobActivity;
+use crate::working::actions::JobActivity;
 
 impl Worker {
     /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
