@@ -14,7 +14,7 @@
 //! | `probe` | the load of commit measurements |
 
 pub(crate) mod chunk_reader;
-pub mod client;
+pub(crate) mod client;
 pub(crate) mod cluster_choice;
 pub(crate) mod driver;
 pub(crate) mod erasure;
@@ -23,8 +23,7 @@ pub(crate) mod family;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod label_conflicts;
-pub mod links;
-#[doc(hidden)]
+pub(crate) mod links;
 pub mod losses;
 #[cfg(feature = "tokio")]
 pub(crate) mod multiplexer;
@@ -32,7 +31,7 @@ pub(crate) mod one_node;
 pub(crate) mod path_checks;
 pub(crate) mod pools;
 pub(crate) mod postponed_limits;
-pub mod probe;
+pub(crate) mod probe;
 pub(crate) mod replay;
 pub(crate) mod replay_copies;
 pub mod replay_plan;

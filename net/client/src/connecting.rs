@@ -14,11 +14,10 @@
 //! | `requests`, `multiplexer` | requests of one client, or of many that share a connection |
 
 pub mod actions;
-pub mod address_errors;
+pub(crate) mod address_errors;
 pub mod affinity;
 pub(crate) mod backoff;
 pub mod connection;
-#[doc(hidden)]
 pub mod connector;
 pub mod credentials;
 pub(crate) mod driver;
@@ -26,7 +25,7 @@ pub(crate) mod failback;
 pub(crate) mod foreign_clusters;
 pub(crate) mod happy_eyeballs;
 pub mod in_process;
-pub mod options;
+pub(crate) mod options;
 pub(crate) mod rate_limiter;
 pub(crate) mod reachability;
 pub(crate) mod refusals;

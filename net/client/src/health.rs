@@ -13,10 +13,14 @@ mod wording;
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 
-pub use self::fault_tolerance::{FaultTolerance, StopBlocker};
+pub use self::fault_tolerance::FaultTolerance;
+#[doc(hidden)]
+pub use self::fault_tolerance::StopBlocker;
 pub use self::issue::{HealthIssue, HealthState, SlowCause};
+#[doc(hidden)]
 pub use self::observations::Observations;
 pub use self::refusal_counts::RefusalCount;
+#[doc(hidden)]
 pub use self::verdict::AUTHORITY_DAYS;
 
 /// The verdict on a cluster.
@@ -41,6 +45,7 @@ impl Health {
     }
 
     /// Judges the answers together with what else the asker has found out.
+    #[doc(hidden)]
     pub fn from_observations(observations: &Observations<'_>) -> Health {
         let issues = verdict::issues(observations);
         let state = issues.first().map_or(HealthState::Healthy, HealthIssue::state);

@@ -28,11 +28,8 @@
 //! [`DirectoryInbox`] stores images as files, and knows after a restart which ones it has. [`Inbox`] gives them to the
 //! program, in memory or through an [`ImageSink`], which has to remember that itself: see [`ImageSink::has`].
 //!
-//! Two layers. The *sessions* decide: which node, what to send when, what to repeat, what to believe. They have no clock,
-//! socket or thread, get time and events as arguments and return actions, so that a simulator can drive them:
-//! [`sending::events::SenderSession`], [`receiving::session::InboxSession`], [`administering::session::RequestSession`] over the common types of [`session`].
-//! The *shells* ([`shell`]) carry the actions out. Their calls block, and need no runtime. With the feature `tokio`, `AsyncSender`,
-//! `AsyncInbox`, `AsyncWorker` and `AsyncClient` have the same calls for tasks.
+//! All calls block, and need no runtime. With the feature `tokio`, `AsyncSender`, `AsyncInbox`, `AsyncWorker` and
+//! `AsyncClient` have the same calls for tasks.
 //!
 //! Whatever fails: an image has one id for ever, so a retry never creates a second one; a corrupt image is never given
 //! to a receiver; an image that a receiver stored is not given out again; every wait has a bound, and an error says
@@ -40,37 +37,39 @@
 
 #![warn(missing_docs)]
 
+// There is one folder for each job. In each, a *session* decides: which node, what to send when, and what to repeat. It
+// is sans-I/O: it takes the time and events as arguments and returns actions, so the simulator can run it. A *driver*
+// beside it executes those actions on sockets. Each public call is written once, as an `async fn`, and `#[blocking]`
+// derives its blocking twin.
+//
+// Hidden items serve Heliograph's own crates, and may change in any release. Hiding a module turns `missing_docs` off,
+// so it is turned on again: the public types are defined in these modules.
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod administering;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod connecting;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod error;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod files;
 pub mod health;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod limits;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod receiving;
+#[doc(hidden)]
+#[warn(missing_docs)]
 pub mod sending;
 #[doc(hidden)]
+#[warn(missing_docs)]
 pub mod working;
 
-#[cfg(feature = "tokio")]
-pub use administering::client::{AsyncClient, SharedConnection};
-pub use administering::client::{Client, Settled, status_of};
-#[doc(hidden)]
-pub use administering::cluster_choice::choose_cluster;
-pub use administering::erasure::{Erasure, ErasureScope, describe_query};
-pub use administering::history::inbox_address_id;
-pub use administering::keys::{KnownKey, SignInKey};
-pub use administering::label_conflicts::Overturned;
-pub use administering::links::find_link;
-pub use administering::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
-pub use administering::postponed_limits::{LimitsPreview, PostponedLimits};
-pub use administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
-pub use administering::replay::{Forward, Replay};
-pub use administering::take_back::TakeBackClient;
-pub use connecting::actions::Routing;
-pub use connecting::address_errors::AddressErrors;
-pub use connecting::credentials::{Credentials, KeyError, KeySource, read_key_file, refuse_if_public, warn_if_public};
-pub use connecting::options::{Options, SealOptions};
-pub use error::{ClientError, SendError};
 pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
@@ -79,28 +78,63 @@ pub use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
-#[cfg(feature = "tokio")]
-pub use receiving::claim::AsyncInboxClaim;
-pub use receiving::claim::InboxClaim;
-pub use receiving::directory_inbox::DirectoryInbox;
-pub use receiving::export::Export;
-#[cfg(feature = "tokio")]
-pub use receiving::inbox::AsyncInbox;
-pub use receiving::inbox::{Delivery, ImageSink, Inbox};
-pub use receiving::layout::{Layout, LayoutError};
-pub use receiving::naming::Naming;
-pub use receiving::record::receiver_of;
-pub use receiving::store::StoredFile;
-pub use sending::image::Image;
-#[cfg(feature = "tokio")]
-pub use sending::sender::AsyncSender;
-pub use sending::sender::{
-    OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,
+
+#[doc(inline)]
+pub use self::{
+    administering::client::{Client, Settled},
+    administering::erasure::{Erasure, ErasureScope},
+    administering::keys::KnownKey,
+    administering::label_conflicts::Overturned,
+    administering::one_node::{NodeReport, report_of},
+    administering::postponed_limits::{LimitsPreview, PostponedLimits},
+    administering::replay::{Forward, Replay},
+    connecting::actions::{AddressError, Routing, SessionFailure},
+    connecting::address_errors::AddressErrors,
+    connecting::credentials::{KeyError, KeySource},
+    connecting::options::{Options, SealOptions},
+    error::{ClientError, SendError},
+    receiving::directory_inbox::DirectoryInbox,
+    receiving::inbox::{Delivery, ImageSink, Inbox},
+    receiving::layout::{Layout, LayoutError},
+    receiving::naming::Naming,
+    receiving::store::StoredFile,
+    sending::image::Image,
+    sending::sender::{OpenKey, PendingImage, PendingKey, Recalled, Receipt, Sender},
+    sending::source::{FileSource, ImageSource, MemorySource},
+    working::pool_directory::PoolDirectory,
+    working::worker::{Batching, Ending, Fault, Job, Outcome, Output, Worker},
 };
-pub use sending::source::{FileSource, ImageSource, MemorySource};
-pub use working::job::LeaseGrant;
-pub use working::pool_directory::PoolDirectory;
-pub use working::raw_batch::RawBatch;
+
 #[cfg(feature = "tokio")]
-pub use working::worker::AsyncWorker;
-pub use working::worker::{Batching, Ending, Fault, Job, JobGuard, Outcome, Output, Worker};
+#[doc(inline)]
+pub use self::{
+    administering::client::{AsyncClient, SharedConnection},
+    receiving::inbox::AsyncInbox,
+    sending::sender::AsyncSender,
+    working::worker::AsyncWorker,
+};
+
+#[doc(hidden)]
+pub use self::{
+    administering::client::status_of,
+    administering::cluster_choice::choose_cluster,
+    administering::erasure::describe_query,
+    administering::history::inbox_address_id,
+    administering::keys::SignInKey,
+    administering::links::find_link,
+    administering::one_node::{count_refusals, give_up_unreadable, timelines_of},
+    administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample},
+    administering::take_back::TakeBackClient,
+    connecting::credentials::{Credentials, read_key_file, refuse_if_public, warn_if_public},
+    receiving::claim::InboxClaim,
+    receiving::export::Export,
+    receiving::record::receiver_of,
+    sending::sender::{PendingTrack, Track, TrackState},
+    working::job::LeaseGrant,
+    working::raw_batch::RawBatch,
+    working::worker::JobGuard,
+};
+
+#[cfg(feature = "tokio")]
+#[doc(hidden)]
+pub use self::receiving::claim::AsyncInboxClaim;

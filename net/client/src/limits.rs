@@ -6,11 +6,11 @@ use std::time::Duration;
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVED_WAIT_MS_MAX};
 
 /// Body bytes a receiver permits ahead of what it has taken. Eight chunks keep a fast link busy while one is stored.
-pub const INBOX_CREDIT_BYTES: u64 = 8 << 20;
+pub(crate) const INBOX_CREDIT_BYTES: u64 = 8 << 20;
 /// A receiver raises its credit when this much of it is used up, so that small images do not cost a frame each.
-pub const INBOX_CREDIT_STEP_BYTES: u64 = INBOX_CREDIT_BYTES / 4;
+pub(crate) const INBOX_CREDIT_STEP_BYTES: u64 = INBOX_CREDIT_BYTES / 4;
 /// Images a receiver takes before the first of them is reported stored; beyond it, no more credit is given.
-pub const INBOX_UNSTORED_MAX: usize = 256;
+pub(crate) const INBOX_UNSTORED_MAX: usize = 256;
 /// Images that a receiver remembers at least, to recognise them when they come again. With so many unconfirmed
 /// acknowledgements, a receiver that writes files waits for confirmations.
 pub const INBOX_RECORD_PLACES: u64 = 1024;
@@ -33,35 +33,35 @@ pub(crate) const SYNC_TOGETHER_DIRTY_BYTES_MAX: u64 = 3 * BATCH_BYTES_MAX;
 /// Files that are synced at the same time.
 pub(crate) const SYNC_THREADS_MAX: usize = 8;
 /// Acknowledgements leave at most this often; those between are covered by the next one.
-pub const ACK_GAP: Duration = Duration::from_millis(2);
+pub(crate) const ACK_GAP: Duration = Duration::from_millis(2);
 /// First wait after a failure; it doubles with each further one.
-pub const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+pub(crate) const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest wait after a failure.
-pub const BACKOFF_MAX: Duration = Duration::from_secs(1);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A quiet connection is pinged after this time.
-pub const PING_AFTER: Duration = Duration::from_millis(1_500);
+pub(crate) const PING_AFTER: Duration = Duration::from_millis(1_500);
 /// A connection that stays silent for this long after a ping is given up: its machine may have lost power.
-pub const SILENCE_FIRST: Duration = Duration::from_millis(1_250);
+pub(crate) const SILENCE_FIRST: Duration = Duration::from_millis(1_250);
 /// The line may just be slow, so the client waits twice as long the next time, and at most this long.
-pub const SILENCE_MAX: Duration = Duration::from_secs(6);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// After so long without such a silence, the first one counts as such again.
-pub const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+pub(crate) const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
-pub const TIMEOUT_ROUND_TRIPS: u32 = 12;
+pub(crate) const TIMEOUT_ROUND_TRIPS: u32 = 12;
 /// It is longer by at most this.
-pub const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
 /// An upload counts as slow if the node's last pulse came at most so long before its last message.
-pub const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
+pub(crate) const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
 /// A shell reports at most this often that bytes move.
-pub const PROGRESS_GAP: Duration = Duration::from_millis(50);
+pub(crate) const PROGRESS_GAP: Duration = Duration::from_millis(50);
 /// A step of an attempt to connect is given up after this time.
 pub const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// The same while there is another node that was not tried yet.
-pub const CONNECT_FIRST_MAX: Duration = Duration::from_secs(1);
+pub(crate) const CONNECT_FIRST_MAX: Duration = Duration::from_secs(1);
 /// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the line may be crowded. No step takes longer.
 pub const CONNECT_SLOW_MAX: Duration = Duration::from_secs(12);
 /// See `CONNECT_SLOW_MAX`.
-pub const CONNECT_SLOW_EVERY: u32 = 5;
+pub(crate) const CONNECT_SLOW_EVERY: u32 = 5;
 /// The next address of a name is tried after this time, beside those that have not answered yet.
 pub(crate) const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// Once an address of a name has refused the client, the others get this long, and more on a slow line.
@@ -75,7 +75,7 @@ pub(crate) const CHOOSE_AGAIN: Duration = Duration::from_secs(2);
 /// A process warns of the same stranger again after this time.
 pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// A sender repeats the `Begin` of an image that had no news for this long.
-pub const ASK_AFTER: Duration = Duration::from_secs(6);
+pub(crate) const ASK_AFTER: Duration = Duration::from_secs(6);
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
 /// Sessions for keys that it opens at a time, unless its window is wider.
@@ -85,17 +85,17 @@ pub(crate) const QUEUED_TIME: Duration = Duration::from_secs(1);
 /// The quickest one counts with at most this.
 pub(crate) const UNQUEUED_MAX: Duration = Duration::from_secs(3);
 /// How often a sender checks its waits while something is to be tried again.
-pub const SENDER_TICK: Duration = Duration::from_millis(10);
+pub(crate) const SENDER_TICK: Duration = Duration::from_millis(10);
 /// How often it checks for silence and deadlines while something is unfinished.
 pub(crate) const SENDER_QUIET_TICK: Duration = Duration::from_millis(250);
 /// A request without answer for this long is asked again, at another node. A node answers "no leader" sooner.
 pub const REQUEST_RETRY: Duration = Duration::from_secs(7);
 /// After this many transient refusals in a row, without a success between, another node is tried.
-pub const REFUSALS_PER_NODE_MAX: u32 = 3;
+pub(crate) const REFUSALS_PER_NODE_MAX: u32 = 3;
 /// A receiver whose home does not answer asks another node at least this often which node is the home now.
-pub const HOME_POLL_MAX: Duration = Duration::from_millis(100);
+pub(crate) const HOME_POLL_MAX: Duration = Duration::from_millis(100);
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
-pub const GUIDE_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
+pub(crate) const GUIDE_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
 /// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes smaller ones.
 pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;
 /// A busy sender pauses to move to a better node only when it has had its connection and its receiver for this long.
@@ -105,19 +105,19 @@ pub(crate) const FAILBACK_FIRST: Duration = Duration::from_secs(3);
 /// The longest such wait. An attempt holds it up for a second if the address swallows packets.
 pub(crate) const FAILBACK_MAX: Duration = Duration::from_secs(120);
 /// A sender avoids a home that failed this often in a row.
-pub const HOME_FAILURES_MAX: u32 = 3;
+pub(crate) const HOME_FAILURES_MAX: u32 = 3;
 /// It tries such a home again after this time.
-pub const HOME_RETRY: Duration = Duration::from_secs(30);
+pub(crate) const HOME_RETRY: Duration = Duration::from_secs(30);
 /// A receiver that asked for the end of its inbox while its home had no leader asks again after this time.
-pub const END_RETRY: Duration = Duration::from_millis(200);
+pub(crate) const END_RETRY: Duration = Duration::from_millis(200);
 /// A receiver's name may be unknown at its home for this long after another node registered it.
-pub const UNKNOWN_RECEIVER_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const UNKNOWN_RECEIVER_GRACE: Duration = Duration::from_secs(2);
 /// Images given to a session and not finished. Beyond it a submission is refused as busy.
-pub const IMAGES_SUBMITTED_MAX: usize = 65_536;
+pub(crate) const IMAGES_SUBMITTED_MAX: usize = 65_536;
 /// Requests given to a request session and not answered.
-pub const REQUESTS_MAX: usize = 4_096;
+pub(crate) const REQUESTS_MAX: usize = 4_096;
 /// Images given to the blocking sender and not finished; beyond it `submit` waits.
-pub const PENDING_IMAGES_MAX: usize = 4_096;
+pub(crate) const PENDING_IMAGES_MAX: usize = 4_096;
 /// Body bytes that a relay has under way without being accepted, unless a single image is larger: if its cluster
 /// disappears, the other one keeps them.
 pub const RELAY_UNACCEPTED_BYTES_MAX: u64 = 64 << 20;
@@ -126,44 +126,44 @@ pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A relay that cannot reach the other cluster asks for help each time this passes.
 pub const RELAY_STUCK_AFTER: Duration = Duration::from_secs(10);
 /// Requests and replies that a shared connection handles before it sends what they caused.
-pub const COMMANDS_MAX: usize = 64;
+pub(crate) const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
-pub const SENDER_INPUTS_PER_FLUSH_MAX: usize = 64;
+pub(crate) const SENDER_INPUTS_PER_FLUSH_MAX: usize = 64;
 /// A receiver that has waited this long for its acknowledgements, while an image crawls in, opens its inbox again.
-pub const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
+pub(crate) const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
-pub const STASH_FRAMES_MAX: usize = 4_096;
+pub(crate) const STASH_FRAMES_MAX: usize = 4_096;
 /// A write that moves nothing for this long ends the connection: nodes always read what they gave credit for.
-pub const WRITE_STALL_MAX: Duration = Duration::from_secs(10);
+pub(crate) const WRITE_STALL_MAX: Duration = Duration::from_secs(10);
 /// A session waits this long for a write. Then it keeps the rest in memory, at most its credit, and listens again.
-pub const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
+pub(crate) const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// A chunk up to this size is copied and leaves with others: a copy costs less than a system call.
-pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
+pub(crate) const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.
-pub const WRITE_BUFFER_BYTES: usize = 64 << 10;
+pub(crate) const WRITE_BUFFER_BYTES: usize = 64 << 10;
 /// Bytes of an image that are read at once for its checksums.
-pub const CHECKSUM_PIECE_BYTES: usize = 64 << 10;
+pub(crate) const CHECKSUM_PIECE_BYTES: usize = 64 << 10;
 /// Bytes that are decrypted at once.
-pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
+pub(crate) const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 /// Bytes that are encrypted before they are sent. Larger pieces save no more time. It is a little over a quarter of a
 /// chunk, so that the head of a frame does not cost a call of its own.
 pub(crate) const SENT_PIECE_BYTES: usize = 260 << 10;
 /// Bytes asked of the socket by one read, bodies apart.
-pub const READ_BUFFER_BYTES: usize = 64 << 10;
+pub(crate) const READ_BUFFER_BYTES: usize = 64 << 10;
 /// The same until a read has filled the buffer. Many connections only ever get a few bytes at once.
 pub(crate) const READ_BUFFER_BYTES_FIRST: usize = 1 << 10;
 /// An async sender computes the checksum of a larger image on another thread.
 pub(crate) const CHECKSUM_INLINE_BYTES_MAX: u64 = 256 << 10;
 /// A sealed image up to this size waits in memory.
-pub const SEALED_MEMORY_BYTES_MAX: usize = 1 << 20;
+pub(crate) const SEALED_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// Lists of receivers whose public keys a sender remembers.
-pub const SEALS_KNOWN_MAX: usize = 256;
+pub(crate) const SEALS_KNOWN_MAX: usize = 256;
 /// What was sent under an idempotency key is remembered for this long: longer than clusters do by default.
-pub const SEALED_CACHE_TTL: Duration = Duration::from_secs(30 * 86_400);
+pub(crate) const SEALED_CACHE_TTL: Duration = Duration::from_secs(30 * 86_400);
 /// Addresses whose last problem an error reports.
-pub const ADDRESS_ERRORS_MAX: usize = 16;
+pub(crate) const ADDRESS_ERRORS_MAX: usize = 16;
 /// Default time without progress after which an image or a request is given up.
-pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(60);
+pub(crate) const DEADLINE_DEFAULT: Duration = Duration::from_secs(60);
 /// A probe without answer for this long ends its load.
 pub const PROBE_ANSWER_MAX: Duration = Duration::from_secs(20);
 /// After a probe was refused for now, a load sends no new one for this long.
@@ -181,10 +181,10 @@ const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < micros(REQUE
 pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long one request for a lease waits at the leader.
-pub const LEASE_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const LEASE_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause before a result is offered again to a receiver that is full.
-pub const RESULT_PAUSE: Duration = Duration::from_millis(250);
+pub(crate) const RESULT_PAUSE: Duration = Duration::from_millis(250);
 /// The same before a worker tries anything else again.
 pub(crate) const WORKER_PAUSE: Duration = RESULT_PAUSE;
 /// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on its leader sooner.

@@ -13,18 +13,18 @@
 
 pub(crate) mod acceptance;
 pub(crate) mod batch;
-pub mod claim;
+pub(crate) mod claim;
 pub(crate) mod directory;
-pub mod directory_inbox;
+pub(crate) mod directory_inbox;
 pub(crate) mod end_query;
 #[cfg(test)]
 mod end_query_test;
 pub(crate) mod events;
 pub(crate) mod export;
 pub(crate) mod filesystem;
-pub mod inbox;
+pub(crate) mod inbox;
 pub(crate) mod layout;
-pub mod naming;
+pub(crate) mod naming;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod naming_test;
@@ -41,7 +41,7 @@ pub mod session;
 #[allow(clippy::unwrap_used)]
 mod session_test;
 pub(crate) mod sidecar_file;
-pub mod store;
+pub(crate) mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod store_test;

@@ -16,13 +16,12 @@ pub(crate) mod known_receivers;
 pub(crate) mod pending;
 pub(crate) mod sealed_cache;
 pub(crate) mod sealer;
-pub mod sender;
+pub(crate) mod sender;
 pub(crate) mod session;
 pub(crate) mod session_opens;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod session_test;
 pub(crate) mod shared;
-pub mod source;
-#[doc(hidden)]
+pub(crate) mod source;
 pub mod window;

@@ -12,7 +12,7 @@ pub(crate) mod lease_proofs;
 pub(crate) mod lineage;
 pub(crate) mod mutant;
 pub(crate) mod outcome;
-pub mod pool_directory;
+pub(crate) mod pool_directory;
 pub(crate) mod prefetch;
 pub(crate) mod raw_batch;
 pub(crate) mod retry;

@@ -119,11 +119,13 @@ impl SharedConnection {
     }
 
     /// How many of its clients exist.
+    #[doc(hidden)]
     pub fn clients(&self) -> usize {
         Arc::strong_count(&self.multiplexer) - 1
     }
 
     /// When a call last succeeded, so the cluster admitted its key.
+    #[doc(hidden)]
     pub fn answered_at(&self) -> Option<Instant> {
         self.multiplexer.known().answered_at
     }
@@ -141,6 +143,7 @@ impl Client {
     }
 
     /// Runs code that is written for an [`AsyncClient`]. It may await nothing but the calls of that client.
+    #[doc(hidden)]
     pub fn block_on<T>(&mut self, calls: impl AsyncFnOnce(&mut AsyncClient) -> T) -> T {
         futures_lite::future::block_on(calls(&mut self.0))
     }
@@ -223,6 +226,7 @@ impl AsyncClient {
     }
 
     /// Makes each node fetch new copies and repairs at least so fast, whatever that costs the senders. 0 ends that.
+    #[doc(hidden)]
     pub async fn set_repair_rate_min(&mut self, bytes_per_second: u64) -> Result<(), ClientError> {
         self.ask("setting the rate of repair", Rpc::RepairRate(bytes_per_second)).await.map(drop)
     }
@@ -233,6 +237,7 @@ impl AsyncClient {
     }
 
     /// Commits a record that does nothing.
+    #[doc(hidden)]
     pub async fn probe(&mut self, payload: &[u8]) -> Result<LogIndex, ClientError> {
         let RpcReply::Probed(index) = self.ask("committing a probe", Rpc::Probe(payload.to_vec())).await? else {
             mismatched_reply()
@@ -273,6 +278,7 @@ impl AsyncClient {
     }
 
     /// Some of the images that wait, as one of the nodes knows them. They stay there.
+    #[doc(hidden)]
     pub async fn search(&mut self, search: &InboxSearch) -> Result<SearchPage, ClientError> {
         let RpcReply::Found(found) = self.ask("searching the inbox", Rpc::Search(search.clone())).await? else {
             mismatched_reply()
@@ -287,6 +293,7 @@ impl AsyncClient {
     }
 
     /// As `peek`, and tells which image the bytes are of.
+    #[doc(hidden)]
     pub async fn peek_placed(
         &mut self,
         name: &str,
@@ -306,6 +313,7 @@ impl AsyncClient {
     }
 
     /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::dedup`.
+    #[doc(hidden)]
     pub async fn dedup_record(
         &mut self,
         sender: &str,

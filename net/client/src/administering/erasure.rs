@@ -112,6 +112,7 @@ impl Erasure {
 
     /// Names the inbox in which its images were found. A plan for a search of one inbox has that already.
     #[must_use]
+    #[doc(hidden)]
     pub fn within(self, inbox: &str) -> Erasure {
         let others = self.places().map(|(_, at)| at).filter(|at| at.name != inbox && at.fate != Fate::Received);
         let elsewhere = others.cloned().collect();
@@ -158,6 +159,7 @@ impl Erasure {
 
     /// For a dry run: ends the plan without erasing anything. `kept` then has the places that would stay, if no inbox
     /// changed meanwhile.
+    #[doc(hidden)]
     pub fn dry_run(&mut self) {
         self.originals.clear();
         while let Some(step) = self.steps.pop() {

@@ -47,6 +47,7 @@ impl AsyncClient {
     }
 
     /// As `retain`, for a change of one limit of the retention `before`. The other may then stay beside a limit of 0.
+    #[doc(hidden)]
     pub async fn change_retention(
         &mut self,
         inbox: &InboxStatus,
@@ -75,6 +76,7 @@ impl AsyncClient {
 
     /// Fails, with the pattern to use, if no image has the query's path as its whole path or file name, but the search
     /// would find some that contain it.
+    #[doc(hidden)]
     pub async fn check_path(&mut self, query: &Query) -> Result<(), ClientError> {
         path_checks::check_path(self, query).await
     }
@@ -120,6 +122,7 @@ impl AsyncClient {
     }
 
     /// As `peek_placed`, of an image that waits or is retained.
+    #[doc(hidden)]
     pub async fn peek_history(
         &mut self,
         name: &str,
@@ -160,6 +163,7 @@ impl AsyncClient {
     ///
     /// `reviewer` is the image's `Whereabouts::worker`. The key must have that name, or may send under it. Fails with
     /// `Refusal::NotWaiting` if the pool does not retain the image, or the result was received, leased or replayed.
+    #[doc(hidden)]
     pub async fn undo(
         &mut self,
         pool: &InboxStatus,
@@ -188,6 +192,7 @@ impl AsyncClient {
 
     /// The inboxes with a public key: no filter sees the details of their images. Only `name` is looked at, or with an
     /// empty one all that the key may read.
+    #[doc(hidden)]
     pub async fn sealed_inboxes(&mut self, name: &str) -> Result<Vec<String>, ClientError> {
         family::sealed_inboxes(self, name).await
     }
@@ -211,6 +216,7 @@ impl AsyncClient {
     }
 
     /// The same for some of the images that `find_to_erase` has found with this query.
+    #[doc(hidden)]
     pub async fn plan_erasure_among(
         &mut self,
         query: &Query,
@@ -233,17 +239,20 @@ impl AsyncClient {
 
     /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep. If
     /// the whole search finds nothing, call `check_path`.
+    #[doc(hidden)]
     pub async fn find_to_erase(&mut self, query: &Query) -> Result<Findings, ClientError> {
         erasure::find_to_erase(self, query).await
     }
 
     /// The images of all those answers, without their descriptions.
+    #[doc(hidden)]
     pub async fn find_all_to_erase(&mut self, query: &Query) -> Result<Vec<FoundImage>, ClientError> {
         erasure::find_all_to_erase(self, query).await
     }
 
     /// How many images a search finds that an erasure leaves, since they have `True` for `true` or `False` for `false`,
     /// or the reverse. Those that share their bytes count once. It stops at more than one erasure can take.
+    #[doc(hidden)]
     pub async fn count_other_spelling(&mut self, query: &Query) -> Result<u64, ClientError> {
         erasure::count_other_spelling(self, query).await
     }
@@ -255,12 +264,14 @@ impl AsyncClient {
 
     /// With an administrator's key: enters an erasure in an archive into the audit trail. Notes with one order within
     /// ten minutes are one event, which has the highest count.
+    #[doc(hidden)]
     pub async fn note_erasure(&mut self, order: &str, images: u64) -> Result<(), ClientError> {
         let order = order[..order.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
         self.change_history(HistoryChange::for_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
     }
 
     /// The archives of the pools that the key may read.
+    #[doc(hidden)]
     pub async fn archives(&mut self) -> Result<Vec<KnownArchive>, ClientError> {
         let RpcReply::Histories(page, _) = self.ask("listing archives", Rpc::Histories(ARCHIVES_PAGE)).await? else {
             mismatched_reply()
@@ -269,6 +280,7 @@ impl AsyncClient {
     }
 
     /// Says that images of a pool go to this archive. It does nothing until the cluster is upgraded.
+    #[doc(hidden)]
     pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<(), ClientError> {
         if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
             return Ok(());
@@ -278,6 +290,7 @@ impl AsyncClient {
     }
 
     /// With an administrator's key: says that all archives at its address are gone. Nothing is deleted in them.
+    #[doc(hidden)]
     pub async fn forget_archive(&mut self, archive: &KnownArchive) -> Result<(), ClientError> {
         let action = HistoryAction::ForgetArchive { address: archive.address.clone() };
         self.change_history(HistoryChange::for_cluster(action)).await.map(drop)
@@ -317,27 +330,32 @@ impl AsyncClient {
     }
 
     /// Changes when the cluster notices that it was restored or moved. 0 if it never did, and until it has answered.
+    #[doc(hidden)]
     pub fn restored(&self) -> u64 {
         self.restored
     }
 
     /// How often it has connected. As long as that stays the same, the cluster has not gone back.
+    #[doc(hidden)]
     pub fn connections(&self) -> u64 {
         self.connections
     }
 
     /// The cluster's timelines. It costs a log record.
+    #[doc(hidden)]
     pub async fn timelines(&mut self) -> Result<Timelines, ClientError> {
         self.ask_for_timelines(Rpc::Timelines).await
     }
 
     /// The newest entry that the node has applied, if that has a timeline.
+    #[doc(hidden)]
     pub async fn present(&mut self) -> Result<Option<TimelinePosition>, ClientError> {
         Ok(self.ask_for_timelines(Rpc::Timeline).await?.latest())
     }
 
     /// Acknowledges the images of an ordered inbox up to one that was listed, and returns what is left. Fails with
     /// `Refusal::NotWaiting` if the place has another image, because the cluster was restored since.
+    #[doc(hidden)]
     pub async fn acknowledge(&mut self, inbox: &InboxStatus, upto: ImageProof) -> Result<InboxStatus, ClientError> {
         let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto: upto.place, unregister: false };
         loop {
@@ -350,6 +368,7 @@ impl AsyncClient {
     }
 
     /// Fails with `Refusal::WrongCluster` if the cluster has lost one of these entries. Otherwise returns its newest.
+    #[doc(hidden)]
     pub async fn check_past(&mut self, known: &[TimelinePosition]) -> Result<Option<TimelinePosition>, ClientError> {
         let timelines = self.timelines().await?;
         if known.iter().any(|past| timelines.has_lost(*past)) {

@@ -82,22 +82,26 @@ impl AsyncClient {
     }
 
     /// Gives `token` the rights of this client's key.
+    #[doc(hidden)]
     pub async fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
         self.ask("signing in", Rpc::SignIn(SignInStep::Token, token.0)).await.map(drop)
     }
 
     /// Makes `code` a key that can only be redeemed, once, for a token with the rights of this client's key.
+    #[doc(hidden)]
     pub async fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
         self.ask("making the sign-in link", Rpc::SignIn(SignInStep::Link, code.0)).await.map(drop)
     }
 
     /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is answered: after
     /// `Refusal::NotPermitted`, only trying the token tells whether it worked.
+    #[doc(hidden)]
     pub async fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
         self.ask("signing in", Rpc::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
     }
 
     /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
+    #[doc(hidden)]
     pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
         let rpc = Rpc::SignIn(SignInStep::End, key.0);
         match self.ask("signing out", rpc).await {

@@ -84,6 +84,7 @@ impl AsyncClient {
     }
 
     /// Changes a link. `find_link` makes the one to add or to reset.
+    #[doc(hidden)]
     pub async fn change_link(&mut self, action: LinkAction, link: Link) -> Result<(), ClientError> {
         let RpcReply::Probed(_) = self.ask("changing the link", Rpc::ChangeLink(LinkChange { action, link })).await?
         else {

@@ -42,6 +42,7 @@ impl AsyncClient {
     }
 
     /// One change, as it is. A `Worker` does that for a program.
+    #[doc(hidden)]
     pub async fn change_inbox(
         &mut self,
         name: &str,
@@ -52,6 +53,7 @@ impl AsyncClient {
     }
 
     /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask again.
+    #[doc(hidden)]
     pub async fn change_inbox_as(
         &mut self,
         name: &str,
@@ -72,6 +74,7 @@ impl AsyncClient {
     }
 
     /// As `change_inbox_as`, and a lease may be one of a batch: see `WorkerFacts::batch`.
+    #[doc(hidden)]
     pub async fn work(
         &mut self,
         name: &str,

@@ -136,6 +136,7 @@ impl AsyncClient {
 
     /// For a replay's search: removes from an answer the copies, made by earlier replays, of images that the search finds
     /// at an earlier place. `lowest` is the place at which the whole search began.
+    #[doc(hidden)]
     pub async fn leave_out_repeats(
         &mut self,
         query: &Query,

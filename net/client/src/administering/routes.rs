@@ -56,6 +56,7 @@ impl AsyncClient {
     }
 
     /// Whether changing a route to `wanted` would leave the inbox of its name without the new images that it gets now.
+    #[doc(hidden)]
     pub async fn would_starve(&mut self, known: Option<&RouteStatus>, wanted: &Route) -> Result<bool, ClientError> {
         if let Some(known) = known {
             return Ok(known.has_inbox && known.route.feeds_own_inbox() && !wanted.feeds_own_inbox());

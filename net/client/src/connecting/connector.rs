@@ -173,7 +173,7 @@ impl NodeConnector {
     }
 
     /// The present node does not pass the connection on to the home, so the home's own address is worth another try.
-    pub fn on_not_passed(&mut self) {
+    pub(crate) fn on_not_passed(&mut self) {
         self.reachability.release();
     }
 
@@ -210,12 +210,12 @@ impl NodeConnector {
     }
 
     /// When bytes last moved without completing a message.
-    pub fn moved_at(&self) -> Timestamp {
+    pub(crate) fn moved_at(&self) -> Timestamp {
         self.moved_at
     }
 
     /// Whether a node ever received slowly.
-    pub fn was_slow(&self) -> bool {
+    pub(crate) fn was_slow(&self) -> bool {
         self.was_slow
     }
 
@@ -244,7 +244,7 @@ impl NodeConnector {
     }
 
     /// Whether the home of `client` is known. If not, the node is asked for it, once.
-    pub fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
+    pub(crate) fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
         if self.guide.name == client {
             return true;
         }
@@ -347,7 +347,7 @@ impl NodeConnector {
     }
 
     /// Closes the link to go back to the first address.
-    pub fn fail_back<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
+    pub(crate) fn fail_back<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.next_attempt = Some((self.failback.begin(), CoreSelector::Any, ReadinessCheck::Due));
         self.state = ConnectorState::Down { retry_at: now };
@@ -437,13 +437,13 @@ impl NodeConnector {
     }
 
     /// Whether another node than the present one is known and not failing.
-    pub fn has_other(&self, now: Timestamp) -> bool {
+    pub(crate) fn has_other(&self, now: Timestamp) -> bool {
         let here = self.address();
         self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now, &other))
     }
 
     /// Whether the line is up, but not to the home node and core of `client`, although that home seems reachable.
-    pub fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
+    pub(crate) fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.home(now, client)) else { return false };
         if up.node != home.node {
             // The address may lead to another node than the guide says: do not try the same again.
@@ -455,17 +455,17 @@ impl NodeConnector {
     }
 
     /// Whether the line is up to another node than the first, and it is time to try that again.
-    pub fn is_failback_due(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_failback_due(&self, now: Timestamp) -> bool {
         self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.guide)
     }
 
     /// Whether a node has said that senders to `client` may use any node.
-    pub fn is_unpinned(&self, client: &str) -> bool {
+    pub(crate) fn is_unpinned(&self, client: &str) -> bool {
         self.unpinned_receiver.as_deref() == Some(client)
     }
 
     /// Whether the line is up to the node and core that are the home of `client` by the newest guide.
-    pub fn is_at_home(&self, client: &str) -> bool {
+    pub(crate) fn is_at_home(&self, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
         (up.node, up.core) == (home.node, serving_core(client, home.cores))
     }

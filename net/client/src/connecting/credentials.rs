@@ -48,6 +48,7 @@ pub enum KeySource {
 
 impl KeySource {
     /// Reads it, again each time. Refuses an administrator's key in a file that everybody can read.
+    #[doc(hidden)]
     pub fn load(&self) -> Result<Credentials, KeyError> {
         match self {
             KeySource::File(path) => {
@@ -66,6 +67,7 @@ impl KeySource {
 
 impl KeySource {
     /// The key of a client of the same cluster that has this token, 64 hex digits.
+    #[doc(hidden)]
     pub fn with_client_token(&self, token: &str) -> Result<KeySource, KeyError> {
         let text = match self {
             KeySource::File(path) => read_key_file(path)?,
@@ -121,6 +123,7 @@ pub enum KeyError {
 
 impl Credentials {
     /// Reads a key file.
+    #[doc(hidden)]
     pub fn load(path: &Path) -> Result<Credentials, KeyError> {
         Credentials::parse(&read_key_file(path)?)
     }

@@ -34,8 +34,8 @@ use crate::receiving::store::{FileStore, StoredFile};
 /// killed. A crash can repeat files that were just moved away on a share, FAT or overlayfs, after a power cut, or
 /// after the files `.heliograph-partial*` were removed.
 ///
-/// Its location is remembered in [`KnownFolders::of_user`](crate::files::folder::KnownFolders::of_user). If a mount or link has changed
-/// since, `open` fails with a `ClientError::File` that holds a [`Replaced`](crate::files::folder::Replaced).
+/// Its location is remembered in `$HELIO_KNOWN_FOLDERS`, or else under `~/.local/state`. If a mount or symbolic link
+/// has changed since, `open` fails with a `ClientError::File` that names the remedy.
 #[derive(Debug)]
 pub struct DirectoryInbox {
     inbox: Inbox,
@@ -91,7 +91,7 @@ impl DirectoryInbox {
         self
     }
 
-    /// Writes each image's details to a [sidecar](crate::files::sidecar), whose name is that of its file and `.json`. Both are durable
+    /// Writes each image's details to a sidecar, whose name is that of its file and `.json`. Both are durable
     /// before the image is acknowledged. The notice of a lost image gets none.
     #[must_use]
     pub fn with_sidecars(mut self) -> DirectoryInbox {

@@ -216,7 +216,7 @@ impl InboxSession {
     }
 
     /// Everything up to here is durable with the user.
-    pub fn stored_upto(&self) -> InboxSeq {
+    pub(crate) fn stored_upto(&self) -> InboxSeq {
         self.stored_upto
     }
 
@@ -236,7 +236,7 @@ impl InboxSession {
     }
 
     /// Whether `reply` brings nothing new: it is no delivery, or delivers an image that the user has.
-    pub fn is_redundant(&self, reply: &ClientReply) -> bool {
+    pub(crate) fn is_redundant(&self, reply: &ClientReply) -> bool {
         match reply {
             ClientReply::Head(head) => self.has(head),
             ClientReply::Chunk { .. } => self.incoming.is_some_and(|incoming| incoming.skip),

@@ -91,6 +91,7 @@ impl Image {
 
     /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
     /// public key, if any. A `Worker` does that for a program.
+    #[doc(hidden)]
     pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
         let input = PoolInput { place: input.into(), is_passed: true, output: 0, proof: 0 };
         Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(ImageIdentity::Result(input))
@@ -129,6 +130,7 @@ impl Image {
     ///
     /// It may be repeated, also by another sender of this name, until the next one is sent. An image that was refused stays so:
     /// send it under a new key. It needs its `fingerprint`, since sealing it again would give other bytes.
+    #[doc(hidden)]
     pub fn after(self, previous: ImageId) -> Image {
         Image { previous: Some(previous), ..self }
     }
@@ -139,11 +141,13 @@ impl Image {
     }
 
     /// It gets the id of this track.
+    #[doc(hidden)]
     pub fn on_track(self, track: Track) -> Image {
         self.known_by(ImageIdentity::Track(track))
     }
 
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
+    #[doc(hidden)]
     pub fn result_of(self, input: PoolPlace) -> Image {
         self.known_by(ImageIdentity::Result(PoolInput { place: input.into(), is_passed: false, output: 0, proof: 0 }))
     }
@@ -154,6 +158,7 @@ impl Image {
 
     /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that equals the
     /// last accepted output of its number, from any sender, gets `Refusal::Repeated`.
+    #[doc(hidden)]
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
         self.known_by(ImageIdentity::Result(PoolInput {
             place: input.into(),
@@ -165,6 +170,7 @@ impl Image {
 
     /// After `result_of`, `output_of` or `passed_on`: which image the input was. If its place has another one, because
     /// the cluster was restored since, this is refused with `Refusal::NotWaiting`.
+    #[doc(hidden)]
     pub fn input_seen(mut self, proof: ImageProof) -> Image {
         for identity in &mut self.identities {
             if let ImageIdentity::Result(input) = identity {

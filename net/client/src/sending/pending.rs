@@ -87,6 +87,7 @@ impl PendingImage {
     }
 
     /// Once it is accepted: its record among all pasts of the cluster, if that has timelines. For `Client::check_past`.
+    #[doc(hidden)]
     pub fn past(&self) -> Option<TimelinePosition> {
         self.slot.lock().past
     }

@@ -123,11 +123,13 @@ impl AsyncSender {
     }
 
     /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
+    #[doc(hidden)]
     pub fn pasts(&self) -> Vec<TimelinePosition> {
         self.shared.lock().pasts.clone()
     }
 
     /// How often it has connected.
+    #[doc(hidden)]
     pub fn connections(&self) -> u64 {
         self.shared.lock().connections
     }
@@ -216,18 +218,21 @@ impl AsyncSender {
     }
 
     /// Opens a track, or asks about one. That takes a commit.
+    #[doc(hidden)]
     pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
         self.shared.bind();
         Ok(PendingTrack { name, answer: self.open(track_secret(&self.name, name)).await?.answer })
     }
 
     /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
+    #[doc(hidden)]
     pub fn close_track(&self, track: Track) {
         self.commander.send(SenderCommand::EndSession(track.image.session, track_secret(&self.name, track.name)));
     }
 
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
     /// and only whole chunks count as progress of an image.
+    #[doc(hidden)]
     pub fn watch_transfer(&self) -> impl FnMut() -> bool + Send + 'static {
         let shared = self.shared.clone();
         let mut known = 0;
@@ -244,6 +249,7 @@ impl AsyncSender {
 
     /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
     /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
+    #[doc(hidden)]
     pub fn halt_at_passing_refusal(&self) {
         self.commander.send(SenderCommand::MakeStrict);
     }

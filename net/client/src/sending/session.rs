@@ -230,7 +230,7 @@ impl SenderSession {
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
-    pub fn moved_at(&self) -> Timestamp {
+    pub(crate) fn moved_at(&self) -> Timestamp {
         self.connector.moved_at()
     }
 

@@ -57,7 +57,7 @@ pub struct FileSource {
 
 impl FileSource {
     /// Opens `path`, which must be a regular file that no program keeps open for writing. That is awaited for
-    /// [two seconds](writers::OPEN_MAX). Reading its end fails if it was written to since this call.
+    /// two seconds. Reading its end fails if it was written to since this call.
     pub fn open(path: &Path) -> io::Result<FileSource> {
         // Check before opening: opening a pipe would wait for its other end.
         let metadata = std::fs::metadata(path)?;

@@ -211,7 +211,11 @@ impl ResultChanges {
 
 /// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows the image's
 /// sender and the result's type.
-pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
+pub fn description_of_result(
+    input: ImageId,
+    name: &str,
+    inherited: &Details,
+) -> Result<Description, DetailsError> {
     Lineage::new(input, "", name, inherited).describe(name, &ResultChanges::default(), None)
 }
 

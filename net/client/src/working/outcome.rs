@@ -92,6 +92,7 @@ impl Outcome {
     }
 
     /// Name, labels and content type at once, instead of those given so far.
+    #[doc(hidden)]
     pub fn changes(self, changes: ResultChanges) -> Outcome {
         Outcome { changes, ..self }
     }
@@ -163,6 +164,7 @@ impl Output {
     }
 
     /// Name, labels and content type at once, instead of those given so far.
+    #[doc(hidden)]
     pub fn changes(self, changes: ResultChanges) -> Output {
         Output { changes, ..self }
     }

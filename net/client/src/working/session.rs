@@ -332,7 +332,7 @@ impl WorkerSession {
     }
 
     /// After an error: the next `Goal::Settle` gives the deferred jobs back.
-    pub fn abandon_deferred(&mut self) {
+    pub(crate) fn abandon_deferred(&mut self) {
         self.deferred.clear();
     }
 
@@ -375,7 +375,7 @@ impl WorkerSession {
     }
 
     /// Ends the jobs of `Goal::Take`. Those that are not `done` go back untouched.
-    pub fn on_batch_end(&mut self, now: Duration, jobs: &[Job], done: Vec<InboxSeq>) -> Vec<PoolRequest> {
+    pub(crate) fn on_batch_end(&mut self, now: Duration, jobs: &[Job], done: Vec<InboxSeq>) -> Vec<PoolRequest> {
         self.on_activity(now, JobActivity::Ending);
         self.sizer.on_stored(now);
         let is_all = done.len() == jobs.len();

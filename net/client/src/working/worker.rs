@@ -194,6 +194,7 @@ impl AsyncWorker {
     }
 
     /// The cluster and the pool's inbox.
+    #[doc(hidden)]
     pub fn place(&self) -> (ClusterId, InboxId) {
         (self.options.cluster, self.pool.inbox)
     }
@@ -204,6 +205,7 @@ impl AsyncWorker {
     }
 
     /// The pool's present time for an attempt, once the job has used it up. Then end its work, and `fail` it.
+    #[doc(hidden)]
     pub fn overtime(&self) -> Option<Duration> {
         self.session.step(|session, now| session.overtime(now))
     }
@@ -239,6 +241,7 @@ impl AsyncWorker {
     }
 
     /// As `fail`. `summary` says nothing about the image, so the cluster hears at least that.
+    #[doc(hidden)]
     pub async fn fail_with_summary(&mut self, job: &Job, fault: Fault, summary: &str) -> Result<Ending, ClientError> {
         let hidden = self.hides(job).then(|| format!("{summary}; {HIDDEN_REASON}"));
         self.report(job, fault, hidden.as_deref()).await

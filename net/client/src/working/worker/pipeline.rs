@@ -23,12 +23,14 @@ impl AsyncWorker {
 
     /// As `take`, with the care of `run`: the job has a `JobGuard`, and there is none after a stop, or while this worker slows down.
     /// Further images are fetched meanwhile. End each job before the next call, and `settle` after the last.
+    #[doc(hidden)]
     pub async fn next_ahead(&mut self, timeout: Duration, on_end: OnEnd<'_>) -> Result<Option<Job>, SendError> {
         self.runtime.yield_now().await;
         Ok(self.pursue_confirming(Goal::JobAhead(timeout), on_end).await?.pop())
     }
 
     /// As `finish`, for a job of `next_ahead`. It need not wait: `on_end` of this or a later call hears the ending.
+    #[doc(hidden)]
     pub async fn finish_behind(&mut self, job: &Job, outcome: Outcome, on_end: OnEnd<'_>) -> Result<(), SendError> {
         self.check_own(job)?;
         if self.session.step(|session, now| session.on_returned(now, job)) {
@@ -46,6 +48,7 @@ impl AsyncWorker {
     }
 
     /// Gives back the images that were leased ahead, and waits for the jobs of `finish_behind`.
+    #[doc(hidden)]
     pub async fn settle(&mut self, on_end: OnEnd<'_>) -> Result<(), SendError> {
         let Err(error) = self.pursue_confirming(Goal::Settle, on_end).await else { return Ok(()) };
         self.deferred.clear();
