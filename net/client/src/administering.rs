@@ -1,17 +1,16 @@
-//! Calls that ask one question each. Most are methods of `Client`.
+//! Requests with one reply each, mostly methods of `Client`. `session` decides without I/O, and `driver` executes.
 //!
 //! | file | has |
 //! |---|---|
-//! | `client` | the type; registering, lists and status |
-//! | `cluster_choice` | which cluster a new client takes, if its addresses lead to several |
-//! | `pools`, `postponed_limits` | an inbox's rules, a pool's single images and workers, and limits that begin later |
-//! | `history`, `replay`, `replay_plan`, `replay_copies`, `chunk_reader` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
-//! | `family`, `erasure`, `erasure_steps`, `label_conflicts` | all that was made of an image; erasing many images, and which stay |
-//! | `path_checks` | refuses a search whose path may mean other images than its author does |
+//! | `session`, `driver`, `multiplexer` | retries and deadlines; one connection for one client, or for many |
+//! | `client`, `cluster_choice` | registering, listing and status; choosing among several clusters |
+//! | `pools`, `postponed_limits` | an inbox's rules, a pool's images, and limits that begin later |
+//! | `history`, `family`, `chunk_reader`, `path_checks` | finding and reading images; the audit trail; timelines |
+//! | `replay`, `replay_plan`, `replay_copies` | sending retained images again |
+//! | `erasure`, `erasure_steps`, `label_conflicts` | erasing many images, in which order, and which stay |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
-//! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
-//! | `take_back` | gives one core the bytes of images that the cluster misses |
-//! | `probe` | the load of commit measurements |
+//! | `one_node`, `probe` | requests to one particular node; the load that measures commits |
+//! | `losses`, `take_back` | which images a cluster has lost, and restoring their bytes |
 
 pub(crate) mod chunk_reader;
 pub(crate) mod client;

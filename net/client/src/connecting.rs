@@ -1,17 +1,17 @@
-//! Connections to nodes, and how a call waits for them.
+//! Connecting to nodes, which all other jobs share. `connector` decides without I/O, and `driver` executes.
 //!
 //! | file | has |
 //! |---|---|
-//! | `options` | the nodes, key and deadline of a client |
-//! | `runtime` | whether a wait blocks the thread, or runs on tokio |
-//! | `socket`, `rate_limiter` | a socket with TLS, and its rate limit |
-//! | `in_process` | sockets to a node in this process |
-//! | `happy_eyeballs` | the addresses of a name, and attempts at several of them |
-//! | `foreign_clusters` | the warning about nodes of another cluster |
-//! | `affinity` | the cluster that all connections of a gateway keep to |
-//! | `connection` | frames on one socket |
-//! | `driver` | carries out what a pure session asks of its connection |
-//! | `requests`, `multiplexer` | requests of one client, or of many that share a connection |
+//! | `actions`, `replies` | the options, inputs and actions of all sessions; which replies belong to which |
+//! | `connector` | chooses a node, detects its failure, and fails over |
+//! | `backoff`, `timeouts`, `failback` | when it retries, gives up, and returns to its first node |
+//! | `reachability`, `refusals`, `address_errors` | what it has learned about each address |
+//! | `driver`, `runtime` | executes a session's actions, on a thread or on tokio |
+//! | `connection`, `socket`, `rate_limiter` | frames on one socket; TLS; the rate limit |
+//! | `happy_eyeballs`, `in_process` | races the addresses of a name; reaches a node in this process |
+//! | `options`, `credentials` | a client's settings, and its key file |
+//! | `affinity`, `foreign_clusters` | keeps a gateway with one cluster; warns of nodes of another |
+//! | `scripted` | scripted connections for the sessions' tests |
 
 pub mod actions;
 pub(crate) mod address_errors;

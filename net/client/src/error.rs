@@ -50,7 +50,7 @@ pub enum ClientError {
     /// A node refused permanently.
     #[error("{}", describe_refusal(*.refusal, .text))]
     Refused {
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
         /// For people, from the node.
         text: String,
@@ -58,7 +58,7 @@ pub enum ClientError {
     /// One connection failed. Only calls that are bound to one connection return this.
     #[error("connection to {address}: {text}")]
     Connection {
-        /// Which node.
+        /// The node's address.
         address: String,
         /// What happened.
         text: String,
@@ -66,7 +66,7 @@ pub enum ClientError {
     /// A local file could not be read or written.
     #[error("{path}: {error}", path = path.display())]
     File {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
         /// The system's error.
         error: io::Error,
@@ -96,7 +96,7 @@ pub enum ClientError {
     KeyUnusable {
         /// Which one.
         key: KeySource,
-        /// Why.
+        /// The cause.
         error: KeyError,
     },
     /// A directory has images of another receiver.
@@ -125,7 +125,7 @@ pub enum ClientError {
     /// The system refused a thread or a file descriptor.
     #[error("cannot start a sender: {0}; raise the limits of open files and threads (`ulimit -n`, `ulimit -u`)")]
     Resources(#[source] io::Error),
-    /// The background thread of a shell ended unexpectedly: a bug in this library.
+    /// The background thread of a driver ended unexpectedly: a bug in this library.
     #[error("the sender's thread ended unexpectedly; please report this")]
     ThreadEnded,
 }
@@ -136,7 +136,7 @@ pub enum SendError {
     /// Refused permanently.
     #[error("{}", describe_refusal(*.refusal, .text))]
     Refused {
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
         /// For people, from the node.
         text: String,

@@ -1,7 +1,7 @@
 //! Whether a cluster keeps its promise now, what it would survive, and whether a node may be stopped.
 //!
-//! All of it follows from what the nodes say about themselves, without a clock or a socket. A copy or a vote that is in doubt does not
-//! count. Every key may read the result, so it names no inbox.
+//! All of it follows from what the nodes say about themselves, without a clock or a socket. A copy or a vote that is in
+//! doubt does not count. Every key may read the result, so it names no inbox.
 
 mod fault_tolerance;
 mod issue;
@@ -27,7 +27,7 @@ pub use self::verdict::AUTHORITY_DAYS;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// That of the worst trouble.
+    /// That of the worst issue.
     pub state: HealthState,
     /// The worst first.
     pub troubles: Vec<HealthIssue>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVED_WAIT_MS_MAX};
 
-/// Body bytes a receiver permits ahead of what it has taken. Eight chunks keep a fast link busy while one is stored.
+/// Body bytes a receiver permits ahead of what it has taken. Eight chunks keep a fast network busy while one is stored.
 pub(crate) const INBOX_CREDIT_BYTES: u64 = 8 << 20;
 /// A receiver raises its credit when this much of it is used up, so that small images do not cost a frame each.
 pub(crate) const INBOX_CREDIT_STEP_BYTES: u64 = INBOX_CREDIT_BYTES / 4;
@@ -42,7 +42,7 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(crate) const PING_AFTER: Duration = Duration::from_millis(1_500);
 /// A connection that stays silent for this long after a ping is given up: its machine may have lost power.
 pub(crate) const SILENCE_FIRST: Duration = Duration::from_millis(1_250);
-/// The line may just be slow, so the client waits twice as long the next time, and at most this long.
+/// The network may just be slow, so the client waits twice as long the next time, and at most this long.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// After so long without such a silence, the first one counts as such again.
 pub(crate) const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
@@ -50,21 +50,22 @@ pub(crate) const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 pub(crate) const TIMEOUT_ROUND_TRIPS: u32 = 12;
 /// It is longer by at most this.
 pub(crate) const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
-/// An upload counts as slow if the node's last pulse came at most so long before its last message.
+/// An upload counts as slow if the node's last keepalive came at most so long before its last message.
 pub(crate) const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
-/// A shell reports at most this often that bytes move.
+/// A driver reports at most this often that bytes move.
 pub(crate) const PROGRESS_GAP: Duration = Duration::from_millis(50);
 /// A step of an attempt to connect is given up after this time.
 pub const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// The same while there is another node that was not tried yet.
 pub(crate) const CONNECT_FIRST_MAX: Duration = Duration::from_secs(1);
-/// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the line may be crowded. No step takes longer.
+/// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the network may be congested. No step
+/// takes longer.
 pub const CONNECT_SLOW_MAX: Duration = Duration::from_secs(12);
 /// See `CONNECT_SLOW_MAX`.
 pub(crate) const CONNECT_SLOW_EVERY: u32 = 5;
 /// The next address of a name is tried after this time, beside those that have not answered yet.
 pub(crate) const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Once an address of a name has refused the client, the others get this long, and more on a slow line.
+/// Once an address of a name has refused the client, the others get this long, and more on a slow network.
 pub(crate) const OTHER_ADDRESSES_WAIT: Duration = Duration::from_secs(2);
 /// Addresses that are tried at a time.
 pub(crate) const ADDRESSES_AT_ONCE_MAX: usize = 32;
@@ -72,7 +73,7 @@ pub(crate) const ADDRESSES_AT_ONCE_MAX: usize = 32;
 pub(crate) const OTHER_CLUSTER_DEADLINE: Duration = Duration::from_secs(10);
 /// A sender whose receivers no cluster knows looks for them again after this time.
 pub(crate) const CHOOSE_AGAIN: Duration = Duration::from_secs(2);
-/// A process warns of the same stranger again after this time.
+/// A process warns of the same foreign node again after this time.
 pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub(crate) const ASK_AFTER: Duration = Duration::from_secs(6);
@@ -96,7 +97,8 @@ pub(crate) const REFUSALS_PER_NODE_MAX: u32 = 3;
 pub(crate) const HOME_POLL_MAX: Duration = Duration::from_millis(100);
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
 pub(crate) const GUIDE_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
-/// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes smaller ones.
+/// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes
+/// smaller ones.
 pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;
 /// A busy sender pauses to move to a better node only when it has had its connection and its receiver for this long.
 pub(crate) const MOVE_AFTER: Duration = Duration::from_secs(2);
@@ -187,7 +189,8 @@ pub(crate) const LEASE_WAIT: Duration = Duration::from_secs(1);
 pub(crate) const RESULT_PAUSE: Duration = Duration::from_millis(250);
 /// The same before a worker tries anything else again.
 pub(crate) const WORKER_PAUSE: Duration = RESULT_PAUSE;
-/// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on its leader sooner.
+/// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on
+/// its leader sooner.
 pub(crate) const WORKER_DEADLINE: Duration = Duration::from_secs(6);
 /// How often a worker repeats what it waits for.
 pub(crate) const WORKER_WARNING_INTERVAL: Duration = Duration::from_secs(60);

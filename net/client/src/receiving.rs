@@ -1,15 +1,16 @@
-//! Receiving from an ordered inbox, and storing images as files.
+//! Receiving from an ordered inbox, and storing images as files. `session` decides without I/O, and `inbox` drives it.
 //!
 //! | file | has |
 //! |---|---|
-//! | `inbox`, `claim` | the receiver; holding an inbox without receiving |
-//! | `directory_inbox`, `store` | the receiver that writes files; when one is safely stored |
-//! | `naming`, `layout`, `sidecar_file` | an image's path, and the file with its labels |
-//! | `acceptance` | when an image was accepted, for its path and sidecar |
-//! | `batch`, `syncing`, `directory` | many files share their syncs, in a directory that stays the same |
-//! | `proofs`, `filesystem` | the proof that a file was delivered which is gone, and where it holds |
-//! | `export` | files of images that were found, and stay in the cluster |
-//! | `record` | what a directory has received |
+//! | `session`, `events`, `end_query` | delivery and acknowledgement; their inputs and events; whether more waits |
+//! | `inbox`, `claim` | the receiver that programs call; holding an inbox without receiving |
+//! | `directory_inbox`, `store` | the receiver that writes files, and its sink |
+//! | `batch`, `syncing`, `directory` | group commit of files, in a locked directory |
+//! | `record`, `proofs`, `filesystem` | what was received, even if its file was moved away since |
+//! | `naming`, `layout` | an image's path |
+//! | `sidecar_file`, `acceptance` | the file with its details; the time of its acceptance |
+//! | `export` | saves images that a search found, and acknowledges nothing |
+//! | `script` | scripts for the session's tests |
 
 pub(crate) mod acceptance;
 pub(crate) mod batch;

@@ -1,11 +1,13 @@
-//! Sending images.
+//! Sending images. `session` decides without I/O, `driver` executes, and `sender` is what programs call.
 //!
 //! | file | has |
 //! |---|---|
-//! | `sender` | the sender, and the task that drives its session |
-//! | `image`, `source` | what is sent, and where its bytes come from |
-//! | `identity` | idempotency keys and tracks |
-//! | `sealer`, `known_receivers`, `sealed_cache` | encrypting; whose keys are trusted; the same sealed bytes for a retry |
+//! | `sender`, `pending`, `shared` | the public calls; an image's outcome; the state shared with the driver |
+//! | `image`, `source`, `identity` | what is sent; where its bytes come from; idempotency keys and tracks |
+//! | `session`, `events` | ordering, retries and flow control; their inputs and events |
+//! | `in_flight`, `session_opens`, `window` | one image's progress; requests that open sessions; congestion control |
+//! | `driver` | the thread or task that reads images and writes the socket |
+//! | `sealer`, `known_receivers`, `sealed_cache` | encryption; trusted public keys; the same ciphertext for a retry |
 
 pub(crate) mod driver;
 pub mod events;

@@ -1,6 +1,16 @@
-//! A worker's decisions, without clock, socket or thread. `shell::worker` and the simulator carry them out.
+//! Working on a pool. `session` decides without I/O, and `worker` or the simulator drives it.
 //!
-//! Time is a `Duration` since any fixed moment. See `docs/design/pools.md#the-workers-session`.
+//! The session's time is a `Duration` since any fixed moment. See `docs/design/pools.md#the-workers-session`.
+//!
+//! | file | has |
+//! |---|---|
+//! | `session`, `actions`, `job` | leasing, renewing and finishing; their inputs and actions; a leased image |
+//! | `prefetch`, `status`, `lease_proofs` | how much to lease; backoff after failures; which image each lease had |
+//! | `exclusive_lock`, `job_guard` | runs a suspected poison image alone |
+//! | `worker`, `background`, `retry` | the calls of a program; the renewer and the prefetcher; outages |
+//! | `outcome`, `lineage`, `content_type`, `upload` | what a job returns, how that is described, and how it is sent |
+//! | `pool_directory`, `raw_batch` | workers that store images as files, or elsewhere |
+//! | `mutant` | deliberate bugs that test the simulator |
 
 mod actions;
 pub(crate) mod background;

@@ -1,4 +1,4 @@
-//! The pure session of a relay: it empties an outbox of its own cluster into another one.
+//! The sans-I/O session of a relay: it empties an outbox of its own cluster into another one.
 //!
 //! ```text
 //! own node ("home")                 relay                          the other cluster
@@ -7,13 +7,14 @@
 //! Ack <------------------------------------------------------------ Accepted
 //! Acked (committed) ---------------> low-water mark of each `Begin`
 //! ```
-//! The image at place n of the outbox has sequence n in a session that the other cluster finds by the link's key. So it does
-//! not matter which node sends, how often, or whether two do at the same time: an image has one id. The mark is what the own
-//! cluster has committed, never more: everything below it is decided for the other cluster, too.
+//! The image at place n of the outbox has sequence n in a session that the other cluster finds by the link's key. So it
+//! does not matter which node sends, how often, or whether two do at the same time: an image has one id. The mark is
+//! what the own cluster has committed, never more: everything below it is decided for the other cluster, too.
 //!
-//! There is only one answer to trouble: close both connections and start over, after a while. Only `Accepted` counts. A refusal
-//! means "not yet", and the image stays in the outbox. The first image of each attempt asks how much of it is there already; the
-//! bytes that are not needed are thrown away here. Only a plain image for a sealed receiver is refused for good: see `set_aside`.
+//! There is only one answer to an error: close both connections and start over, after a while. Only `Accepted` counts.
+//! A refusal means "not yet", and the image stays in the outbox. The first image of each attempt asks how much of it is
+//! there already; the bytes that are not needed are thrown away here. Only a plain image for a sealed receiver is
+//! refused for good: see `set_aside`.
 //!
 //! Invariants: `images` are consecutive places after the last acknowledgement that was sent; `spent <= credit`.
 
@@ -101,10 +102,13 @@ enum RemotePhase {
 #[derive(Debug)]
 struct RelayedImage {
     head: Box<ImageHead>,
-    sent: u64,          // bytes sent to the other cluster, in this attempt
-    sent_at: Timestamp, // the last of them, or else its head
+    /// Bytes sent to the other cluster, in this attempt.
+    sent: u64,
+    /// The last of them, or else its head.
+    sent_at: Timestamp,
     is_done: bool,
-    is_plain: bool, // the other cluster wants it sealed
+    /// The other cluster wants it sealed.
+    is_plain: bool,
 }
 
 /// The image whose chunks come from the own node.
@@ -112,8 +116,10 @@ struct RelayedImage {
 struct IncomingChunks {
     seq: InboxSeq,
     length: u64,
-    end: u64,  // of the bytes that came
-    from: u64, // the other cluster has those below
+    /// Of the bytes that came.
+    end: u64,
+    /// The other cluster has those below.
+    from: u64,
 }
 
 type Actions = Vec<SessionAction<RelayEvent>>;
@@ -126,21 +132,36 @@ pub struct RelaySession {
     home: HomeConnection,
     phase: RemotePhase,
     requests: u64,
-    acked_upto: InboxSeq,             // committed acknowledgements
-    skips: Option<InboxSeq>,          // a damaged image: later ones wait until the mark has passed it
-    images: VecDeque<RelayedImage>,   // announced by the own node and not acknowledged
-    incoming: Option<IncomingChunks>, // the last of them, unless it is complete
-    is_streaming: bool,               // the first image's answer came
-    received: u64,                    // body bytes from the own node
-    credit_granted: u64,              // body bytes permitted to it
-    credit: u64,                      // body bytes permitted by the other cluster
-    spent: u64,                       // body bytes sent to it
-    window: SendWindow,               // body bytes that may be under way without being accepted
-    failures: u32,                    // refusals in a row without an acceptance
-    home_failures: u32,               // connections in a row that the own node closed
-    last_activity: Timestamp,         // when something last moved
-    unreached_at: Option<Timestamp>,  // since when the other cluster cannot be reached although images wait
-    is_overtaken: bool,               // the outbox has moved on since the last image came, so no trouble is current
+    /// Committed acknowledgements.
+    acked_upto: InboxSeq,
+    /// A damaged image: later ones wait until `acked_upto` has passed it.
+    skips: Option<InboxSeq>,
+    /// Announced by the own node and not acknowledged.
+    images: VecDeque<RelayedImage>,
+    /// The last of them, unless it is complete.
+    incoming: Option<IncomingChunks>,
+    /// The first image's answer came.
+    is_streaming: bool,
+    /// Body bytes from the own node.
+    received: u64,
+    /// Body bytes permitted to it.
+    credit_granted: u64,
+    /// Body bytes permitted by the other cluster.
+    credit: u64,
+    /// Body bytes sent to it.
+    spent: u64,
+    /// Body bytes that may be under way without being accepted.
+    window: SendWindow,
+    /// Refusals in a row without an acceptance.
+    failures: u32,
+    /// Connections in a row that the own node closed.
+    home_failures: u32,
+    /// When something last moved.
+    last_activity: Timestamp,
+    /// Since when the other cluster cannot be reached although images wait.
+    unreached_at: Option<Timestamp>,
+    /// The outbox has moved on since the last image came, so no error is current.
+    is_overtaken: bool,
     aside: Option<SettingAside>,
     status: RelayStatus,
 }
@@ -293,7 +314,7 @@ impl RelaySession {
             ClientReply::HomeInfo(_)
             | ClientReply::Pong
             | ClientReply::InboxEnd { .. }
-            | replies_of!(sender, questions) => {}
+            | replies_of!(sender, requests) => {}
         }
     }
 
@@ -302,7 +323,8 @@ impl RelaySession {
         let length = head.fingerprint.length;
         self.is_overtaken = false;
         if self.incoming.is_some_and(|incoming| incoming.seq != seq) {
-            // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster permits.
+            // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster
+            // permits.
             return self.start_over(now, "", actions);
         }
         if self.images.is_empty() {
@@ -453,7 +475,7 @@ impl RelaySession {
                 self.start_over(now, &text, actions);
             }
             ClientReply::SessionOpened { .. } => {} // Of an earlier request.
-            replies_of!(line, receiver, questions) => {}
+            replies_of!(connector, receiver, requests) => {}
         }
     }
 
@@ -524,7 +546,7 @@ impl RelaySession {
         }
     }
 
-    /// Later images wait for these in the other cluster, so they are sent again with a new mark.
+    /// Later images wait for these in the other cluster, so they are sent again with a new low-water mark.
     fn set_aside(&mut self, now: Timestamp, answer: ClientReply, actions: &mut Actions) {
         self.last_activity = now;
         let step = self.refused().zip(self.aside.as_mut());

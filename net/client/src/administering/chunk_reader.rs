@@ -63,7 +63,8 @@ impl<'a> ChunkReader<'a> {
     }
 }
 
-/// The bytes of those images that are one piece and come intact. `ChunkReader` reads the others, and tells what is wrong with them.
+/// The bytes of those images that are one piece and come intact. `ChunkReader` reads the others, and tells what is
+/// wrong with them.
 pub(crate) async fn read_small(
     client: &mut AsyncClient,
     name: &str,

@@ -1,4 +1,4 @@
-//! Calls that ask one question each.
+//! `Client` and `AsyncClient`, with their calls for registering, listing and status.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +43,7 @@ pub fn status_of(
     report_of(address, key, cluster, timeout).map(|report| report.status)
 }
 
-/// Registers names, and asks nodes for their status and about inboxes. Each call repeats its question, at other nodes
+/// Registers names, and asks nodes for their status and about inboxes. Each call repeats its request, at other nodes
 /// if need be, until the deadline. To ask one certain node, give only that one, with `Routing::Fixed`.
 #[derive(Debug)]
 pub struct Client(pub(crate) AsyncClient);
@@ -56,8 +56,10 @@ pub struct AsyncClient {
     pub(crate) runtime: Runtime,
     pub(crate) deadline: Option<Duration>,
     cluster: ClusterId,
-    pub(super) restored: u64,    // as the last node that it reached said
-    pub(super) connections: u64, // that were made so far
+    /// As the last node that it reached said.
+    pub(super) restored: u64,
+    /// That were made so far.
+    pub(super) connections: u64,
 }
 
 /// A connection may take another cluster until its first success.
@@ -65,7 +67,8 @@ pub struct AsyncClient {
 struct ClusterChoice {
     options: Options,
     is_made: AtomicBool,
-    has_missed: AtomicBool, // its cluster did not know a receiver
+    /// Its cluster did not know a receiver.
+    has_missed: AtomicBool,
 }
 
 impl ClusterChoice {
@@ -180,8 +183,8 @@ impl AsyncClient {
         self.cluster
     }
 
-    /// Registers a name; a known one keeps its inbox. A client of another cluster, as `gallery@east`, can be registered once
-    /// there is a link and that cluster knows the client.
+    /// Registers a name; a known one keeps its inbox. A client of another cluster, as `gallery@east`, can be registered
+    /// once there is a link and that cluster knows the client.
     pub async fn register(&mut self, name: &str) -> Result<InboxId, ClientError> {
         let invalid = |reason| ClientError::NameInvalid { name: name.to_owned(), reason };
         proto::name::check_receiver(name).map_err(invalid)?;
@@ -258,8 +261,8 @@ impl AsyncClient {
 
     /// The images that wait for `name` after the place `after`. They stay there, and the receiver does not notice.
     ///
-    /// If `is_fresh`, images that were accepted before the call are in the list. Otherwise it is as one of the nodes knows it, which costs
-    /// less.
+    /// If `is_fresh`, images that were accepted before the call are in the list. Otherwise it is as one of the nodes
+    /// knows it, which costs less.
     pub async fn waiting(&mut self, name: &str, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, ClientError> {
         let RpcReply::Waiting(page) =
             self.ask("listing images", Rpc::Waiting(name.to_owned(), after, is_fresh)).await?
@@ -269,8 +272,8 @@ impl AsyncClient {
         Ok(page)
     }
 
-    /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the inbox, at
-    /// most for `timeout` or a few seconds. Call it in a loop.
+    /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the
+    /// inbox, at most for `timeout` or a few seconds. Call it in a loop.
     pub async fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
         let rpc = Rpc::Watch(name.to_owned(), after, self.wait_ms(timeout));
         let RpcReply::Waiting(page) = self.ask("waiting for images", rpc).await? else { mismatched_reply() };
@@ -286,8 +289,8 @@ impl AsyncClient {
         Ok(found)
     }
 
-    /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one or the
-    /// image's end. The image stays there.
+    /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one
+    /// or the image's end. The image stays there.
     pub async fn peek(&mut self, name: &str, seq: InboxSeq, offset: u64) -> Result<Vec<u8>, ClientError> {
         Ok(self.peek_placed(name, seq, offset).await?.0)
     }
@@ -312,7 +315,8 @@ impl AsyncClient {
         Ok((bytes, *placed.ok_or(ClientError::Refused { refusal: Refusal::BadRequest, text })?))
     }
 
-    /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::dedup`.
+    /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see
+    /// `proto::dedup`.
     #[doc(hidden)]
     pub async fn dedup_record(
         &mut self,
@@ -337,7 +341,8 @@ impl AsyncClient {
     }
 
     /// Deletes the images that wait in an inbox up to and including `upto`, as if their receiver had acknowledged them.
-    /// So they are retained, unlike with `delete_waiting`. Their other receivers still get them. `on_progress` gets the total so far after each part.
+    /// So they are retained, unlike with `delete_waiting`. Their other receivers still get them. `on_progress` gets the
+    /// total so far after each part.
     pub async fn drop_images(
         &mut self,
         inbox: &InboxStatus,
@@ -347,8 +352,8 @@ impl AsyncClient {
         self.drop_all(inbox, upto, false, on_progress).await
     }
 
-    /// Removes an inbox and its name. If images wait there and `with_images` is not set, nothing happens, and the answer says
-    /// how many are left. The name may be registered again; what was accepted before never arrives there.
+    /// Removes an inbox and its name. If images wait there and `with_images` is not set, nothing happens, and the
+    /// answer says how many are left. The name may be registered again; what was accepted before never arrives there.
     pub async fn unregister(
         &mut self,
         inbox: &InboxStatus,
@@ -449,7 +454,7 @@ impl AsyncClient {
         }
     }
 
-    /// See `Requests::knows_all`. A shared connection is not asked.
+    /// See `RequestDriver::knows_all`. A shared connection is not asked.
     pub(crate) async fn knows_all(&mut self, receivers: &[String]) -> Result<bool, ClientError> {
         match &mut self.route {
             ClientChannel::Own(requests) => requests.knows_all(receivers, self.deadline).await,
@@ -483,7 +488,7 @@ impl AsyncClient {
         Ok(reply)
     }
 
-    /// Returns whether the question is worth another try.
+    /// Returns whether the request is worth another try.
     async fn move_if_unknown(&mut self, choice: &ClusterChoice, rpc: &Rpc, reply: &RpcCompletion) -> bool {
         let had_missed = choice.has_missed.fetch_or(reply.is_unknown_receiver(), Ordering::AcqRel);
         // The cluster that did not know it may have been stopped since.
@@ -529,7 +534,7 @@ impl AsyncClient {
     }
 }
 
-/// For an answer of another kind than its question.
+/// For an answer of another kind than its request.
 pub(crate) fn mismatched_reply() -> ! {
     unreachable!("the session matches answers to questions")
 }

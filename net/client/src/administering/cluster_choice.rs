@@ -77,7 +77,8 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
 }
 
 impl Options {
-    /// The clusters that answer at the addresses, each with its own. If `expected` is among them, it warns of the others.
+    /// The clusters that answer at the addresses, each with its own. If `expected` is among them, it warns of the
+    /// others.
     #[doc(hidden)]
     pub fn clusters_found(&self, expected: Option<ClusterId>) -> BTreeMap<ClusterId, Vec<String>> {
         let look = |wait| block_on(discover_clusters(Runtime::Threads, self, wait, 1));
@@ -180,7 +181,7 @@ async fn discover_clusters(
         }
         let began = Instant::now();
         let mut until = match wait {
-            // Connecting, encrypting and greeting may each take the whole time.
+            // Connecting, TLS and the handshake may each take the whole time.
             DiscoveryWait::ForAll => began + 3 * timeout,
             DiscoveryWait::Briefly => began + timeout.min(OTHER_ADDRESSES_WAIT),
         };

@@ -22,10 +22,13 @@ use crate::error::ClientError;
 pub(crate) struct RpcCompletion {
     event: RequestEvent,
     pub body: Vec<u8>,
-    pub placed: Option<Box<PlacedImage>>, // whose bytes those are
+    /// Whose bytes those are.
+    pub placed: Option<Box<PlacedImage>>,
     pub cluster: ClusterId,
-    pub restored: u64,    // as the last node that it reached said
-    pub connections: u64, // that were made so far
+    /// As the last node that it reached said.
+    pub restored: u64,
+    /// That were made so far.
+    pub connections: u64,
 }
 
 impl RpcCompletion {
@@ -62,7 +65,8 @@ pub(crate) struct RequestDriver<C> {
     pub failure: Option<SessionFailure>,
     key_last: RequestKey,
     affinity: Option<Arc<ClusterAffinity>>,
-    naming: Option<RequestKey>, // the last question that names a receiver
+    /// The last request that names a receiver.
+    naming: Option<RequestKey>,
     actions: Vec<SessionAction<RequestEvent>>,
     connections: u64,
 }
@@ -92,7 +96,7 @@ impl<C: Send + 'static> RequestDriver<C> {
         // The last call may have been cancelled.
         self.session.forget(|_| true);
         self.replies.clear();
-        // What happened to the connection since then comes first: a question must not go to a link that ended.
+        // What happened to the connection since then comes first: a request must not go to a connection that ended.
         while let Some(driver_input) = self.io.listen_now() {
             self.on_driver_input(Some(driver_input));
         }
@@ -147,7 +151,7 @@ impl<C: Send + 'static> RequestDriver<C> {
         }
     }
 
-    /// Handles what `Wire::listen` returned, unless it is a command.
+    /// Handles what `ConnectionDriver::listen` returned, unless it is a command.
     pub fn on_driver_input(&mut self, driver_input: Option<DriverInput<C>>) -> Option<C> {
         match driver_input {
             None => self.step(RequestInput::Tick),

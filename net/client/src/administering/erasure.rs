@@ -39,20 +39,29 @@ pub struct Erasure {
     order: String,
     scope: ErasureScope,
     grant: Option<Grant>,
-    inbox: String, // the one that was named, if any
+    /// The one that was named, if any.
+    inbox: String,
     elsewhere: Vec<Whereabouts>,
     overturned: Vec<Overturned>,
-    named: BTreeSet<LogIndex>, // originals
+    /// Originals.
+    named: BTreeSet<LogIndex>,
     members: FamilyMembers,
     matches: PlaceSet,
-    originals: Vec<OriginalImage>, // what an administrator has left to do; the last one goes next
-    steps: Vec<PlaceErasure>,      // the same for any other key
-    previous: Option<LogIndex>,    // the original of its last step
+    /// What an administrator has left to do; the last one goes next.
+    originals: Vec<OriginalImage>,
+    /// The same for any other key.
+    steps: Vec<PlaceErasure>,
+    /// The original of its last step.
+    previous: Option<LogIndex>,
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
-    blocked_from: BTreeMap<InboxId, InboxSeq>, // the lowest place that an inbox has refused
-    held: BTreeSet<LogIndex>,                  // images through which a repetition finds a kept result
-    next_places: BTreeMap<InboxId, InboxSeq>,  // of ordered inboxes: the first place that waits
-    held_before: LogIndex, // all earlier matches count as held, since a kept result's input is unknown
+    /// The lowest place that an inbox has refused.
+    blocked_from: BTreeMap<InboxId, InboxSeq>,
+    /// Images through which a repetition finds a kept result.
+    held: BTreeSet<LogIndex>,
+    /// Of ordered inboxes: the first place that waits.
+    next_places: BTreeMap<InboxId, InboxSeq>,
+    /// All earlier matches count as held, since a kept result's input is unknown.
+    held_before: LogIndex,
 }
 
 impl Erasure {
@@ -72,7 +81,7 @@ impl Erasure {
         all.filter(|(_, at)| self.loses(at))
     }
 
-    /// How many different pictures they are: those that share their bytes count once.
+    /// How many different images they are: those that share their bytes count once.
     pub fn distinct_images(&self) -> u64 {
         BTreeSet::from_iter(self.images().map(|image| image.original_record)).len() as u64
     }
@@ -105,7 +114,7 @@ impl Erasure {
         self.grant.as_ref().is_some_and(|grant| has_it(at, Some(grant)) && !grant.may_receive(&at.name))
     }
 
-    /// The pictures that fit the filter and stay, since a later stage has another value for one of its labels.
+    /// The images that fit the filter and stay, since a later stage has another value for one of its labels.
     pub fn overturned(&self) -> &[Overturned] {
         &self.overturned
     }
@@ -416,8 +425,8 @@ async fn add_steps(
     Ok(())
 }
 
-/// A key cannot look up whether it was made with `--no-manage`. So this asks for a deletion that needs the same right as
-/// erasing, and deletes nothing: places begin at 1.
+/// A key cannot look up whether it was made with `--no-manage`. So this asks for a deletion that needs the same right
+/// as erasing, and deletes nothing: places begin at 1.
 async fn check_right(client: &mut AsyncClient, at: &Whereabouts) -> Result<(), ClientError> {
     let body = HistoryAction::DeleteRetained { upto: InboxSeq(0) };
     client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await.map(drop)
@@ -427,7 +436,7 @@ fn places_of(images: &[FoundImage]) -> PlaceSet {
     images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
-/// Returns the families of the `named` originals. Those pictures leave `named` whose later stage contradicts the labels.
+/// Returns the families of the `named` originals. Those images leave `named` whose later stage contradicts the labels.
 async fn gather_unless_overturned(
     client: &mut AsyncClient,
     named: &mut BTreeSet<LogIndex>,

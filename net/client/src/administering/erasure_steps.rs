@@ -1,4 +1,4 @@
-//! The order in which a key that is no administrator's erases, one place for each record.
+//! Orders the steps of an erasure by a key without administrator rights, which erases one place at a time.
 //!
 //! A repeated erasure starts from the places that its search still finds, so those go last. Before them go the others,
 //! each result before its input. But an ordered inbox gives up only its first waiting image, and that rule wins.

@@ -103,8 +103,8 @@ impl AsyncClient {
         Ok(images)
     }
 
-    /// Gives the bytes of an image that was found to `take`, piece by piece. The last piece is only given if all were right. A sealed
-    /// image stays sealed.
+    /// Gives the bytes of an image that was found to `take`, piece by piece. The last piece is only given if all were
+    /// right. A sealed image stays sealed.
     pub async fn read_found<E: From<ClientError>>(
         &mut self,
         image: &FoundImage,
@@ -142,8 +142,9 @@ impl AsyncClient {
         self.change_history(change_of(inbox, HistoryAction::DeleteRetained { upto: seen_upto(inbox, upto) })).await
     }
 
-    /// With an administrator's key: frees the bytes of an image, and removes it and all that share them from every inbox. Returns from
-    /// how many places. One that waits behind others in an ordered inbox keeps its place, and is delivered as damaged: see `ERASED_TYPE`.
+    /// With an administrator's key: frees the bytes of an image, and removes it and all that share them from every
+    /// inbox. Returns from how many places. One that waits behind others in an ordered inbox keeps its place, and is
+    /// delivered as damaged: see `ERASED_TYPE`.
     ///
     /// Its results stay, and so do the copies in archives, at receivers and in other clusters. Running nodes
     /// overwrite the bytes within a minute.
@@ -197,8 +198,8 @@ impl AsyncClient {
         family::sealed_inboxes(self, name).await
     }
 
-    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`. A
-    /// key that may not erase them is refused. For what it spares, see `Erasure::overturned` and `Erasure::check_inbox`.
+    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`. A key
+    /// that may not erase them is refused. For what it spares, see `Erasure::overturned` and `Erasure::check_inbox`.
     ///
     /// ```no_run
     /// # fn erase(client: &mut heliograph::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -227,7 +228,7 @@ impl AsyncClient {
     }
 
     /// The same for these very images, whatever their labels and inboxes. The audit trail keeps `order`, so it
-    /// should not name the pictures.
+    /// should not name the images.
     pub async fn plan_erasure_of(
         &mut self,
         images: &[FoundImage],

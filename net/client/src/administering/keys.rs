@@ -25,7 +25,8 @@ pub struct KnownKey {
     pub parent: Option<KeyId>,
 }
 
-/// A token for the console, or the code in a sign-in link. It lasts 12 hours at most, and ends with the key that made it.
+/// A token for the console, or the code in a sign-in link. It lasts 12 hours at most, and ends with the key that made
+/// it.
 #[derive(Clone, Debug)]
 pub struct SignInKey(Secret);
 
@@ -72,7 +73,8 @@ impl AsyncClient {
         }
     }
 
-    /// Grants a key that may not change the rules or public keys of its receivers, nor unregister them. No later grant lifts that.
+    /// Grants a key that may not change the rules or public keys of its receivers, nor unregister them. No later grant
+    /// lifts that.
     pub async fn grant_restricted(&mut self, grant: Grant) -> Result<(), ClientError> {
         let request = ClientRequest::Restrict { request: RequestId(1), grant: grant.clone() };
         request
@@ -93,14 +95,15 @@ impl AsyncClient {
         self.ask("making the sign-in link", Rpc::SignIn(SignInStep::Link, code.0)).await.map(drop)
     }
 
-    /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is answered: after
-    /// `Refusal::NotPermitted`, only trying the token tells whether it worked.
+    /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is
+    /// answered: after `Refusal::NotPermitted`, only trying the token tells whether it worked.
     #[doc(hidden)]
     pub async fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
         self.ask("signing in", Rpc::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
     }
 
-    /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
+    /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has
+    /// made, or is.
     #[doc(hidden)]
     pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
         let rpc = Rpc::SignIn(SignInStep::End, key.0);

@@ -1,4 +1,5 @@
-//! Finds the pictures whose later stage contradicts the labels of an erasure, as when a reviewer corrects a model.
+//! Finds the images that an erasure by label must spare, because a later stage changed that label, as when a reviewer
+//! corrects a model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use crate::administering::family::FamilyMembers;
 use crate::error::ClientError;
 use crate::files::file_name::printable;
 
-/// A picture that an erasure keeps, by its newest stage that has another value for a label of the filter.
+/// An image that an erasure keeps, by its newest stage that has another value for a label of the filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overturned {

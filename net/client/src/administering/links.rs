@@ -19,8 +19,9 @@ use crate::connecting::credentials::KeySource;
 use crate::connecting::options::Options;
 use crate::error::ClientError;
 
-/// Asks the node at `address` about its cluster, for a link called `name`. The link has a new key, and the addresses of the voters and
-/// some other nodes. `access` is the text of the key file that the other cluster made for this one; empty if it admits everybody.
+/// Asks the node at `address` about its cluster, for a link called `name`. The link has a new key, and the addresses of
+/// the voters and some other nodes. `access` is the text of the key file that the other cluster made for this one;
+/// empty if it admits everybody.
 pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> Result<Link, ClientError> {
     check_link_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
     Options::new([address]).check()?;
@@ -93,7 +94,8 @@ impl AsyncClient {
         Ok(())
     }
 
-    /// The public key that a receiver `client@link` has in its cluster, which must know it; `None` for a client of this cluster.
+    /// The public key that a receiver `client@link` has in its cluster, which must know it; `None` for a client of this
+    /// cluster.
     pub(crate) async fn remote_seal(&mut self, receiver: &str) -> Result<Option<String>, ClientError> {
         let Some(name) = link_of(receiver) else { return Ok(None) };
         let client = receiver.split('@').next().unwrap_or_default();

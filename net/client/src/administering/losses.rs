@@ -1,5 +1,5 @@
 //! Which images a cluster misses, and whether it can tell yet. `helio cluster take-back` and the simulator carry the
-//! questions to the nodes.
+//! requests to the nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use proto::ring::Ring;
 /// The missing images, each with the core on which it is stranded. Damaged ones have none.
 pub type MissingImages = BTreeMap<ObjectId, Option<CoreAddress>>;
 
-/// Sends `ClientRequest::MissingImages`, which is about a core's own copies if `is_stranded`, and else about the cluster.
+/// Sends `ClientRequest::MissingImages`, which is about a core's own copies if `is_stranded`, and else about the
+/// cluster.
 pub trait CoreQueries {
     type Error;
 

@@ -21,7 +21,8 @@ use crate::limits::{COMMANDS_MAX, REQUESTS_MAX};
 #[derive(Debug)]
 pub(crate) struct Multiplexer {
     commander: CommandSender<MultiplexerCommand>,
-    permits: Semaphore, // one for each open request
+    /// One for each open request.
+    permits: Semaphore,
     known: Arc<Mutex<ConnectionInfo>>,
 }
 

@@ -82,7 +82,8 @@ pub fn count_refusals(
     block_on(node_connection.ask(&ClientRequest::Ping, |reply| matches!(reply, ClientReply::Pong).then_some(())))
 }
 
-/// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.
+/// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for
+/// good.
 pub fn give_up_unreadable(
     node: NodeId,
     address: &str,
@@ -99,7 +100,8 @@ pub(super) struct NodeConnection<'a> {
     address: &'a str,
     connection: Connection,
     timeout: Duration,
-    credit: u64, // body bytes in all
+    /// Body bytes in all.
+    credit: u64,
     sent: u64,
 }
 

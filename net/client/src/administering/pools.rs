@@ -17,8 +17,8 @@ use crate::working::job::LeaseGrant;
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a pool, and a known
-    /// one must be one. `public` is as for `register_sealed`, or empty.
+    /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a
+    /// pool, and a known one must be one. `public` is as for `register_sealed`, or empty.
     pub async fn configure(
         &mut self,
         name: &str,
@@ -52,7 +52,8 @@ impl AsyncClient {
         self.change_inbox_as(name, inbox, body, None).await
     }
 
-    /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask again.
+    /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask
+    /// again.
     #[doc(hidden)]
     pub async fn change_inbox_as(
         &mut self,

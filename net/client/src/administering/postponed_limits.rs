@@ -18,7 +18,7 @@ use crate::error::ClientError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitsPreview {
-    /// How many.
+    /// The number of images.
     pub images: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -38,7 +38,8 @@ pub struct PostponedLimits {
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
+    /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes
+    /// nothing.
     pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
         change.check().map_err(bad_request)?;
         self.count_losses(|counted| Rpc::Preview(name.to_owned(), change, counted)).await
@@ -78,8 +79,8 @@ impl AsyncClient {
         }
     }
 
-    /// Changes the limits of an inbox after `delay`, which is at most a day. Without an inbox, `max_images` and `max_bytes` change
-    /// the cluster's. Setting a limit meanwhile replaces its postponed value.
+    /// Changes the limits of an inbox after `delay`, which is at most a day. Without an inbox, `max_images` and
+    /// `max_bytes` change the cluster's. Setting a limit meanwhile replaces its postponed value.
     pub async fn postpone_limits(
         &mut self,
         inbox: Option<&InboxStatus>,

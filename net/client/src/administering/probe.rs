@@ -1,7 +1,8 @@
 //! Many probes in flight on one connection: the load of commit measurements.
 //!
-//! One thread, no channel: each turn reads what one system call gives, answers each `ProbeDone` with the next probe into
-//! the write buffer, and sends that buffer with one more system call. At 64 in flight a turn carries tens of probes.
+//! One thread, no channel: each turn reads what one system call gives, answers each `ProbeDone` with the next probe
+//! into the write buffer, and sends that buffer with one more system call. At 64 in flight a turn carries tens of
+//! probes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -126,7 +127,8 @@ impl ProbeLoad {
 struct ProbeRun<'l, F> {
     load: &'l mut ProbeLoad,
     payload: Vec<u8>,
-    open: BTreeMap<RequestId, Instant>, // the first is the oldest
+    /// The first is the oldest.
+    open: BTreeMap<RequestId, Instant>,
     started: Instant,
     ends_at: Instant,
     left: u64,

@@ -15,8 +15,9 @@ use crate::error::ClientError;
 
 /// From which inbox images are forwarded, by whom and to whom.
 ///
-/// Equal ones, also in other processes, share their progress: the last place that was forwarded. Nothing up to there is forwarded again,
-/// for as long as the cluster remembers idempotency keys. So each selection of images needs a key of its own.
+/// Equal ones, also in other processes, share their progress: the last place that was forwarded. Nothing up to there is
+/// forwarded again, for as long as the cluster remembers idempotency keys. So each selection of images needs a key of
+/// its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Forward(ForwardRequest);
@@ -62,7 +63,8 @@ impl Forward {
 pub struct Replay {
     forward: Forward,
     plan: ReplayPlan,
-    places: Vec<InboxSeq>, // one for each selected image; it ends with those of `plan.left`
+    /// One for each selected image; it ends with those of `plan.left`.
+    places: Vec<InboxSeq>,
 }
 
 impl Replay {
@@ -87,7 +89,8 @@ impl Replay {
         self.plan.passed - self.plan.skipped()
     }
 
-    /// At least so many were passed over by an earlier run under this idempotency key, since they were not selected then.
+    /// At least so many were passed over by an earlier run under this idempotency key, since they were not selected
+    /// then.
     pub fn skipped(&self) -> u64 {
         self.plan.skipped()
     }
@@ -100,8 +103,8 @@ impl Replay {
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// Forwards the images at these ascending places, at most `PLACES_MAX`. It returns when all are forwarded, or some are missing: note
-    /// those, and call again without them. Without places, it tells the progress.
+    /// Forwards the images at these ascending places, at most `PLACES_MAX`. It returns when all are forwarded, or some
+    /// are missing: note those, and call again without them. Without places, it tells the progress.
     ///
     /// After an error, such as a full receiver, some may have been forwarded. The call may always be repeated.
     pub async fn forward(&mut self, forward: &Forward, places: &[InboxSeq]) -> Result<Forwarded, ClientError> {
@@ -113,8 +116,9 @@ impl AsyncClient {
         }
     }
 
-    /// Finds the images of a replay in its source. Those do not count that were accepted after its idempotency key was first used. So
-    /// a replay into its own inbox ends, and planning it again continues it. See also `leave_out_repeats`.
+    /// Finds the images of a replay in its source. Those do not count that were accepted after its idempotency key was
+    /// first used. So a replay into its own inbox ends, and planning it again continues it. See also
+    /// `leave_out_repeats`.
     pub async fn plan_replay(&mut self, forward: Forward, query: &Query) -> Result<Replay, ClientError> {
         let progress = self.forward_some(&forward, &[]).await?;
         let start = LogIndex(progress.session.0);
@@ -134,8 +138,8 @@ impl AsyncClient {
         Ok(Replay { forward, plan, places })
     }
 
-    /// For a replay's search: removes from an answer the copies, made by earlier replays, of images that the search finds
-    /// at an earlier place. `lowest` is the place at which the whole search began.
+    /// For a replay's search: removes from an answer the copies, made by earlier replays, of images that the search
+    /// finds at an earlier place. `lowest` is the place at which the whole search began.
     #[doc(hidden)]
     pub async fn leave_out_repeats(
         &mut self,

@@ -22,7 +22,8 @@ pub struct ReplayPlan {
     pub passed: u64,
     /// Gone or damaged.
     pub missing: Vec<InboxSeq>,
-    confirmed: u64, // the forwards that the cluster has counted
+    /// The forwards that the cluster has counted.
+    confirmed: u64,
 }
 
 impl ReplayPlan {

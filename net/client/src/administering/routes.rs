@@ -34,11 +34,12 @@ impl AsyncClient {
         Ok(self.route_and_revision(name).await?.0)
     }
 
-    /// With an administrator's key: changes a route in one step, or makes it. Images that are accepted afterwards follow the new rules.
-    /// A new route that takes the name of an inbox gets that as its default, unless it has one. A change after which
-    /// that inbox would get no images is refused: see `divert_route`.
+    /// With an administrator's key: changes a route in one step, or makes it. Images that are accepted afterwards
+    /// follow the new rules. A new route that takes the name of an inbox gets that as its default, unless it has one. A
+    /// change after which that inbox would get no images is refused: see `divert_route`.
     ///
-    /// `change` may be called again, also on its own result, which it should then leave as it is. If it leaves a new route empty, none is made.
+    /// `change` may be called again, also on its own result, which it should then leave as it is. If it leaves a new
+    /// route empty, none is made.
     ///
     /// ```no_run
     /// # use heliograph::{Client, Options, RouteRule};

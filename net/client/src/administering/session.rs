@@ -1,7 +1,7 @@
-//! The pure session for questions with one answer: register, status, probe, and questions about whole inboxes.
+//! The sans-I/O session for requests with one reply, such as registering, status and searches.
 //!
-//! Each question is repeated after a transient refusal or a lost link, until it is answered, refused permanently, or
-//! past its deadline. Every question may be repeated without harm.
+//! Each request is repeated after a transient refusal or a lost connection, until it is answered, refused permanently,
+//! or past its deadline. Every request may be repeated without harm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +39,7 @@ use crate::connecting::connector::{ConnectorEvent, NodeConnector};
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_RETRY, REQUESTS_MAX};
 use crate::replies_of;
 
-/// A question. Each may be repeated without harm, and is, until it is answered.
+/// A request. Each may be repeated without harm, and is, until it is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rpc {
     /// Registers this name, with this public key if it is not empty.
@@ -54,11 +54,13 @@ pub enum Rpc {
     Inboxes(String, String),
     /// Deletes images that nobody will receive, or a whole inbox.
     Drop(InboxDrop),
-    /// Whether all receivers have the image of these records. A node answers after that many milliseconds at the latest.
+    /// Whether all receivers have the image of these records. A node answers after that many milliseconds at the
+    /// latest.
     Received(Vec<LogIndex>, u32),
-    /// The links to other clusters; all that were made before the question, if it is true.
+    /// The links to other clusters; all that were made before the request, if it is true.
     Links(bool),
-    /// The images that wait for this receiver, after that place; all that were accepted before the question, if it is true.
+    /// The images that wait for this receiver, after that place; all that were accepted before the request, if it is
+    /// true.
     Waiting(String, InboxSeq, bool),
     /// A piece of the image at this place of the receiver's inbox, from that byte on.
     Peek(String, InboxSeq, u64),
@@ -78,7 +80,7 @@ pub enum Rpc {
     ChangeInbox(InboxChange),
     /// The same, by a worker that says who it is.
     Work(InboxChange, Box<WorkerInfo>),
-    /// The slip for a sender, a receiver and a path.
+    /// The deduplication record for a sender, a receiver and a path.
     DedupRecord(String, String, String),
     /// Searches an inbox.
     Search(InboxSearch),
@@ -108,7 +110,7 @@ pub enum Rpc {
     Routes(String, bool),
     /// Changes a route.
     ChangeRoute(RouteChange),
-    /// As `Drop`, with the `Witness::digest` of its last image.
+    /// As `Drop`, with the digest of its last image.
     DropSeen(InboxDrop, u64),
     /// All timelines of the cluster.
     Timelines,
@@ -143,7 +145,7 @@ impl Rpc {
     }
 }
 
-/// The answer to a question.
+/// The answer to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RpcReply {
     /// To `Register`.
@@ -168,7 +170,8 @@ pub enum RpcReply {
     Peeked,
     /// To `Received`: how many receivers do not have the image.
     Received(u32),
-    /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how many that was.
+    /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how
+    /// many that was.
     Deleted(u32, u32),
     /// To `ChangeInbox`, `ChangeHistory` and `Postpone`.
     InboxChanged(InboxChanged),
@@ -216,42 +219,43 @@ pub enum RequestInput {
     Tick,
 }
 
-/// An event of a request session, in addition to the common actions. Each question ends with one of the first three.
+/// An event of a request session, in addition to the common actions. Each request ends with one of the first three.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RequestEvent {
     /// Answered.
     Answered {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// The answer.
         answer: RpcReply,
     },
     /// Refused permanently.
     Refused {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// No answer until the deadline.
     GaveUp {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// The last problem with each node.
         last_errors: AddressErrors,
     },
-    /// The session ended. Every open question was reported before.
+    /// The session ended. Every open request was reported before.
     Failed(SessionFailure),
 }
 
-/// The pure session for questions with one answer.
+/// The sans-I/O session for requests with one answer.
 #[derive(Debug)]
 pub struct RequestSession {
     connector: NodeConnector,
     pub(crate) deadline: Option<Duration>,
-    pub(crate) fails_back: bool, // between questions
+    /// Between requests.
+    pub(crate) fails_back: bool,
     phase: RequestPhase,
     open: BTreeMap<RequestId, OpenRequest>,
     request_last: RequestId,
@@ -264,14 +268,16 @@ enum RequestPhase {
     Failed,
 }
 
-/// A question that is not answered.
+/// A request that is not answered.
 #[derive(Debug)]
 struct OpenRequest {
     key: RequestKey,
     rpc: Rpc,
     since: Timestamp,
-    ask_at: Timestamp,           // when it is sent next, or was sent
-    asked: Option<ConnectionId>, // sent on this link, not yet answered
+    /// When it is sent next, or was sent.
+    ask_at: Timestamp,
+    /// Sent on this connection, not yet answered.
+    asked: Option<ConnectionId>,
     refusals: u32,
 }
 
@@ -326,7 +332,7 @@ impl RequestSession {
         let due = |open: &OpenRequest| {
             let next =
                 if open.asked.is_some() { self.connector.due_at(open.ask_at, REQUEST_RETRY) } else { open.ask_at };
-            // While the line is down nothing is sent: only the deadline counts.
+            // While the connection is down nothing is sent: only the deadline counts.
             (open.since.max(self.connector.moved_at()) + deadline).min(if up { next } else { Timestamp::MAX })
         };
         Some(self.open.values().map(due).min().unwrap_or(Timestamp::MAX).min(self.connector.wake_at()).as_micros())
@@ -342,7 +348,7 @@ impl RequestSession {
         self.connector.last_errors()
     }
 
-    /// All questions go to this cluster from now on.
+    /// All requests go to this cluster from now on.
     pub(crate) fn move_to(&mut self, now: Timestamp, cluster: ClusterId, actions: &mut Actions) {
         self.connector.move_to(now, cluster, actions);
         self.on_down(now);
@@ -474,7 +480,7 @@ impl RequestSession {
                     Some(request) => self.on_failure(now, request, last_error, actions),
                 }
             }
-            replies_of!(line, sender, receiver) => {}
+            replies_of!(connector, sender, receiver) => {}
         }
     }
 
@@ -547,7 +553,7 @@ impl RequestSession {
         }
     }
 
-    /// Leaves a node that has not answered a question for too long. The next node gets all open questions.
+    /// Leaves a node that has not answered a request for too long. The next node gets all open requests.
     fn ask_again(&mut self, now: Timestamp, actions: &mut Actions) {
         let silent =
             |open: &OpenRequest| open.asked.is_some() && now >= self.connector.due_at(open.ask_at, REQUEST_RETRY);

@@ -1,14 +1,15 @@
-//! What all pure sessions share: options, inputs about connections, and actions.
+//! The types that all sans-I/O sessions share: options, inputs about connections, and actions.
 //!
-//! A session has no clock, socket or thread. A shell carries out its actions in their order and tells it what happened:
+//! A session has no clock, socket or thread. A driver carries out its actions in their order and tells it what
+//! happened:
 //!
 //! ```text
-//! Connect{link,..} -> dial, Hello, read one reply -> LinkInput::Connected | ConnectFailed
-//! Send{link,..}    -> encode and write                 every frame read   -> LinkInput::Reply
-//! Close{link}      -> close, no answer due             the socket ended   -> LinkInput::Disconnected
+//! Connect -> dial, Hello, read one reply -> ConnectionInput::Connected | ConnectFailed
+//! Send    -> encode and write               every frame read -> ConnectionInput::Reply
+//! Close   -> close, no answer due           the socket ended -> ConnectionInput::Disconnected
 //! ```
 //!
-//! A session has at most one link that is not closed. What comes from an older one is ignored.
+//! A session has at most one connection that is not closed. What comes from an older one is ignored.
 
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::home_info::HomeInfo;
@@ -53,7 +54,8 @@ pub struct SessionOptions {
     pub seed: u64,
     /// Identifies the cluster's session of a sender. The same key finds it again.
     pub session_key: u128,
-    /// The key may have been used before, for the one image that is sent now: its first answer counts, unless it was refused.
+    /// The key may have been used before, for the one image that is sent now: its first answer counts, unless it was
+    /// refused.
     pub is_repeated: bool,
     /// Microseconds without progress after which an image or a request is given up. `None`: never.
     pub deadline_us: Option<u64>,
@@ -105,19 +107,19 @@ impl Welcome {
 pub enum ConnectFailure {
     /// No connection, or it ended during the handshake, or the other end does not speak the protocol.
     Unreachable {
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// The node answered `Failure`.
     Refused {
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
 }
 
-/// The body of a received frame, as the shell computed it. The frame's own checksum was right.
+/// The body of a received frame, as the driver computed it. The frame's own checksum was right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyFacts {
     /// Bytes.
@@ -132,33 +134,34 @@ pub struct BodyFacts {
 pub enum ConnectionInput {
     /// Answers `SessionAction::Connect`: the handshake succeeded.
     Connected {
-        /// Which.
+        /// The connection that it concerns.
         connection: ConnectionId,
         /// What the node said.
         welcome: Box<Welcome>,
     },
     /// Answers `SessionAction::Connect`: connecting failed.
     ConnectFailed {
-        /// Which.
+        /// The connection that it concerns.
         connection: ConnectionId,
-        /// Why.
+        /// The cause.
         failure: ConnectFailure,
     },
     /// The connection ended, not by `SessionAction::Close`.
     Disconnected {
-        /// Which.
+        /// The connection that it concerns.
         connection: ConnectionId,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
-    /// Bytes moved that make no whole frame yet, or a step of connecting is done. A shell that never says so needs fast lines.
+    /// Bytes moved that make no whole frame yet, or a step of connecting is done. A driver that never says so needs a
+    /// fast network.
     Progress {
-        /// On which.
+        /// The connection that it concerns.
         connection: ConnectionId,
     },
     /// A frame came in.
     Reply {
-        /// On which.
+        /// The connection that it concerns.
         connection: ConnectionId,
         /// What the node says.
         reply: ClientReply,
@@ -167,12 +170,12 @@ pub enum ConnectionInput {
     },
 }
 
-/// What a session asks its shell to do. `E` are the events of this kind of session.
+/// What a session asks its driver to do. `E` are the events of this kind of session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionAction<E> {
     /// Connect and shake hands. Answered by `ConnectionInput::Connected` or `ConnectFailed`, unless closed before.
     Connect {
-        /// The new link.
+        /// The new connection.
         connection: ConnectionId,
         /// "host:port".
         address: String,
@@ -181,14 +184,14 @@ pub enum SessionAction<E> {
         /// For `Hello`.
         cluster: ClusterId,
     },
-    /// Close the link, or stop connecting. No answer is needed.
+    /// Close the connection, or stop connecting. No answer is needed.
     Close {
-        /// Which.
+        /// The connection that it concerns.
         connection: ConnectionId,
     },
     /// Send a message without body.
     Send {
-        /// On which link.
+        /// The connection that it concerns.
         connection: ConnectionId,
         /// What to say.
         request: ClientRequest,
@@ -204,7 +207,7 @@ pub struct AddressError {
     pub address: String,
     /// The refusal, if a node refused.
     pub refusal: Option<Refusal>,
-    /// For people.
+    /// The explanation for people.
     pub text: String,
 }
 
@@ -213,26 +216,26 @@ pub struct AddressError {
 pub enum SessionFailure {
     /// The nodes belong to another cluster than expected.
     WrongCluster {
-        /// Which node.
+        /// The node's address.
         address: String,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// No common protocol version.
     VersionUnsupported {
-        /// Which node.
+        /// The node's address.
         address: String,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// The cluster no longer knows the sending session, so nobody can tell whether unconfirmed images were accepted.
     SessionUnknown {
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// A newer session of the same inbox took over.
     Superseded {
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// No client of that name is registered.
@@ -249,11 +252,11 @@ pub enum SessionFailure {
     },
     /// Refused permanently for another reason.
     Refused {
-        /// Which node.
+        /// The node's address.
         address: String,
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
 }

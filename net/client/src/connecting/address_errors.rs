@@ -1,4 +1,4 @@
-//! The last problem with each node, for errors that end a wait.
+//! The last error at each address, which explains a timeout to the user.
 
 use proto::home_info::HomeInfo;
 use proto::refusal::Refusal;
@@ -6,11 +6,13 @@ use proto::refusal::Refusal;
 use crate::connecting::actions::AddressError;
 use crate::limits::ADDRESS_ERRORS_MAX;
 
-/// The last trouble with each address, the latest first.
+/// The last error with each address, the latest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressErrors {
-    list: Vec<AddressError>, // no address twice, at most TROUBLES_MAX
-    no_majority: bool,       // as far as the guide of `with_quorum_check` and these troubles tell
+    /// No address twice, at most TROUBLES_MAX.
+    list: Vec<AddressError>,
+    /// As far as the guide of `with_quorum_check` and these errors tell.
+    no_majority: bool,
 }
 
 impl AddressErrors {
@@ -36,21 +38,21 @@ impl AddressErrors {
         refusals.find(|refusal| !matches!(refusal, Refusal::NotHome | Refusal::NotReady)).or(first)
     }
 
-    /// Notes a trouble; it replaces what was known of its address.
+    /// Notes an error; it replaces what was known of its address.
     pub(crate) fn note(&mut self, last_error: AddressError) {
         self.list.retain(|other| other.address != last_error.address);
         self.list.insert(0, last_error);
         self.list.truncate(ADDRESS_ERRORS_MAX);
     }
 
-    /// Notes a trouble unless something newer is known of its address.
+    /// Notes an error unless something newer is known of its address.
     pub(crate) fn note_unless_newer(&mut self, last_error: AddressError) {
         if self.list.iter().all(|other| other.address != last_error.address) {
             self.note(last_error);
         }
     }
 
-    /// A stranger answers at this address, so its refusal says nothing about the client's own cluster.
+    /// A foreign node answers at this address, so its refusal says nothing about the client's own cluster.
     pub(crate) fn count_as_down(&mut self, address: &str) {
         for error in &mut self.list {
             if error.address == address {
@@ -80,7 +82,7 @@ impl AddressErrors {
         };
         let reached = voters().filter(|voter| can_be_reached(&voter.address, voter.up)).count();
         let all = voters().count();
-        // Without any trouble nothing was tried.
+        // Without any error nothing was tried.
         self.no_majority = !self.list.is_empty() && all > 0 && reached * 2 <= all;
         self
     }

@@ -1,4 +1,5 @@
-//! The cluster of a gateway without a node. That opens connections all its life, and each would choose for itself.
+//! Keeps all connections of a standalone gateway with one cluster. Otherwise each new connection would choose for
+//! itself.
 //!
 //! `Options` cannot carry this, so connections find it by their addresses, as they find an `InProcessNode`.
 

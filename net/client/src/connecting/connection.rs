@@ -1,10 +1,12 @@
 //! One connection to a node: frames in, frames out. Its public calls block.
 //!
-//! Per small frame: no system call of its own, neither way (both directions are buffered). Per large chunk: one vectored
-//! write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its CRC-32.
+//! Per small frame: no system call of its own, neither way (both directions are buffered). Per large chunk: one
+//! vectored write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its
+//! CRC-32.
 //!
-//! A session must keep listening while a slow line takes its bytes. So `queue` and `push` wait only briefly, and keep the rest as a
-//! backlog. What has arrived of a body when the connection ends can be continued on the next one (`PartialBody`).
+//! A session must keep listening while a slow network takes its bytes. So `queue` and `push` wait only briefly, and
+//! keep the rest as a backlog. What has arrived of a body when the connection ends can be continued on the next one
+//! (`PartialBody`).
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -34,32 +36,45 @@ use crate::limits::{
 
 /// A connection after its handshake. After an error it cannot be used any more.
 pub struct Connection {
-    pub(super) restored: u64, // as its welcome said
+    /// As its welcome said.
+    pub(super) restored: u64,
     socket: NodeSocket,
     encoder: Encoder,
-    out: Vec<u8>,             // at most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit
-    out_sent: usize,          // of `out`
-    has_backlog: bool,        // the socket had no room for the rest of `out`
-    omit: Option<BodyPrefix>, // the node has the beginning of a body that is still to be sent
-    cut: Option<PartialBody>, // the node was told of it
-    is_moving: bool,          // see `has_moved`
-    body_bytes: u64,          // received since `take_body_bytes`
-    ahead: Vec<u8>,           // received; at most READ_BUFFER_BYTES more than one header and meta
-    used: usize,              // of `ahead`
-    begun: Option<IncomingFrame>, // the frame whose body is arriving
+    /// At most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit.
+    out: Vec<u8>,
+    /// Of `out`.
+    out_sent: usize,
+    /// The socket had no room for the rest of `out`.
+    has_backlog: bool,
+    /// The node has the beginning of a body that is still to be sent.
+    omit: Option<BodyPrefix>,
+    /// The node was told of it.
+    cut: Option<PartialBody>,
+    /// See `has_moved`.
+    is_moving: bool,
+    /// Received since `take_body_bytes`.
+    body_bytes: u64,
+    /// Received; at most READ_BUFFER_BYTES more than one header and meta.
+    ahead: Vec<u8>,
+    /// Of `ahead`.
+    used: usize,
+    /// The frame whose body is arriving.
+    begun: Option<IncomingFrame>,
 }
 
 /// The beginning of a body that was cut off.
 #[derive(Debug)]
 pub(crate) struct PartialBody {
     kept: BodyPrefix,
-    body: Vec<u8>, // as in `IncomingFrame`
+    /// As in `IncomingFrame`.
+    body: Vec<u8>,
 }
 
 struct IncomingFrame {
     header: FrameHeader,
     reply: ClientReply,
-    body: Vec<u8>, // its capacity is its full length, so that a read ends with the frame
+    /// Its capacity is its full length, so that a read ends with the frame.
+    body: Vec<u8>,
 }
 
 type OpenedConnection = (Connection, Welcome);
@@ -71,7 +86,8 @@ pub(crate) struct Dialer {
     key: Option<KeySource>,
     target: CoreSelector,
     cluster: ClusterId,
-    timeout: Duration, // of each step
+    /// Of each step.
+    timeout: Duration,
     /// Which address of a name is tried first. By default, all connections of a process begin at the same one.
     pub rotation: u64,
 }
@@ -172,8 +188,8 @@ impl std::fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects, says hello and reads the answer; each of the two may take `timeout`. With a key file, the connection is encrypted.
-    /// All addresses of a name are tried.
+    /// Connects, says hello and reads the answer; each of the two may take `timeout`. With a key file, the connection
+    /// is encrypted. All addresses of a name are tried.
     pub fn open(
         address: &str,
         key: Option<&KeySource>,
@@ -272,7 +288,7 @@ impl Connection {
         self.write_with(&[], self.write_wait())
     }
 
-    /// What exceeds this rate stays in the backlog, as on a slow line.
+    /// What exceeds this rate stays in the backlog, as on a slow network.
     pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
         self.socket.limit_rate(bytes_per_second);
     }
@@ -313,7 +329,8 @@ impl Connection {
         begun.or(self.cut)
     }
 
-    /// Reads one frame; its body replaces `body`. `None` if no frame was complete within `timeout`: the next call continues it.
+    /// Reads one frame; its body replaces `body`. `None` if no frame was complete within `timeout`: the next call
+    /// continues it.
     pub fn receive(&mut self, body: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<Option<ClientReply>> {
         block_on(self.next(body, timeout))
     }
@@ -387,7 +404,8 @@ impl Connection {
             .await
     }
 
-    /// As `queue`, for a chunk. A task waits here for room as long as a thread does there, so that chunks do not pile up in memory.
+    /// As `queue`, for a chunk. A task waits here for room as long as a thread does there, so that chunks do not pile
+    /// up in memory.
     pub(crate) async fn queue_chunk(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
         let waits = !self.has_backlog && !self.socket.may_block();
         self.queue(request, body)?;

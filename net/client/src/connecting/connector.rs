@@ -1,4 +1,4 @@
-//! The one connection of a session: which node, when, and whether it still lives.
+//! The state machine of a session's one connection: it chooses a node, pings it, and fails over to another.
 //!
 //! ```text
 //!          advance, due             Connected
@@ -7,16 +7,18 @@
 //!    +--------------------------+----------------+   failed, closed, silent, given up
 //! ```
 //!
-//! Invariants: at most one link is open; its number is larger than all before; once a node of one cluster has answered, no other
-//! cluster is accepted, except after `move_to`.
+//! Invariants: at most one connection is open; its number is larger than all before; once a node of one cluster has
+//! answered, no other cluster is accepted, except after `move_to`.
 //!
 //! A node that refuses the cluster or the key is skipped. `refusals` decides when that ends the session.
 //!
-//! The addresses that the cluster names for its nodes may be out of this client's reach: see `reachability`. A client that needs no
-//! certain node returns to its first address (`failback`), and stays if the status there says that the node is fit.
+//! The addresses that the cluster names for its nodes may be out of this client's reach: see `reachability`. A client
+//! that needs no certain node returns to its first address (`failback`), and stays if the status there says that the
+//! node is fit.
 //!
-//! Any byte shows that a node lives (`ConnectionInput::Progress`). A node that receives slowly says so by repeating its credit: a pulse.
-//! It keeps a chunk that is cut off, so the line goes back there: at once, or as soon as another node shows that the network works.
+//! Any byte shows that a node lives (`ConnectionInput::Progress`). A node that receives slowly says so by repeating its
+//! credit: a keepalive. It keeps a chunk that is cut off, so the connection goes back there: at once, or as soon as
+//! another node shows that the network works.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,7 +48,8 @@ use crate::limits::{
     KEEPALIVE_RECENT, PING_AFTER,
 };
 
-/// The request for the status of a node to which the line returns. No session has a request on that link yet.
+/// The request for the status of a node to which the connection returns. No session has a request on that connection
+/// yet.
 const READINESS_REQUEST: RequestId = RequestId(0);
 
 /// What an input about the connection means to its session.
@@ -54,11 +57,11 @@ const READINESS_REQUEST: RequestId = RequestId(0);
 pub enum ConnectorEvent {
     /// Nothing.
     Nothing,
-    /// The line is up.
+    /// The connection is up.
     Established(Box<Welcome>),
-    /// The line was up, and is down now.
+    /// The connection was up, and is down now.
     Down,
-    /// A reply on the line that is not about the line itself.
+    /// A reply on the connection that is not about the connection itself.
     Reply(ClientReply, Option<BodyFacts>),
     /// The session cannot go on with any node.
     Fatal(SessionFailure),
@@ -71,7 +74,7 @@ enum ConnectorState {
     Established(Established),
 }
 
-/// Whether a node must be fit before the line is up.
+/// Whether a node must be fit before the connection is up.
 #[derive(Debug)]
 enum ReadinessCheck {
     None,
@@ -79,7 +82,7 @@ enum ReadinessCheck {
     Asked(Box<Welcome>),
 }
 
-/// A line that is up.
+/// A connection that is up.
 #[derive(Debug)]
 pub struct Established {
     pub connection: ConnectionId,
@@ -88,12 +91,16 @@ pub struct Established {
     pub core: CoreId,
     pub since: Timestamp,
     target: CoreSelector,
-    home_lookup: String, // whose home the node was asked for last
-    credit: u64,         // as the node last said
+    /// Whose home the node was asked for last.
+    home_lookup: String,
+    /// As the node last said.
+    credit: u64,
     keepalive_at: Option<Timestamp>,
     heard_at: Timestamp,
-    pinged_at: Option<Timestamp>, // >= heard_at
-    missed: BTreeSet<String>,     // addresses that failed just before this one answered
+    /// `pinged_at >= heard_at`.
+    pinged_at: Option<Timestamp>,
+    /// Addresses that failed just before this one answered.
+    missed: BTreeSet<String>,
 }
 
 /// What is known about an address that failed.
@@ -109,25 +116,37 @@ pub struct NodeConnector {
     reachability: Reachability,
     failback: Failback,
     routing: Routing,
-    needs_home: bool, // only the home serves this session
+    /// Only the home serves this session.
+    needs_home: bool,
     sends_images: bool,
     cluster: ClusterId,
-    answered: bool, // a node of `cluster` has answered
+    /// A node of `cluster` has answered.
+    answered: bool,
     guide: HomeInfo,
-    unpinned_receiver: Option<String>, // a pool or route, whose senders may use any node
-    older_since: Option<Timestamp>,    // from then on, nodes sent only older guides
+    /// A pool or route, whose senders may use any node.
+    unpinned_receiver: Option<String>,
+    /// From then on, nodes sent only older guides.
+    older_since: Option<Timestamp>,
     state: ConnectorState,
     connection_last: u64,
-    backoffs: BTreeMap<String, AddressBackoff>, // at most one for each given node and contact
-    failed: BTreeSet<String>,                   // could not be connected to since a node of the cluster last answered
-    refusals: HandshakeRefusals,                // among those
-    cursor: Option<String>,                     // where the search for the next address begins
+    /// At most one for each given node and contact.
+    backoffs: BTreeMap<String, AddressBackoff>,
+    /// Could not be connected to since a node of the cluster last answered.
+    failed: BTreeSet<String>,
+    /// The addresses in `failed` that refused the handshake.
+    refusals: HandshakeRefusals,
+    /// Where the search for the next address begins.
+    cursor: Option<String>,
     backoff: Backoff,
     timeouts: Timeouts,
-    moved_at: Timestamp,                                          // the last pulse or progress
-    was_slow: bool,                                               // there ever was a pulse
-    cut_at: Option<(String, CoreId)>,                             // where a slow upload was cut off
-    next_attempt: Option<(String, CoreSelector, ReadinessCheck)>, // where the next attempt goes
+    /// The last keepalive or progress.
+    moved_at: Timestamp,
+    /// There ever was a keepalive.
+    was_slow: bool,
+    /// Where a slow upload was cut off.
+    cut_at: Option<(String, CoreId)>,
+    /// Where the next attempt goes.
+    next_attempt: Option<(String, CoreSelector, ReadinessCheck)>,
     last_errors: AddressErrors,
 }
 
@@ -203,8 +222,8 @@ impl NodeConnector {
         last_errors.with_quorum_check(&self.guide)
     }
 
-    /// When an answer is overdue that was asked for at `since` and takes up to `base` on a local network. It may be queued
-    /// behind other bytes, so the time counts from when those last moved.
+    /// When an answer is overdue that was asked for at `since` and takes up to `base` on a local network. It may be
+    /// queued behind other bytes, so the time counts from when those last moved.
     pub fn due_at(&self, since: Timestamp, base: Duration) -> Timestamp {
         since.max(self.moved_at) + self.timeouts.timeout(base)
     }
@@ -229,8 +248,8 @@ impl NodeConnector {
         self.backoff.delay(failures)
     }
 
-    /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while, it is given
-    /// up: the cluster may have been restored from an older copy.
+    /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while,
+    /// it is given up: the cluster may have been restored from an older copy.
     fn take_guide(&mut self, now: Timestamp, guide: HomeInfo) {
         let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
         if !is_older || now >= *self.older_since.get_or_insert(now) + GUIDE_UNCONFIRMED_MAX {
@@ -260,7 +279,7 @@ impl NodeConnector {
         false
     }
 
-    /// Notes a refusal by the node of the present link.
+    /// Notes a refusal by the node of the present connection.
     pub fn note_refusal(&mut self, refusal: Refusal, text: &str) -> AddressError {
         let address = match &self.state {
             ConnectorState::Down { .. } => String::new(),
@@ -280,7 +299,7 @@ impl NodeConnector {
         }
     }
 
-    /// Handles an input. Inputs of other links than the present one are ignored.
+    /// Handles an input. Inputs of other connections than the present one are ignored.
     pub fn on_input<E>(
         &mut self,
         now: Timestamp,
@@ -329,13 +348,13 @@ impl NodeConnector {
         }
     }
 
-    /// Closes the link because its node failed; others are preferred for a while.
+    /// Closes the connection because its node failed; others are preferred for a while.
     pub fn fail_over<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.mark_failed(now);
     }
 
-    /// Closes the link to go on elsewhere at once; the node did nothing wrong.
+    /// Closes the connection to go on elsewhere at once; the node did nothing wrong.
     pub fn switch_node<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         if let Some(address) = self.address() {
             let all = self.candidates();
@@ -346,21 +365,21 @@ impl NodeConnector {
         self.state = ConnectorState::Down { retry_at: now };
     }
 
-    /// Closes the link to go back to the first address.
+    /// Closes the connection to go back to the first address.
     pub(crate) fn fail_back<E>(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.next_attempt = Some((self.failback.begin(), CoreSelector::Any, ReadinessCheck::Due));
         self.state = ConnectorState::Down { retry_at: now };
     }
 
-    /// Closes the link and connects again after `wait`; the node did nothing wrong.
+    /// Closes the connection and connects again after `wait`; the node did nothing wrong.
     pub fn pause<E>(&mut self, now: Timestamp, wait: Duration, actions: &mut Vec<SessionAction<E>>) {
         self.switch_node(now, actions);
         self.state = ConnectorState::Down { retry_at: now + wait };
     }
 
-    /// Closes the link, forgets what its cluster has said, and accepts only `cluster` from now on. All its addresses must
-    /// have come from the user.
+    /// Closes the connection, forgets what its cluster has said, and accepts only `cluster` from now on. All its
+    /// addresses must have come from the user.
     pub fn move_to<E>(&mut self, now: Timestamp, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         let options = SessionOptions {
@@ -376,7 +395,7 @@ impl NodeConnector {
             NodeConnector { connection_last: self.connection_last, ..NodeConnector::new(&options, self.needs_home) };
     }
 
-    /// Ends the line for good.
+    /// Closes the connection, and never connects again.
     pub fn stop<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.state = ConnectorState::Down { retry_at: Timestamp::MAX };
@@ -442,7 +461,7 @@ impl NodeConnector {
         self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now, &other))
     }
 
-    /// Whether the line is up, but not to the home node and core of `client`, although that home seems reachable.
+    /// Whether the connection is up, but not to the home node and core of `client`, although that home seems reachable.
     pub(crate) fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.home(now, client)) else { return false };
         if up.node != home.node {
@@ -454,7 +473,7 @@ impl NodeConnector {
         up.core != serving_core(client, home.cores) && up.target != CoreSelector::Client(client.to_owned())
     }
 
-    /// Whether the line is up to another node than the first, and it is time to try that again.
+    /// Whether the connection is up to another node than the first, and it is time to try that again.
     pub(crate) fn is_failback_due(&self, now: Timestamp) -> bool {
         self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.guide)
     }
@@ -464,7 +483,7 @@ impl NodeConnector {
         self.unpinned_receiver.as_deref() == Some(client)
     }
 
-    /// Whether the line is up to the node and core that are the home of `client` by the newest guide.
+    /// Whether the connection is up to the node and core that are the home of `client` by the newest guide.
     pub(crate) fn is_at_home(&self, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
         (up.node, up.core) == (home.node, serving_core(client, home.cores))
@@ -481,7 +500,8 @@ impl NodeConnector {
                 up.pinged_at = None;
                 self.moved_at = now;
             }
-            ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {} // Of an older link.
+            // Of an older connection.
+            ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {}
         }
     }
 
@@ -560,7 +580,7 @@ impl NodeConnector {
         ConnectorEvent::Established(welcome)
     }
 
-    /// A node to which the line returns says something, after it was asked for its status.
+    /// A node to which the connection returns says something, after it was asked for its status.
     fn on_checked<E>(
         &mut self,
         now: Timestamp,
@@ -644,7 +664,7 @@ impl NodeConnector {
         self.refusals.failure().map_or(ConnectorEvent::Nothing, ConnectorEvent::Fatal)
     }
 
-    /// Whether the refusals may all come from strangers, while this client's own cluster is down.
+    /// Whether the refusals may all come from foreign nodes, while this client's own cluster is down.
     fn is_outage(&self) -> bool {
         self.cluster != ClusterId::UNKNOWN && !self.refusals.are_final(self.reachability.given())
     }

@@ -267,7 +267,8 @@ fn is_public(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o004 != 0)
 }
 
-/// Logs a warning if every user of this machine may read a file that has a secret. It does so once, until that is mended.
+/// Logs a warning if every user of this machine may read a file that has a secret. It does so once, until that is
+/// mended.
 pub fn warn_if_public(path: &Path) {
     static REPORTED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let is_public = is_public(path);

@@ -1,8 +1,8 @@
-//! Carries out what a pure session asks of its connection.
+//! Executes a session's actions on its connection, and turns frames and commands into its inputs.
 //!
-//! The thread or task that drives the session reads and writes the socket itself, so a message wakes nobody else. Dialling may take
-//! seconds, so each attempt runs beside it. Its result and the user's commands arrive through one channel. Those who send commands
-//! bound their number.
+//! The thread or task that drives the session reads and writes the socket itself, so a message wakes nobody else.
+//! Dialling may take seconds, so each attempt runs beside it. Its result and the user's commands arrive through one
+//! channel. Those who send commands bound their number.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -29,7 +29,7 @@ use crate::limits::{CONNECT_SLOW_MAX, PROGRESS_GAP};
 /// So that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
 
-/// A message to the driver of a session, from its link or its user.
+/// A message to the driver of a session, from its connection or its user.
 #[derive(Debug)]
 pub(crate) enum DriverInput<C> {
     Frame { id: ConnectionId, reply: ClientReply, body: Vec<u8>, facts: Option<BodyFacts> },
@@ -49,21 +49,29 @@ enum DriverMessage<C> {
 /// The connection of one session.
 #[derive(Debug)]
 pub(crate) struct ConnectionDriver<C> {
-    pub restored: u64, // as the last welcome said
+    /// As the last welcome said.
+    pub restored: u64,
     started: Instant,
     key: Option<KeySource>,
     messages: Receiver<DriverMessage<C>>,
     sender: CommandSender<C>,
     pub runtime: Runtime,
     open: Option<(ConnectionId, Connection)>,
-    dialing: Option<ConnectionId>,   // never while one is open
-    broken: Option<ConnectionInput>, // a failure that the session must still hear of
-    cut: Option<PartialBody>,        // of the last connection
-    progress_at: Instant,            // when the session may hear again that bytes move
+    /// Never while one is open.
+    dialing: Option<ConnectionId>,
+    /// A failure that the session must still hear of.
+    broken: Option<ConnectionInput>,
+    /// Of the last connection.
+    cut: Option<PartialBody>,
+    /// When the session may hear again that bytes move.
+    progress_at: Instant,
     body_bytes: u64,
-    rate: Option<u64>,                      // bytes a second that it sends at most
-    rotation: Option<u64>,                  // of the last `Dialer`
-    foreign_node: Option<(String, String)>, // the last one since the last connection, and what it said
+    /// Bytes a second that it sends at most.
+    rate: Option<u64>,
+    /// Of the last `Dialer`.
+    rotation: Option<u64>,
+    /// The last one since the last connection, and what it said.
+    foreign_node: Option<(String, String)>,
 }
 
 impl<C: Send + 'static> ConnectionDriver<C> {
@@ -132,7 +140,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
             if self.runtime == Runtime::Tokio {
                 tokio::task::coop::consume_budget().await;
             }
-            // Before looking, so that a command is either seen or rings.
+            // Before looking, so that a command is either seen or wakes it.
             if let Some(wakeup) = &self.sender.wakeup {
                 wakeup.arm();
             }
@@ -262,7 +270,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         }
     }
 
-    /// Sends what is buffered. On a slow line, the rest leaves while the driver listens.
+    /// Sends what is buffered. On a slow network, the rest leaves while the driver listens.
     pub(crate) fn flush(&mut self) {
         self.attempt(Connection::push);
     }
@@ -273,7 +281,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         }
     }
 
-    /// `None` if it does not concern the session, as for a link that was closed while it was dialled.
+    /// `None` if it does not concern the session, as for a connection that was closed while it was dialled.
     fn on_message(&mut self, messages: DriverMessage<C>) -> Option<DriverInput<C>> {
         let (id, opened) = match messages {
             DriverMessage::Command(command) => return Some(DriverInput::Command(command)),
@@ -348,9 +356,11 @@ impl<C> Drop for ConnectionDriver<C> {
 #[derive(Debug)]
 pub(crate) struct CommandSender<C> {
     sender: Sender<DriverMessage<C>>,
-    wakeup: Option<Arc<Wakeup>>, // for a thread
+    /// For a thread.
+    wakeup: Option<Arc<Wakeup>>,
     #[cfg(feature = "tokio")]
-    notify: Arc<tokio::sync::Notify>, // for a task
+    /// For a task.
+    notify: Arc<tokio::sync::Notify>,
 }
 
 impl<C> CommandSender<C> {
@@ -385,7 +395,8 @@ impl<C> Clone for CommandSender<C> {
 #[derive(Debug)]
 struct Wakeup {
     event: OwnedFd,
-    is_armed: AtomicBool, // both sides swap it, so that the driver sees every command that did not ring
+    /// Both sides swap it, so that the driver sees every command that did not wake it.
+    is_armed: AtomicBool,
 }
 
 impl Wakeup {
@@ -395,13 +406,13 @@ impl Wakeup {
 
     fn wake(&self) {
         if self.is_armed.swap(false, Ordering::AcqRel) {
-            // Fails only if the counter is full, and then it rings already.
+            // Fails only if the counter is full, and then it is signalled already.
             let _ = rustix::io::write(&self.event, &1u64.to_ne_bytes());
         }
     }
 
     fn reset(&self) {
-        // Fails only if it does not ring.
+        // Fails only if it is not signalled.
         let _ = rustix::io::read(&self.event, &mut [0; 8]);
     }
 }

@@ -1,4 +1,4 @@
-//! When a sender or worker returns to its first address.
+//! Failback: a sender or worker that has failed over returns to its first address, with exponential backoff.
 //!
 //! Clients begin at random addresses, so they load the nodes evenly. Each restart of a node moves its clients to the
 //! next one. If they stayed there, a rolling restart would gather them all at one node.
@@ -15,9 +15,12 @@ use crate::limits::{FAILBACK_FIRST, FAILBACK_MAX};
 #[derive(Debug)]
 pub(crate) struct Failback {
     address: String,
-    node: Option<NodeId>,          // that answered there
-    arrived_at: Option<Timestamp>, // unless the last connection was to another node
-    wait: Duration,                // at another node; it doubles with each attempt that did not last
+    /// That answered there.
+    node: Option<NodeId>,
+    /// Unless the last connection was to another node.
+    arrived_at: Option<Timestamp>,
+    /// At another node; it doubles with each attempt that did not last.
+    wait: Duration,
     due_at: Option<Timestamp>,
 }
 

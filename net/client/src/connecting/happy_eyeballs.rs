@@ -1,4 +1,5 @@
-//! Tries all addresses of a name, up to the end of the handshake. To a session, the name is one address.
+//! Races connections to all addresses of a name, as in Happy Eyeballs (RFC 8305). To a session, the name is one
+//! address.
 //!
 //! An address may swallow packets, accept and then freeze, or lead to another cluster. So the next attempt begins when
 //! one fails, or after a short while, and the first welcome wins.
@@ -174,7 +175,7 @@ impl<T: Send + 'static> DialRace<T> {
 
 /// What it means that no address has welcomed the client.
 ///
-/// For a client that `has_cluster`, strangers speak for the name only if they have all its addresses. One family is
+/// For a client that `has_cluster`, foreign nodes speak for the name only if they have all its addresses. One family is
 /// enough: nodes often listen only at the IPv4 address of a name that has both.
 pub(crate) fn combine_failures(
     addresses: &[SocketAddr],

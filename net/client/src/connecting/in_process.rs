@@ -1,4 +1,4 @@
-//! The way to a node that runs in this process. Its gateway then need not encrypt what the node would decrypt at once.
+//! Connects a gateway to the node in its own process, through a Unix socket and without TLS.
 //!
 //! A client shows its token as on any connection. One with a certificate does not take this way: only TLS proves that.
 
@@ -16,7 +16,8 @@ static OWN: Mutex<Weak<InProcessNode>> = Mutex::new(Weak::new());
 pub struct InProcessNode {
     addresses: Vec<String>,
     dial: Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
-    counts: Mutex<NodeCounters>, // only of refusals
+    /// Only of refusals.
+    counts: Mutex<NodeCounters>,
 }
 
 impl InProcessNode {

@@ -26,8 +26,8 @@ pub struct Options {
     pub routing: Routing,
     /// Time without progress after which a call gives up. `None`: never.
     pub deadline: Option<Duration>,
-    /// Makes it safe to send an image again, for days and at any node: a sender with the same name and key that sends the same
-    /// image gets the first answer. Each key is for one image.
+    /// Makes it safe to send an image again, for days and at any node: a sender with the same name and key that sends
+    /// the same image gets the first answer. Each key is for one image.
     pub idempotency_key: Option<String>,
     /// The client's key file, for clusters that ask for one. Connections are then encrypted.
     pub key: Option<KeySource>,
@@ -38,8 +38,8 @@ pub struct Options {
 /// How images are sealed for receivers that have a public key, and opened by them. Senders seal by themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealOptions {
-    /// A file in which this machine remembers the receivers' public keys. An image is not sent to a receiver whose key has changed.
-    /// `None`: the cluster is trusted to know them.
+    /// A file in which this machine remembers the receivers' public keys. An image is not sent to a receiver whose key
+    /// has changed. `None`: the cluster is trusted to know them.
     pub known: Option<PathBuf>,
     /// Public keys that the user vouches for. If there are any, images go only to receivers that have one of them.
     pub pinned: Vec<String>,
@@ -65,7 +65,8 @@ impl Options {
         }
     }
 
-    /// Checks that there are nodes, that their addresses are well-formed, and that the key file is one. Every call that takes options does this first.
+    /// Checks that there are nodes, that their addresses are well-formed, and that the key file is one. Every call that
+    /// takes options does this first.
     pub fn check(&self) -> Result<(), ClientError> {
         if self.nodes.is_empty() {
             return Err(ClientError::NoNodes);
@@ -99,7 +100,7 @@ impl Options {
         self.cluster == ClusterId::UNKNOWN && !is_one_node
     }
 
-    /// The same for a pure session.
+    /// The same for a sans-I/O session.
     pub(crate) fn session(&self) -> Result<SessionOptions, ClientError> {
         self.check()?;
         Ok(SessionOptions {

@@ -1,4 +1,4 @@
-//! How many bytes a socket with a limited rate may send now.
+//! A token bucket that limits the bytes a socket sends each second.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,8 @@
 //! Whether this client can reach the addresses that the cluster names for its nodes.
 //!
-//! Behind a tunnel or a balancer it cannot: only the addresses that its user gave it work, and the others may swallow every packet. Any
-//! node serves a sender and passes a receiver on, so the other addresses only save a hop. They get one short try.
+//! Behind a tunnel or a balancer it cannot: only the addresses that its user gave it work, and the others may swallow
+//! every packet. Any node serves a sender and passes a receiver on, so the other addresses only save a hop. They get
+//! one short try.
 //!
 //! ```text
 //!             a named address fails
@@ -36,7 +37,8 @@ pub(crate) struct Reachability {
     given: Vec<String>,
     state: AdvertisedState,
     dialled_at: Timestamp,
-    handshake_time: Option<Duration>, // of the last connection
+    /// Of the last connection.
+    handshake_time: Option<Duration>,
 }
 
 impl Reachability {

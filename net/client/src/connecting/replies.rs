@@ -2,11 +2,11 @@
 //!
 //! Sessions name them instead of `_`, so a new reply does not compile until somebody takes it.
 
-/// The replies that belong to `line`, to a `sender`, to a `receiver`, or to `questions`.
+/// The replies that belong to the `connector`, to a `sender`, to a `receiver`, or to `requests`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! replies_of {
-    (line) => {
+    (connector) => {
         ClientReply::Welcome { .. } | ClientReply::HomeInfo(_) | ClientReply::Pong
     };
     (sender) => {
@@ -15,7 +15,7 @@ macro_rules! replies_of {
     (receiver) => {
         ClientReply::InboxOpened { .. } | ClientReply::Head(_) | ClientReply::Chunk { .. } | ClientReply::Acked { .. } | ClientReply::InboxEnd { .. }
     };
-    (questions) => {
+    (requests) => {
         ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::Done { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::DedupRecord { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
             | ClientReply::Findings { .. } | ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Routes { .. } | ClientReply::Leased { .. }
             | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. } | ClientReply::Activity { .. }

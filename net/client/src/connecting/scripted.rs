@@ -1,4 +1,4 @@
-//! For tests of the pure sessions: what the scripts say about connections, and how actions look as text.
+//! For tests of the sans-I/O sessions: what the scripts say about connections, and how actions look as text.
 
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::home_info::HomeInfo;
@@ -62,11 +62,12 @@ pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
     })
 }
 
-/// Knows the last link that a session asked for, and answers on it.
+/// Knows the last connection that a session asked for, and answers on it.
 #[derive(Debug, Default)]
 pub(crate) struct ScriptedConnections {
     pub(crate) last: u64,
-    client: String, // for whom it is
+    /// For whom it is.
+    client: String,
 }
 
 impl ScriptedConnections {
@@ -74,8 +75,8 @@ impl ScriptedConnections {
         ConnectionId(self.last)
     }
 
-    /// `up NODE`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE NAME`, `ring EPOCH
-    /// DOWN..`, `failure REASON`; else `None`.
+    /// `up NODE`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE
+    /// NAME`, `ring EPOCH DOWN..`, `failure REASON`; else `None`.
     pub(crate) fn input(&self, words: &[&str]) -> Option<ConnectionInput> {
         let connection = self.connection();
         let reply = |reply| Some(ConnectionInput::Reply { connection, reply, body: None });

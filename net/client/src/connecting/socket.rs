@@ -105,7 +105,8 @@ impl NodeSocket {
         }
     }
 
-    /// Appends bytes that have arrived to `into`, which must have spare capacity and does not grow. False if there are none.
+    /// Appends bytes that have arrived to `into`, which must have spare capacity and does not grow. False if there are
+    /// none.
     pub(crate) fn read_now(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
         let filled = into.len();
         assert!(filled < into.capacity(), "no room after {filled} bytes");
@@ -127,8 +128,8 @@ impl NodeSocket {
         }
     }
 
-    /// After a read or write found that it would block: waits until the socket is as `wanted`, `other` can be read, or `timeout` has
-    /// passed. May return earlier. Returns whether `other` can be read; only threads have one.
+    /// After a read or write found that it would block: waits until the socket is as `wanted`, `other` can be read, or
+    /// `timeout` has passed. May return earlier. Returns whether `other` can be read; only threads have one.
     pub(crate) async fn wait(
         &self,
         wanted: PollFlags,
@@ -233,7 +234,8 @@ impl NodeSocket {
         self.received
     }
 
-    /// When the socket is dropped, the kernel discards what it has not sent. It would crowd the line for the next connection.
+    /// When the socket is dropped, the kernel discards what it has not sent. It would congest the network for the next
+    /// connection.
     pub(crate) fn discard_unsent(&self) {
         // Without it the bytes are only sent in vain.
         let _ = set_socket_linger(&self.tcp, Some(Duration::ZERO));

@@ -1,4 +1,5 @@
-//! How long a line waits: briefly on a local network, so that a dead node is soon left, and longer the longer a round trip takes.
+//! Timeouts that grow with the round-trip time: a dead node on a local network is left quickly, and a distant one is
+//! waited for.
 
 use std::time::Duration;
 
@@ -9,14 +10,19 @@ use crate::limits::{
     TIMEOUT_ROUND_TRIPS,
 };
 
-/// What is known about the line to the cluster.
+/// What is known about the network path to the cluster.
 #[derive(Debug)]
 pub(crate) struct Timeouts {
-    round_trip: Duration, // of the last step of connecting, or of a faster ping since
-    step_at: Timestamp,   // when the present step of connecting began
-    unanswered: u32,      // attempts to connect in a row
-    silence: Duration,    // of a node after a ping, until it is given up
-    silent_at: Timestamp, // when one was given up for that
+    /// Of the last step of connecting, or of a faster ping since.
+    round_trip: Duration,
+    /// When the present step of connecting began.
+    step_at: Timestamp,
+    /// Attempts to connect in a row.
+    unanswered: u32,
+    /// Of a node after a ping, until it is given up.
+    silence: Duration,
+    /// When one was given up for that.
+    silent_at: Timestamp,
 }
 
 impl Timeouts {
@@ -30,7 +36,7 @@ impl Timeouts {
         }
     }
 
-    /// How long to wait on this line for what takes up to `base` on a local network.
+    /// How long to wait on this network for what takes up to `base` on a local network.
     pub(crate) fn timeout(&self, base: Duration) -> Duration {
         base + self.round_trip.saturating_mul(TIMEOUT_ROUND_TRIPS).min(TIMEOUT_ADDED_MAX)
     }

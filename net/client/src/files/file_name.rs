@@ -14,16 +14,16 @@ const EXTENSION_BYTES_MAX: usize = 16;
 
 const _: () = assert!(SAFE_NAME_BYTES_MAX + 21 <= FILE_NAME_BYTES_MAX);
 
-/// The file name to send with the file at `path`: without directories, cut to the permitted length. Bytes that are not UTF-8
-/// are lost; `name_as_text` keeps them.
+/// The file name to send with the file at `path`: without directories, cut to the permitted length. Bytes that are not
+/// UTF-8 are lost; `name_as_text` keeps them.
 pub fn file_hint(path: &Path) -> String {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     // A file name has no separator; NUL cannot be in a path.
     shorten(&name, FILE_NAME_BYTES_MAX)
 }
 
-/// The name of a file or folder as text. One in UTF-8 is unchanged, unless it is too long. In any other, the bytes that are no
-/// text, '%' and the backslash are written as in a URL, so that different names stay different: `M%FCller.jpg`.
+/// The name of a file or folder as text. One in UTF-8 is unchanged, unless it is too long. In any other, the bytes that
+/// are no text, '%' and the backslash are written as in a URL, so that different names stay different: `M%FCller.jpg`.
 pub fn name_as_text(name: &OsStr) -> String {
     if let Some(text) = name.to_str() {
         return shorten(text, FILE_NAME_BYTES_MAX);
@@ -37,8 +37,8 @@ pub fn name_as_text(name: &OsStr) -> String {
     shorten(&text, FILE_NAME_BYTES_MAX)
 }
 
-/// Text that a terminal shows instead of obeying it: control characters, and those that hide or reverse text, become escapes
-/// such as `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
+/// Text that a terminal shows instead of obeying it: control characters, and those that hide or reverse text, become
+/// escapes such as `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
 pub fn printable(text: &str) -> Cow<'_, str> {
     // Persian, Indic scripts and emoji are spelled with the two joiners.
     let needs_escape = |c: char| c.is_control() || is_invisible_or_bidi(c) && !matches!(c, '\u{200c}' | '\u{200d}');

@@ -1,8 +1,8 @@
 //! Notices when another folder has taken the place of the one that a path used to lead to.
 //!
-//! While a program runs, a [`OpenFolder`] is the directory that it holds open. Between runs, a folder is its [`Location`], which
-//! [`KnownFolders`] remembers elsewhere: a drive that is not mounted cannot say that it is missing. Nothing is written into the
-//! folder, so it may be read-only.
+//! While a program runs, a [`OpenFolder`] is the directory that it holds open. Between runs, a folder is its
+//! [`Location`], which [`KnownFolders`] remembers elsewhere: a drive that is not mounted cannot say that it is missing.
+//! Nothing is written into the folder, so it may be read-only.
 
 mod location;
 mod location_file;
@@ -21,15 +21,16 @@ use crate::files::file_name::printable_path;
 
 /// Remembers where paths led, and where drives were mounted. Any number of processes may share it.
 ///
-/// A folder that was deleted or renamed and then made again is in the same location, and passes. If no notes can be written, as
-/// without a home directory, folders still open.
+/// A folder that was deleted or renamed and then made again is in the same location, and passes. If no notes can be
+/// written, as without a home directory, folders still open.
 #[derive(Clone, Debug)]
 pub struct KnownFolders {
     directory: Option<PathBuf>,
 }
 
 impl KnownFolders {
-    /// Keeps its notes in `$HELIO_KNOWN_FOLDERS`, or else in `heliograph/folders` of `$XDG_STATE_HOME` or `~/.local/state`.
+    /// Keeps its notes in `$HELIO_KNOWN_FOLDERS`, or else in `heliograph/folders` of `$XDG_STATE_HOME` or
+    /// `~/.local/state`.
     pub fn for_user() -> KnownFolders {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let state = variable("XDG_STATE_HOME").filter(|path| path.is_absolute());
@@ -42,8 +43,8 @@ impl KnownFolders {
         KnownFolders { directory: Some(directory.into()) }
     }
 
-    /// Fails with [`Replaced`] if the path leads elsewhere than it did, or into the bare mount point of a known drive. The folder need
-    /// not exist.
+    /// Fails with [`Replaced`] if the path leads elsewhere than it did, or into the bare mount point of a known drive.
+    /// The folder need not exist.
     pub fn check(&self, path: &Path) -> io::Result<()> {
         self.compare(&absolute(path)?, &FolderLocation::from_path(path)?)
     }
@@ -110,7 +111,8 @@ impl KnownFolders {
 pub struct OpenFolder {
     given: PathBuf,
     absolute: PathBuf,
-    handle: File, // While it is open, no other folder can get its device and inode numbers.
+    /// While it is open, no other folder can get its device and inode numbers.
+    handle: File,
 }
 
 impl OpenFolder {
@@ -122,7 +124,8 @@ impl OpenFolder {
     /// Fails with `NotFound` if the path no longer leads to this folder: the user would not find its files there.
     pub fn check(&self) -> io::Result<()> {
         let here = self.handle.metadata()?;
-        // A relative path would still lead into a working directory that was unmounted. But after `sudo -u` it may be the only way.
+        // A relative path would still lead into a working directory that was unmounted. But after `sudo -u` it may be
+        // the only way.
         let there = fs::metadata(&self.absolute).or_else(|error| match error.kind() {
             ErrorKind::PermissionDenied => fs::metadata(&self.given),
             _ => Err(error),
@@ -163,7 +166,7 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
     Ok(std::path::absolute(path)?.components().collect())
 }
 
-/// The paths as arguments of a shell command.
+/// The paths as arguments of a driver command.
 #[doc(hidden)]
 pub fn shell_quote(paths: &[PathBuf]) -> String {
     let quoted = paths.iter().map(|path| format!("'{}'", printable_path(path).replace('\'', r"'\''")));

@@ -1,4 +1,5 @@
-//! A file is its owner's alone while it is written. Once it is whole, it gets the permissions of any new file in its folder.
+//! Keeps a file private while it is written. Once it is complete, it gets the permissions of any new file in its
+//! folder.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -11,7 +12,8 @@ const USUAL_MODE: u32 = 0o666;
 /// The permissions of unfinished and finished files in one folder.
 #[derive(Clone, Debug, Default)]
 pub struct DraftPermissions {
-    finished: Option<Permissions>, // none if the filesystem cannot change them
+    /// None if the filesystem cannot change them.
+    finished: Option<Permissions>,
 }
 
 impl DraftPermissions {

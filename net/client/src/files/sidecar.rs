@@ -1,4 +1,4 @@
-//! Sidecars: JSON files beside pictures. A camera's has labels. An archive's has all details, and says for which bytes:
+//! Sidecars: JSON files beside images. A camera's has labels. An archive's has all details, and says for which bytes:
 //!
 //! ```text
 //! {"heliograph":1,"name":"a.jpg","path":"day/a.jpg","modified":"2026-01-02T03:04:05Z","content_type":"image/jpeg",
@@ -33,7 +33,7 @@ use crate::files::{text_file, utc};
 
 /// The largest sidecar. Far less fits into labels, but indentation, escapes and UTF-16 take room.
 pub const BYTES_MAX: u64 = 64 << 10;
-/// The largest one from which `Fields` are picked.
+/// The largest one from which `SidecarFields` are picked.
 pub const PICKED_BYTES_MAX: u64 = 1 << 20;
 const FORMAT: u32 = 1;
 

@@ -1,7 +1,7 @@
 //! Text files as editors and shells save them: keys, configurations and lists.
 //!
-//! Notepad and PowerShell write UTF-8 with a byte order mark, or UTF-16 with one, and end lines with CR LF. Parsers see none of
-//! that. Text in any other encoding is refused, since a guess could change a name or a path.
+//! Notepad and PowerShell write UTF-8 with a byte order mark, or UTF-16 with one, and end lines with CR LF. Parsers see
+//! none of that. Text in any other encoding is refused, since a guess could change a name or a path.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -27,7 +27,8 @@ pub fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<String> {
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
     // A byte order mark overrides UTF-8.
     let (text, _, is_malformed) = UTF_8.decode(bytes);
-    // NUL is valid, but shows another encoding: UTF-32, UTF-16 without a mark, or UTF-16 that `>>` has appended to UTF-8.
+    // NUL is valid, but shows another encoding: UTF-32, UTF-16 without a mark, or UTF-16 that `>>` has appended to
+    // UTF-8.
     let invalid_at = text.find(|letter| letter == '\0' || (is_malformed && letter == char::REPLACEMENT_CHARACTER));
     // UTF-8 that was appended to UTF-16 pairs up to valid characters, and the last one swallows its line feed.
     let is_mixed = bytes.ends_with(b"\n") && !text.ends_with('\n');

@@ -1,6 +1,7 @@
 //! Moments as nanoseconds since 1970, as dates in UTC, and as text in RFC 3339.
 //!
-//! This goes through `DateTime`, since a `jiff::Timestamp` ends on 9999-12-30, and `9999-12-31T23:59:59Z` is a common way to say never.
+//! This goes through `DateTime`, since a `jiff::Timestamp` ends on 9999-12-30, and `9999-12-31T23:59:59Z` is a common
+//! way to say never.
 
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};

@@ -37,7 +37,8 @@ pub(crate) fn wait_until_closed(file: &File) -> io::Result<()> {
 pub fn is_open_for_writing(file: &File) -> Option<bool> {
     // SAFETY: these commands take an integer, and `file` keeps the descriptor open.
     let control = |command, argument: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } == 0;
-    // A writer that comes while the lease is held sends a signal. The usual one would end this process; this one is ignored.
+    // A writer that comes while the lease is held sends a signal. The usual one would end this process; this one is
+    // ignored.
     if !control(F_SETSIG, libc::SIGURG) {
         return None;
     }

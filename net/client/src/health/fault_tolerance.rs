@@ -1,6 +1,7 @@
-//! What a cluster can spare: any nodes, a zone, or one certain node.
+//! Computes how many nodes or zones a cluster can lose, and whether one particular node may be stopped.
 //!
-//! A node does not say which images it lacks. So if it may lack any, none of its copies counts, and all results are lower bounds.
+//! A node does not say which images it lacks. So if it may lack any, none of its copies counts, and all results are
+//! lower bounds.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,7 +15,8 @@ use super::observations::Observations;
 use super::verdict;
 use super::wording::{counted, node_list};
 
-/// Further losses after which every waiting image would still be delivered: it has a copy, and a majority of the voters runs.
+/// Further losses after which every waiting image would still be delivered: it has a copy, and a majority of the voters
+/// runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FaultTolerance {
@@ -77,7 +79,7 @@ impl FaultTolerance {
 
 impl StopBlocker {
     /// Empty if stopping the node is sure to make nothing worse: the others have a majority, a readable copy of each of
-    /// its images, and room for new ones if there is any now.
+    /// its images, and space for new ones if there is any now.
     pub fn for_stopping(found: &Observations<'_>, node: NodeId) -> Vec<StopBlocker> {
         let has_memory = match verdict::stopping_issue(found) {
             // The remedies for these need restarts.
@@ -118,9 +120,12 @@ impl StopBlocker {
 /// What can be relied on, apart from a node that is to be stopped.
 struct Remainder<'a> {
     voters: Vec<&'a Member>,
-    storing: usize,           // nodes that can store a new image
-    doubted: Vec<&'a Member>, // they should store images, and may lack some
-    copies: usize,            // every image has so many on nodes that are up and not doubted
+    /// Nodes that can store a new image.
+    storing: usize,
+    /// They should store images, and may lack some.
+    doubted: Vec<&'a Member>,
+    /// Every image has so many on nodes that are up and not doubted.
+    copies: usize,
 }
 
 impl<'a> Remainder<'a> {
@@ -206,7 +211,8 @@ fn has_images(found: &Observations<'_>, node: NodeId, stopped: Option<NodeId>) -
         })
 }
 
-/// Copies on nodes that are up which the log names for every image, also for the next one. 0 if an image is known to be unreadable.
+/// Copies on nodes that are up which the log names for every image, also for the next one. 0 if an image is known to be
+/// unreadable.
 fn recorded_copies(found: &Observations<'_>) -> usize {
     if found.members().filter_map(|member| found.condition(member.node)).any(|condition| condition.stranded > 0) {
         return 0;

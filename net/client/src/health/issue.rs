@@ -1,4 +1,4 @@
-//! What can be wrong with a cluster, and how that is said.
+//! The kinds of health issue, each with its name, description and remedy.
 
 use proto::capacity::MemoryUsage;
 use proto::condition::FailedDrive;
@@ -57,7 +57,7 @@ pub enum HealthIssue {
     },
     /// A majority answers, but has elected nobody.
     NoLeader,
-    /// Too few nodes are up and have room.
+    /// Too few nodes are up and have free space.
     #[non_exhaustive]
     CannotStore {
         /// Those that are and have.
@@ -68,7 +68,7 @@ pub enum HealthIssue {
     /// No node has the bytes of some images any more.
     #[non_exhaustive]
     Damaged {
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// A node has applied other log entries than others.
@@ -84,7 +84,7 @@ pub enum HealthIssue {
     Stranded {
         /// The node.
         node: NodeId,
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// Reads or writes fail on a drive.
@@ -135,7 +135,7 @@ pub enum HealthIssue {
         /// Of what, and where.
         what: String,
     },
-    /// A node's log has no room for the records of new images.
+    /// A node's log has no space for the records of new images.
     #[non_exhaustive]
     LogFull {
         /// The node.
@@ -201,7 +201,7 @@ pub enum HealthIssue {
         /// The budget and its use.
         memory: MemoryUsage,
     },
-    /// A node has no room for images.
+    /// A node has no space for images.
     #[non_exhaustive]
     Full {
         /// The node.
@@ -212,7 +212,7 @@ pub enum HealthIssue {
     Unreadable {
         /// The node.
         node: NodeId,
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// A node lacks the bytes of images, and fetches them.
@@ -220,7 +220,7 @@ pub enum HealthIssue {
     Repairing {
         /// The node.
         node: NodeId,
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// A node recovers lost log entries, and does not vote meanwhile.
@@ -244,7 +244,7 @@ pub enum HealthIssue {
     /// Images have too few copies, and get more.
     #[non_exhaustive]
     FewCopies {
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// Images have too few copies, and too few nodes have a weight to make more.
@@ -268,7 +268,7 @@ pub enum HealthIssue {
     /// All copies of some images are in one zone.
     #[non_exhaustive]
     CopiesInOneZone {
-        /// How many.
+        /// The number of images.
         images: u64,
     },
     /// The voters outside a zone are no majority.
@@ -286,7 +286,7 @@ pub enum HealthIssue {
     Slow {
         /// The node.
         node: NodeId,
-        /// Why.
+        /// The likely cause.
         cause: SlowCause,
     },
     /// Large packets get lost between a node and others, which use small ones instead.

@@ -1,4 +1,4 @@
-//! What is known about a cluster, and the plain facts that follow from it.
+//! The nodes' status reports, indexed for the questions that the health verdict asks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use proto::condition::NodeCondition;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Member;
 
-/// A node with less room counts as full.
+/// A node with less free space counts as full.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 /// Log entries by which a node may lag. The nodes of a busy cluster do not answer at the same moment.
 const BEHIND_MAX: u64 = 20_000;
@@ -22,7 +22,8 @@ pub struct Observations<'a> {
     pub is_forming: bool,
     /// Nodes of different clusters answered.
     pub is_mixed: bool,
-    /// The other members were not asked. Those that are up are not reported as silent, and nothing is said to be survived.
+    /// The other members were not asked. Those that are up are not reported as silent, and nothing is said to be
+    /// survived.
     pub is_partial: bool,
     /// Whole days until the key of each node expires.
     pub key_days: BTreeMap<NodeId, u64>,
@@ -31,7 +32,8 @@ pub struct Observations<'a> {
     answers: BTreeMap<NodeId, (&'a NodeStatus, &'a NodeCondition)>,
     newest: Option<&'a NodeStatus>,
     stored: BTreeMap<NodeId, u64>,
-    contradicted: BTreeMap<NodeId, Vec<NodeId>>, // by whom
+    /// By whom.
+    contradicted: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
 impl<'a> Observations<'a> {
@@ -122,7 +124,8 @@ impl<'a> Observations<'a> {
         self.commits || self.voters().filter(|voter| self.runs(voter)).count() >= self.majority()
     }
 
-    /// Nodes soon forget a leader that they do not hear. The newest term says nothing: a node that is cut off may have it.
+    /// Nodes soon forget a leader that they do not hear. The newest term says nothing: a node that is cut off may have
+    /// it.
     pub(super) fn has_leader(&self) -> bool {
         self.statuses().any(|status| status.leader.0 > 0)
     }
@@ -159,8 +162,8 @@ impl<'a> Observations<'a> {
         self.condition(node).is_some_and(|condition| condition.is_log_full)
     }
 
-    /// Such a node may not know yet which images it lacks. After an absence, the change of the ring that marks it as up comes
-    /// after all that it has missed.
+    /// Such a node may not know yet which images it lacks. After an absence, the change of the ring that marks it as up
+    /// comes after all that it has missed.
     pub(super) fn is_behind(&self, member: &Member) -> bool {
         self.status(member.node).zip(self.newest).is_some_and(|(status, newest)| {
             status.incarnation != member.incarnation

@@ -12,7 +12,7 @@ use super::wording::counted;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusalCount {
-    /// Why.
+    /// The kind of refusal.
     pub refusal: Refusal,
     /// How often. One attempt to send may be refused several times.
     pub times: u64,

@@ -1,4 +1,4 @@
-//! Finds the troubles of a cluster.
+//! Derives a cluster's health issues from the nodes' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use proto::ring::Member;
 use super::issue::{HealthIssue, HealthState, SlowCause};
 use super::observations::Observations;
 
-/// A key that expires within so many days is a trouble.
+/// A key that expires within so many days is an issue.
 const KEY_DAYS: u64 = 30;
 /// The same for the authority. Replacing it means new keys on all machines.
 pub const AUTHORITY_DAYS: i64 = 180;
-/// From here on, a share of the memory is a trouble.
+/// From here on, a share of the memory is an issue.
 const MEMORY_PERCENT: u64 = 80;
 
 /// All of them, the worst first. A cause comes before what follows from it.

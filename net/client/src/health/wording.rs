@@ -1,4 +1,4 @@
-//! Numbers and lists in sentences.
+//! Formats counts and lists of nodes for health messages.
 
 use proto::ids::NodeId;
 

@@ -18,7 +18,8 @@ use crate::receiving::layout::Layout;
 #[derive(Debug, Default)]
 pub(crate) struct AcceptanceTimes {
     known_ms: BTreeMap<(InboxSeq, ImageId), u64>,
-    inbox: Option<(Box<Client>, String)>, // whom to ask, and about which name
+    /// Whom to ask, and about which name.
+    inbox: Option<(Box<Client>, String)>,
 }
 
 impl AcceptanceTimes {

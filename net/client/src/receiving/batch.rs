@@ -1,10 +1,10 @@
-//! Gives whole images their names, so that many share the syncs.
+//! Group commit for received files: many share the syncs that make them durable under their final names.
 //!
 //! ```text
 //! sync and close the drafts -> enter them and their names in the record, sync it -> rename each -> sync their folders -> check the path
 //! ```
-//! So a name always has all its bytes, and the record has every name. After a crash at any point the images come again. One
-//! counts as received only if the record names it, and that file has the right bytes or `drafts` proves the rename.
+//! So a name always has all its bytes, and the record has every name. After a crash at any point the images come again.
+//! One counts as received only if the record names it, and that file has the right bytes or `proofs` proves the rename.
 //!
 //! A large batch in one folder costs four syncs: two for the drafts, one for the record, one for the names. A small one
 //! syncs its drafts side by side, in place of the first two.
@@ -42,8 +42,8 @@ pub struct StoredFile {
     pub path: PathBuf,
     /// Length and checksum of the file. They are those of the head, unless the image was sealed.
     pub content: Fingerprint,
-    /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has those.
-    /// With a `Layout`: whether its path differs from what the unchanged values give.
+    /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has
+    /// those. With a `Layout`: whether its path differs from what the unchanged values give.
     pub is_renamed: bool,
 }
 
@@ -51,16 +51,20 @@ pub struct StoredFile {
 #[derive(Debug)]
 pub(super) struct CompleteDraft {
     pub head: ImageHead,
-    pub accepted: Option<DateTime>, // if it is wanted
+    /// If it is wanted.
+    pub accepted: Option<DateTime>,
     pub partial: String,
-    pub draft: Option<DraftId>, // none where a whiteout proves nothing
-    pub content: Fingerprint,   // of the file
-    pub ending: &'static str,   // follows its name
+    /// None where a whiteout proves nothing.
+    pub draft: Option<DraftId>,
+    /// Of the file.
+    pub content: Fingerprint,
+    /// Follows its name.
+    pub ending: &'static str,
     pub sidecar: Option<SidecarFile>,
 }
 
 impl CompleteDraft {
-    /// The names that it takes if its picture gets this one.
+    /// The names that it takes if its image gets this one.
     fn names_with(&self, file_name: &str) -> impl Iterator<Item = String> {
         [file_name.to_owned()].into_iter().chain(self.sidecar.as_ref().map(|_| sidecar_file::name_for(file_name)))
     }
@@ -80,7 +84,8 @@ pub(crate) struct FileBatch {
 type ReservedNames = HashSet<String>;
 
 impl FileBatch {
-    /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are thrown away.
+    /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others
+    /// are thrown away.
     pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
         let before = stored.len();
@@ -103,7 +108,7 @@ impl FileBatch {
         kept.unwrap_or_else(|| self.commit(stored))
     }
 
-    /// The names and lengths of the pictures, and then of their sidecars.
+    /// The names and lengths of the images, and then of their sidecars.
     fn partials(&self) -> impl Iterator<Item = (&str, u64)> {
         let files = self.images.iter().map(|image| (&*image.partial, image.content.length));
         files.chain(self.sidecars().map(|sidecar| (&*sidecar.partial, sidecar.text.len() as u64)))
@@ -162,7 +167,8 @@ impl FileBatch {
         Ok(())
     }
 
-    /// Some shares ignore a sync, and report a failed write only when the file is closed. Some do not rename an open file.
+    /// Some shares ignore a sync, and report a failed write only when the file is closed. Some do not rename an open
+    /// file.
     fn close(&self, partial: &str, length: u64, file: File) -> io::Result<()> {
         nix::unistd::close(file)?;
         if self.directory.length_of(partial)? == Some(length) {
@@ -199,8 +205,8 @@ impl FileBatch {
         renamed.map(|()| names.len())
     }
 
-    /// Takes back files whose names could not be synced, and returns the error. Another sync might succeed without having
-    /// written anything, so they must not count when their images come again.
+    /// Takes back files whose names could not be synced, and returns the error. Another sync might succeed without
+    /// having written anything, so they must not count when their images come again.
     fn roll_back(&self, images: &[CompleteDraft], names: &[String], error: io::Error) -> ClientError {
         let may_remove = self.invalidate_proofs(images).is_ok();
         for (image, name) in images.iter().zip(names) {
@@ -215,8 +221,8 @@ impl FileBatch {
         self.directory.at(names.first().map_or("", String::as_str), error)
     }
 
-    /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of an
-    /// earlier one.
+    /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of
+    /// an earlier one.
     fn plan(&self, images: &[CompleteDraft]) -> Result<(Vec<Option<String>>, ReservedNames), ClientError> {
         let mut planned = Vec::new();
         let mut reserved = ReservedNames::new();
@@ -240,7 +246,8 @@ impl FileBatch {
         Ok((planned, reserved))
     }
 
-    /// Gives the file its planned name, or else the first one that works, and returns that. The record has it before the file does.
+    /// Gives the file its planned name, or else the first one that works, and returns that. The record has it before
+    /// the file does.
     fn rename(
         &self,
         image: &CompleteDraft,
@@ -323,7 +330,8 @@ impl FileBatch {
         Ok(self.own_names(image)?.into_iter().chain(naming::place_names(&image.head, image.ending, self.naming)))
     }
 
-    /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
+    /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be
+    /// done.
     fn own_names(&self, image: &CompleteDraft) -> Result<Vec<String>, ClientError> {
         if self.naming == Naming::Places {
             return Ok(Vec::new());

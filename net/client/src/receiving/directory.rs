@@ -1,8 +1,9 @@
 //! A directory that is opened once and stays the same, even if its path leads elsewhere later.
 //!
-//! All names are relative to the open directory, so nothing is written into another one that took over the path. A name may
-//! have folders before it. They are opened one by one and never through a symbolic link, so no name leads outside. No
-//! existing file is replaced. A lock keeps out other receivers, except those that reach a share through another mount.
+//! All names are relative to the open directory, so nothing is written into another one that took over the path. A name
+//! may have folders before it. They are opened one by one and never through a symbolic link, so no name leads outside.
+//! No existing file is replaced. A lock keeps out other receivers, except those that reach a share through another
+//! mount.
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
@@ -40,8 +41,8 @@ impl Deref for FolderHandle<'_> {
     }
 }
 
-/// A folder that files of the top are renamed into. It stays the same if another program moves it. Of the names that files get
-/// there, only the last part counts.
+/// A folder that files of the top are renamed into. It stays the same if another program moves it. Of the names that
+/// files get there, only the last part counts.
 pub(super) struct RenameTarget<'a> {
     top: &'a File,
     folder: FolderHandle<'a>,
@@ -55,7 +56,8 @@ impl RenameTarget<'_> {
         is_renamed(rename_new(source, target))
     }
 
-    /// As `rename_in`. With `leaves_whiteout`, the old name becomes a whiteout in the same step, where that is possible.
+    /// As `rename_in`. With `leaves_whiteout`, the old name becomes a whiteout in the same step, where that is
+    /// possible.
     pub fn deliver(&self, from: &str, to: &str, leaves_whiteout: bool) -> io::Result<bool> {
         if leaves_whiteout {
             let flags = RenameFlags::NOREPLACE | RenameFlags::WHITEOUT;
@@ -79,7 +81,8 @@ impl RenameTarget<'_> {
 #[derive(Debug)]
 pub(super) struct LockedDirectory {
     path: PathBuf,
-    top: folder::OpenFolder, // holds the lock
+    /// Holds the lock.
+    top: folder::OpenFolder,
     drafts: DraftPermissions,
 }
 
@@ -196,8 +199,8 @@ impl LockedDirectory {
         }
     }
 
-    /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
-    /// with a '/' after each folder. New folders are durable only after `sync`.
+    /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the
+    /// path, with a '/' after each folder. New folders are durable only after `sync`.
     pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
         let mut folder = FolderHandle::Top(self.top.handle());
         let mut path = String::new();
@@ -270,8 +273,8 @@ impl LockedDirectory {
         Ok(())
     }
 
-    /// On return the name is durable, with every folder that leads to it. Folders that exist are synced, too: the process that
-    /// created them may have been killed before it could.
+    /// On return the name is durable, with every folder that leads to it. Folders that exist are synced, too: the
+    /// process that created them may have been killed before it could.
     pub fn sync(&self, name: &str) -> io::Result<()> {
         let (folder, _) = self.walk(name, sync_folder)?;
         sync_folder(&folder)
@@ -327,7 +330,8 @@ impl LockedDirectory {
     }
 }
 
-/// Whether another name might not fail like this. Filesystems refuse names with all sorts of codes, so the others are listed.
+/// Whether another name might not fail like this. Filesystems refuse names with all sorts of codes, so the others are
+/// listed.
 pub(super) fn is_name_error(error: &io::Error) -> bool {
     !matches!(
         Errno::from_io_error(error),
@@ -393,8 +397,8 @@ fn rename_by_link(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
     }
 }
 
-/// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not another
-/// program that creates this very name between the two calls.
+/// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not
+/// another program that creates this very name between the two calls.
 fn rename_after_check(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
     if exists(target.folder, target.name)? {
         Err(Errno::EXIST)

@@ -19,19 +19,19 @@ use crate::receiving::naming::Naming;
 use crate::receiving::record::DirectoryOwner;
 use crate::receiving::store::{FileStore, StoredFile};
 
-/// A receiver that stores each image as a file, under a safe name that begins with the image's place in the inbox, or under
-/// the image's own path: see `with_naming`.
+/// A receiver that stores each image as a file, under a safe name that begins with the image's place in the inbox, or
+/// under the image's own path: see `with_naming`.
 ///
 /// A file appears only when it is complete, and its image is acknowledged only when the file is durable. A record in
 /// the directory (`.heliograph-inbox`) lists what was received, so that a later receiver neither stores an image twice
 /// nor skips one. The directory belongs to one inbox of one cluster for ever. Files that are not in the record are
 /// neither counted nor replaced.
 ///
-/// One process at a time uses a directory. If its path leads elsewhere meanwhile, nothing more is acknowledged, and the next call
-/// fails.
+/// One process at a time uses a directory. If its path leads elsewhere meanwhile, nothing more is acknowledged, and the
+/// next call fails.
 ///
-/// On a local filesystem the directory gets each image once, also if files are moved away at any time and the process is
-/// killed. A crash can repeat files that were just moved away on a share, FAT or overlayfs, after a power cut, or
+/// On a local filesystem the directory gets each image once, also if files are moved away at any time and the process
+/// is killed. A crash can repeat files that were just moved away on a share, FAT or overlayfs, after a power cut, or
 /// after the files `.heliograph-partial*` were removed.
 ///
 /// Its location is remembered in `$HELIO_KNOWN_FOLDERS`, or else under `~/.local/state`. If a mount or symbolic link
@@ -40,7 +40,8 @@ use crate::receiving::store::{FileStore, StoredFile};
 pub struct DirectoryInbox {
     inbox: Inbox,
     store: FileStore,
-    delivered_upto: InboxSeq, // until this is acknowledged, files that are moved away need their proof
+    /// Until this is acknowledged, files that are moved away need their proof.
+    delivered_upto: InboxSeq,
 }
 
 impl DirectoryInbox {
@@ -74,8 +75,9 @@ impl DirectoryInbox {
         Ok(opened)
     }
 
-    /// Names the files in another way. Whatever the path of an image is, its file is inside the directory, is reached through no
-    /// symbolic link, and replaces nothing. If it cannot have its path, it gets another: see `StoredFile::is_renamed`.
+    /// Names the files in another way. Whatever the path of an image is, its file is inside the directory, is reached
+    /// through no symbolic link, and replaces nothing. If it cannot have its path, it gets another: see
+    /// `StoredFile::is_renamed`.
     #[must_use]
     pub fn with_naming(mut self, naming: Naming) -> DirectoryInbox {
         self.store.naming = naming;
@@ -104,8 +106,8 @@ impl DirectoryInbox {
         Ok(self.receive_upto(1, timeout)?.pop())
     }
 
-    /// As `receive`, and also the images that follow without a pause; none if no image was whole within `timeout`. Their files
-    /// share the syncs, which is several times as fast for small ones.
+    /// As `receive`, and also the images that follow without a pause; none if no image was whole within `timeout`.
+    /// Their files share the syncs, which is several times as fast for small ones.
     pub fn receive_many(&mut self, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
         self.receive_upto(u64::MAX, timeout)
     }
@@ -155,8 +157,8 @@ impl DirectoryInbox {
         Ok(stored)
     }
 
-    /// Writes images until a batch or the record is full, or none are `left`, without syncing them. `taken` earlier ones are not
-    /// acknowledged yet.
+    /// Writes images until a batch or the record is full, or none are `left`, without syncing them. `taken` earlier
+    /// ones are not acknowledged yet.
     fn take(&mut self, left: &mut u64, mut taken: u64, timeout: Duration) -> Result<(), ClientError> {
         let mut wait = timeout;
         while *left > 0 && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES && self.store.has_capacity() {

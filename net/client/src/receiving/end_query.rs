@@ -1,12 +1,12 @@
-//! Finds the end of the inbox: no image that any node accepted before the question has a later place.
+//! Finds the end of the inbox: no image that any node accepted before the request has a later place.
 //!
 //! ```text
 //! Unasked --want--> Due --ask--> Asked --answer--> Known --stored and acknowledged up to there--> Reached
 //!                    ^             |                                                                 |
-//!                    +-------------+ the link broke, or the home has no leader                       |
+//!                    +-------------+ the connection broke, or the home has no leader                 |
 //!                    +-----------------------------want----------------------------------------------+
 //! ```
-//! What was reached stays so until the next question, even if an acknowledgement got lost and images come again.
+//! What was reached stays so until the next request, even if an acknowledgement got lost and images come again.
 
 use proto::client::ClientRequest;
 use proto::ids::{InboxSeq, RequestId};
@@ -27,7 +27,8 @@ enum EndPhase {
 #[derive(Debug)]
 pub(crate) struct EndQuery {
     phase: EndPhase,
-    request: u64, // the last one
+    /// The last one.
+    request: u64,
 }
 
 impl EndQuery {
@@ -62,7 +63,7 @@ impl EndQuery {
         }
     }
 
-    /// The question, if it is due. The inbox is open.
+    /// The request, if it is due. The inbox is open.
     pub(crate) fn ask(&mut self, now: Timestamp) -> Option<ClientRequest> {
         self.wake_at().filter(|at| now >= *at)?;
         self.phase = EndPhase::Asked;
@@ -76,7 +77,7 @@ impl EndQuery {
         }
     }
 
-    /// The home cannot answer now: asks again later. False if `request` is not the open question.
+    /// The home cannot answer now: asks again later. False if `request` is not the open request.
     pub(crate) fn on_refused(&mut self, now: Timestamp, request: RequestId) -> bool {
         let is_mine = self.is_asked(request);
         if is_mine {
@@ -85,7 +86,7 @@ impl EndQuery {
         is_mine
     }
 
-    /// The link is gone, and the question with it.
+    /// The connection is gone, and the request with it.
     pub(crate) fn on_down(&mut self) {
         if self.phase == EndPhase::Asked {
             self.phase = EndPhase::Due { at: Timestamp::ZERO };

@@ -15,15 +15,15 @@ pub enum InboxInput {
     Connection(ConnectionInput),
     /// The image of `InboxEvent::Finish` or `Damaged` is durable: it may be acknowledged.
     Stored(InboxSeq),
-    /// The image of `InboxEvent::Begin` or `Damaged` has been durable since an earlier run: it may be acknowledged, and none of
-    /// its bytes are needed.
+    /// The image of `InboxEvent::Begin` or `Damaged` has been durable since an earlier run: it may be acknowledged, and
+    /// none of its bytes are needed.
     AlreadyStored(InboxSeq),
-    /// The shell lost bytes of this image before they were durable: deliver it again. Ignored if the image is stored.
+    /// The driver lost bytes of this image before they were durable: deliver it again. Ignored if the image is stored.
     Lost(InboxSeq),
     /// Finds out whether there is more: see `InboxSession::is_caught_up`, which is false until the answer.
     AskCaughtUp,
-    /// Opens the inbox again. On a slow line that is the quickest way to learn what is acknowledged: the answers on the present
-    /// connection are queued behind images.
+    /// Opens the inbox again. On a slow network that is the quickest way to learn what is acknowledged: the answers on
+    /// the present connection are queued behind images.
     Reopen,
     /// Time passed; due at `wake_at`.
     Tick,
@@ -48,19 +48,19 @@ pub enum InboxEvent {
     },
     /// Write the body that came with this input.
     Write {
-        /// Which image.
+        /// The image's place in the inbox.
         seq: InboxSeq,
         /// Where in the image the body begins.
         offset: u64,
     },
     /// All bytes were written, and their checksum is right. Make them durable, then say `InboxInput::Stored`.
     Finish {
-        /// Which image.
+        /// The image's place in the inbox.
         seq: InboxSeq,
     },
     /// Throw away what was written of this image. It begins again later.
     Abort {
-        /// Which image.
+        /// The image's place in the inbox.
         seq: InboxSeq,
     },
     /// No node has the bytes of this image any more. Its place counts like that of a finished image: make that durable,
@@ -71,7 +71,7 @@ pub enum InboxEvent {
     },
     /// The bytes were not those the sender had. They are thrown away (`Abort` follows) and fetched again.
     Corrupt {
-        /// Which image.
+        /// The image's place in the inbox.
         seq: InboxSeq,
         /// What its sender computed.
         expected: u64,

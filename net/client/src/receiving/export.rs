@@ -61,7 +61,7 @@ impl Export {
         let mut file = self.directory.create(PARTIAL)?;
         source.rewind().and_then(|()| io::copy(source, &mut file))?;
         if let Some(time) = head.details.modified() {
-            let _ = file.set_modified(time); // Some shares refuse that, and the picture matters more.
+            let _ = file.set_modified(time); // Some shares refuse that, and the image matters more.
         }
         self.directory.finish(&file).and_then(|()| file.sync_all())?;
         let content = source.rewind().and_then(|()| fingerprint_of(source))?;

@@ -1,4 +1,4 @@
-//! What the filesystem of a receiver's directory promises.
+//! Detects whether a filesystem renames atomically through a power cut, and whether `syncfs` works on it.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -21,7 +21,8 @@ pub(super) enum AtomicRenames {
     Always,
     /// A power cut may leave the whiteout alone. The text is another one after a power cut.
     While(String),
-    /// Shares may answer from a cache, and FAT is often unplugged. Neither has whiteouts, and overlayfs keeps them for itself.
+    /// Shares may answer from a cache, and FAT is often unplugged. Neither has whiteouts, and overlayfs keeps them for
+    /// itself.
     Never,
 }
 

@@ -1,7 +1,7 @@
-//! The receiver.
+//! `Inbox` and `AsyncInbox`, which drive an `InboxSession` and pass its images to memory or an `ImageSink`.
 //!
-//! The user's own thread or task drives the session and reads the socket, within its calls. Between them the kernel receives ahead.
-//! A chunk is read once from the socket (CRC-32 and CRC-64 there), and that buffer goes to the sink.
+//! The user's own thread or task drives the session and reads the socket, within its calls. Between them the kernel
+//! receives ahead. A chunk is read once from the socket (CRC-32 and CRC-64 there), and that buffer goes to the sink.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -35,7 +35,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// The picture in a sealed image, with its own name and details; any other image as it is.
+    /// The plaintext of a sealed image, with its own name and details; any other image as it is.
     pub fn open(self, keys: &Keys) -> Result<Delivery, OpenError> {
         if !self.bytes.starts_with(seal::MAGIC) {
             return Ok(self);
@@ -46,7 +46,7 @@ impl Delivery {
     }
 }
 
-/// The head of a sealed image that was opened. One that `age` alone encrypted has nothing inside but the picture.
+/// The head of a sealed image that was opened. One that `age` alone encrypted has nothing inside but the bytes.
 pub(crate) fn opened_head(head: ImageHead, inside: Option<Inside>) -> ImageHead {
     let outer = || head.name.strip_suffix(".age").unwrap_or(&head.name).to_owned();
     let Inside { name, fields } = inside.unwrap_or_else(|| Inside { name: outer(), fields: Vec::new() });
@@ -63,8 +63,8 @@ pub(crate) fn opened_head(head: ImageHead, inside: Option<Inside>) -> ImageHead 
     ImageHead { details: details.renamed(&name), name, ..head }
 }
 
-/// Takes the bytes of one image after another. An error ends the receiving call: the image is not acknowledged, and comes
-/// again with the next call.
+/// Takes the bytes of one image after another. An error ends the receiving call: the image is not acknowledged, and
+/// comes again with the next call.
 ///
 /// An image that was finished may come again to the next `Inbox`, if the program ended before its acknowledgement was
 /// committed. A sink that recognises it in `has` gets each image exactly once.
@@ -93,7 +93,8 @@ pub trait ImageSink {
 
 /// A receiver. It works only during its user's calls, and keeps the inbox open between them. Dropping it closes the
 /// connection; images whose acknowledgement is not committed (`flush`) come again to the next one. `DirectoryInbox`
-/// stores images as files. A node closes a connection whose images nobody reads for 30 s; the next call connects again and continues.
+/// stores images as files. A node closes a connection whose images nobody reads for 30 s; the next call connects again
+/// and continues.
 ///
 /// Use only one kind of receiving call: with an image under way, a call of the other kind makes it begin again.
 #[derive(Debug)]
@@ -106,22 +107,27 @@ pub struct AsyncInbox {
     session: InboxSession,
     name: String,
     opened: Option<InboxId>,
-    passed_upto: InboxSeq, // given to the user, or skipped
+    /// Given to the user, or skipped.
+    passed_upto: InboxSeq,
     skipped: Option<RangeInclusive<InboxSeq>>,
     cluster: ClusterId,
     failure: Option<SessionFailure>,
     actions: Vec<SessionAction<InboxEvent>>,
-    stash: VecDeque<StashedFrame>, // deliveries that came while only acknowledgements were waited for
-    writing: Option<CurrentImage>, // begun, neither finished nor aborted
+    /// Deliveries that came while only acknowledgements were waited for.
+    stash: VecDeque<StashedFrame>,
+    /// Begun, neither finished nor aborted.
+    writing: Option<CurrentImage>,
     memory: MemorySink,
-    is_slow: bool, // the last thing heard was a part of a frame
+    /// The last thing heard was a part of a frame.
+    is_slow: bool,
 }
 
 /// The image under way.
 #[derive(Debug)]
 struct CurrentImage {
     head: Box<ImageHead>,
-    bytes: u64, // so far
+    /// So far.
+    bytes: u64,
     mode: SinkMode,
 }
 
@@ -293,8 +299,8 @@ impl AsyncInbox {
         self.session.unconfirmed()
     }
 
-    /// The next image, whole in memory; `None` if none was whole within `timeout`. It comes again to the next `Inbox` of
-    /// this name unless it is acknowledged.
+    /// The next image, whole in memory; `None` if none was whole within `timeout`. It comes again to the next `Inbox`
+    /// of this name unless it is acknowledged.
     pub async fn receive(&mut self, timeout: Duration) -> Result<Option<Delivery>, ClientError> {
         let finished = self
             .take_next(SinkMode::Memory, timeout, |inbox, input| {
@@ -338,7 +344,7 @@ impl AsyncInbox {
 
     /// Whether there is nothing more: all images that any node accepted for this receiver before the call are stored
     /// and acknowledged. False if an image is coming, or without an answer within `timeout`, for example without a
-    /// majority; then the next call continues the same question. Costs a log record.
+    /// majority; then the next call continues the same request. Costs a log record.
     pub async fn is_caught_up(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let until = Instant::now().checked_add(timeout);
         if self.stash.is_empty() {
@@ -563,7 +569,8 @@ struct DeliveryTarget<'s> {
     sink: &'s mut dyn ImageSink,
     mode: SinkMode,
     finished: Option<ImageHead>,
-    had: Option<InboxSeq>, // `ImageSink::has`
+    /// `ImageSink::has`.
+    had: Option<InboxSeq>,
 }
 
 /// Images whole in memory, for `Inbox::receive`.

@@ -95,8 +95,8 @@ pub(super) fn is_renamed(head: &ImageHead, path: &str, ending: &str, naming: Nam
     !given.is_empty() && !is_kept
 }
 
-/// The name itself, and one that every filesystem takes. Our own names are avoided in every folder, since another receiver may
-/// use that one, and in any case of letters.
+/// The name itself, and one that every filesystem takes. Our own names are avoided in every folder, since another
+/// receiver may use that one, and in any case of letters.
 fn forms_of(name: &str) -> Vec<String> {
     let mut forms = vec![portable_name(name)];
     if !is_ours(name) && forms[0] != name {

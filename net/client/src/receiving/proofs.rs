@@ -26,10 +26,14 @@ pub(super) const PARTIAL: &str = ".heliograph-partial";
 #[derive(Debug)]
 pub(super) struct DeliveryProofs {
     renames: AtomicRenames,
-    run: u64,           // random, so that no receiver on another machine takes our draft for its own
-    number: u64,        // of the next draft
-    stamp: Option<u64>, // none without a record, or where a whiteout proves nothing
-    whiteouts: VecDeque<(InboxSeq, DraftId)>, // oldest first; at most INBOX_RECORD_PLACES
+    /// Random, so that no receiver on another machine takes our draft for its own.
+    run: u64,
+    /// Of the next draft.
+    number: u64,
+    /// None without a record, or where a whiteout proves nothing.
+    stamp: Option<u64>,
+    /// Oldest first; at most INBOX_RECORD_PLACES.
+    whiteouts: VecDeque<(InboxSeq, DraftId)>,
 }
 
 impl DeliveryProofs {
@@ -53,7 +57,8 @@ impl DeliveryProofs {
         self.stamp = record.identity().ok().map(|identity| crc64(format!("{identity} {period}").as_bytes()));
     }
 
-    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of these.
+    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of
+    /// these.
     pub fn inherit(
         &mut self,
         directory: &LockedDirectory,

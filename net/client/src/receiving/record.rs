@@ -10,8 +10,8 @@
 //! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come next
 //! draft line N % 1024 N CRC-64 RUN NUMBER STAMP                      the image's `DraftId`; these have 128 bytes and come last
 //! ```
-//! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
-//! The CRC-64 in a draft line ties it to its image's line. Records of 0.5.0 and before have no draft lines.
+//! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the
+//! padding. The CRC-64 in a draft line ties it to its image's line. Records of 0.5.0 and before have no draft lines.
 //!
 //! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
@@ -60,8 +60,10 @@ pub(crate) struct DirectoryOwner {
 pub(super) struct RecordEntry {
     pub seq: InboxSeq,
     pub image: ImageId,
-    pub checksum: u64,        // of the image as it came: a sealed one is another file once it is opened
-    pub content: Fingerprint, // of the file
+    /// Of the image as it came: a sealed one is another file once it is opened.
+    pub checksum: u64,
+    /// Of the file.
+    pub content: Fingerprint,
     pub file: String,
 }
 
@@ -78,12 +80,14 @@ impl RecordEntry {
 pub(super) struct DraftId {
     pub run: u64,
     pub number: u64,
-    pub stamp: u64, // of the record's file, and of the time in which renames are atomic
+    /// Of the record's file, and of the time in which renames are atomic.
+    pub stamp: u64,
 }
 
 struct DraftLine {
     seq: InboxSeq,
-    digest: u64, // of the entry
+    /// Of the entry.
+    digest: u64,
     draft: DraftId,
 }
 
@@ -221,8 +225,8 @@ impl ReceiveRecord {
     }
 }
 
-/// The cluster and the receiver whose images are stored in this directory, if it has a readable record of that. The receiver may
-/// be running.
+/// The cluster and the receiver whose images are stored in this directory, if it has a readable record of that. The
+/// receiver may be running.
 pub fn receiver_of(directory: &Path) -> Option<(ClusterId, String)> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = rustix::fs::open(directory.join(RECORD), flags, Mode::empty()).ok()?;

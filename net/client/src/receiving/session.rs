@@ -1,12 +1,12 @@
-//! The pure session of a receiver: from the home's delivery to the committed acknowledgement.
+//! The sans-I/O session of a receiver: from the home's delivery to the committed acknowledgement.
 //!
-//! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes over. If it
-//!   cannot reach the home, it opens the inbox at another node, which passes the connection on.
-//! - Images come in the order of the inbox. When a link breaks, the bytes written so far stay, and repeated bytes are
-//!   skipped. An image is finished only if its checksum, combined from its pieces, is the sender's.
+//! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes
+//!   over. If it cannot reach the home, it opens the inbox at another node, which passes the connection on.
+//! - Images come in the order of the inbox. When a connection breaks, the bytes written so far stay, and repeated bytes
+//!   are skipped. An image is finished only if its checksum, combined from its pieces, is the sender's.
 //! - An image that was stored is never given out again. If it is delivered again, it is only acknowledged again.
-//! - A place is acknowledged only after its `Head` came on the same connection and named the stored image: a cluster that
-//!   was restored from an older copy gives the same places to other images.
+//! - A place is acknowledged only after its `Head` came on the same connection and named the stored image: a cluster
+//!   that was restored from an older copy gives the same places to other images.
 //!
 //! Invariants: `acked_upto <= stored_upto`; every image up to `stored_upto` is durable with the user (or was
 //! acknowledged before); while one inbox session lives, images are given out in order and without gaps.
@@ -32,27 +32,38 @@ use crate::receiving::end_query::EndQuery;
 pub use crate::receiving::events::{InboxEvent, InboxInput};
 use crate::replies_of;
 
-/// The pure session of a receiver.
+/// The sans-I/O session of a receiver.
 #[derive(Debug)]
 pub struct InboxSession {
     connector: NodeConnector,
     name: String,
     phase: InboxPhase,
-    inbox: Option<InboxId>,                       // none: accept whichever the name has
-    delivered: BTreeMap<InboxSeq, ReceivedImage>, // given out whole: all after acked_upto, and the last ones up to it
-    stored_upto: InboxSeq,                        // everything up to here is durable
-    partial: Option<PartialImage>,                // given out in part; may outlive its link
-    ack_sent_upto: InboxSeq,                      // the last acknowledgement sent on this link; < next_seq
+    /// None: accept whichever the name has.
+    inbox: Option<InboxId>,
+    /// Given out whole: all after acked_upto, and the last ones up to it.
+    delivered: BTreeMap<InboxSeq, ReceivedImage>,
+    /// Everything up to here is durable.
+    stored_upto: InboxSeq,
+    /// Given out in part; may outlive its connection.
+    partial: Option<PartialImage>,
+    /// The last acknowledgement sent on this connection; < next_seq.
+    ack_sent_upto: InboxSeq,
     ack_sent_at: Timestamp,
-    acked_upto: InboxSeq, // committed, as far as the home of this link knows
+    /// Committed, as far as the home of this connection knows.
+    acked_upto: InboxSeq,
     incoming: Option<IncomingImage>,
-    next_seq: InboxSeq, // the next Head on this link
-    credit: u64,        // permitted on this link
-    received: u64,      // body bytes on this link; <= credit
+    /// The next Head on this connection.
+    next_seq: InboxSeq,
+    /// Permitted on this connection.
+    credit: u64,
+    /// Body bytes on this connection; <= credit.
+    received: u64,
     unknown_since: Option<Timestamp>,
-    not_home_replies: u32, // answers of "not home" in a row
+    /// Answers of "not home" in a row.
+    not_home_replies: u32,
     end: EndQuery,
-    is_claim_only: bool, // it gives no credit
+    /// It gives no credit.
+    is_claim_only: bool,
 }
 
 /// How far the connection to the home is.
@@ -60,7 +71,7 @@ pub struct InboxSession {
 enum InboxPhase {
     /// Before `Start`.
     Idle,
-    /// No inbox open on a link.
+    /// No inbox open on a connection.
     Closed,
     /// `OpenInbox` was sent.
     Asked { at: Timestamp },
@@ -75,7 +86,8 @@ enum InboxPhase {
 struct ReceivedImage {
     image: ImageId,
     fingerprint: Fingerprint,
-    is_stored: bool, // as the user reported
+    /// As the user reported.
+    is_stored: bool,
 }
 
 impl ReceivedImage {
@@ -89,17 +101,21 @@ impl ReceivedImage {
 struct PartialImage {
     head: Box<ImageHead>,
     end: u64,
-    crc64: u64, // of the bytes below `end`
+    /// Of the bytes below `end`.
+    crc64: u64,
 }
 
-/// The image whose chunks come on this link.
+/// The image whose chunks come on this connection.
 #[derive(Clone, Copy, Debug)]
 struct IncomingImage {
     seq: InboxSeq,
     length: u64,
-    end: u64,    // of the bytes that came on this link; 0 before the first chunk
-    begun: bool, // a chunk came
-    skip: bool,  // the user has it already
+    /// Of the bytes that came on this connection; 0 before the first chunk.
+    end: u64,
+    /// A chunk came.
+    begun: bool,
+    /// The user has it already.
+    skip: bool,
 }
 
 /// How a node broke the delivery protocol. The session then tries another node.
@@ -322,7 +338,7 @@ impl InboxSession {
             ClientReply::Head(_) | ClientReply::Chunk { .. } => Err(DeliveryError::NotOpen),
             // Nothing waits for them in this phase, or they are of another inbox.
             ClientReply::InboxOpened { .. } | ClientReply::Acked { .. } => Ok(()),
-            replies_of!(line, sender, questions) => Ok(()),
+            replies_of!(connector, sender, requests) => Ok(()),
         };
         if let Err(error) = verdict {
             self.connector.note_refusal(Refusal::BadRequest, &error.to_string());
@@ -445,7 +461,7 @@ impl InboxSession {
         }
         let partial = self.partial.as_mut().expect("an image that is not skipped has its partial");
         if offset + body.length <= partial.end {
-            return Ok(()); // Came before the link broke.
+            return Ok(()); // Came before the connection broke.
         }
         if offset != partial.end {
             return Err(DeliveryError::ChunkOverlaps);
@@ -513,8 +529,8 @@ impl InboxSession {
 
     fn on_failure(&mut self, now: Timestamp, refusal: Refusal, text: String, actions: &mut Actions) {
         if refusal == Refusal::NotHome && self.connector.is_at_home(&self.name) {
-            // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only other nodes can
-            // know whether it was replaced.
+            // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only
+            // other nodes can know whether it was replaced.
             self.connector.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
             self.fail_over(now, actions);
             return;
@@ -532,7 +548,8 @@ impl InboxSession {
             }
             _ if refusal.is_transient() => {
                 let name = self.name.clone();
-                // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring changes.
+                // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring
+                // changes.
                 if self.connector.is_away_from_home(now, &name) {
                     self.connector.switch_node(now, actions);
                     self.on_down();
@@ -579,13 +596,13 @@ impl InboxSession {
         actions.extend(self.end.ask(now).map(|request| SessionAction::Send { connection, request }));
     }
 
-    /// Everything up to here is stored, and this link's `Head`s named the same images.
+    /// Everything up to here is stored, and this connection's `Head`s named the same images.
     fn ready_upto(&self) -> InboxSeq {
         self.stored_upto.min(InboxSeq(self.next_seq.0.saturating_sub(1)))
     }
 
     /// Whether chunks of an image are still due. The home need not send the rest of an image that was stored before and
-    /// is acknowledged on this link.
+    /// is acknowledged on this connection.
     fn is_incoming(&self) -> bool {
         self.incoming.is_some_and(|incoming| !incoming.skip || incoming.seq > self.ack_sent_upto)
     }

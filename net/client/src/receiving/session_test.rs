@@ -536,7 +536,7 @@ fn images_that_another_receiver_acknowledged_are_skipped() {
 }
 
 #[test]
-fn image_that_the_shell_lost_is_delivered_again() {
+fn image_that_the_driver_lost_is_delivered_again() {
     check(
         InboxScript::open(),
         "1 head 1

@@ -1,4 +1,4 @@
-//! The sidecar of a received image. It gets its name just before the picture does, so no picture is ever seen without it.
+//! The sidecar of a received image. It gets its name just before the image does, so no image is ever seen without it.
 //!
 //! A kill between the two leaves a sidecar alone. Its text names the image, which takes it over when it comes again.
 
@@ -33,12 +33,13 @@ impl SidecarFile {
         Ok(file)
     }
 
-    /// Whether it can be beside a picture of this name.
+    /// Whether it can be beside an image of this name.
     pub fn fits(&self, directory: &LockedDirectory, image_name: &str) -> io::Result<bool> {
         Ok(!directory.has(&name_for(image_name))? || self.is_beside(directory, image_name))
     }
 
-    /// As `Destination::deliver`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
+    /// As `RenameTarget::deliver`, for an image and this sidecar. If the image does not get the name, another may be
+    /// tried.
     pub fn rename_with(
         &self,
         directory: &LockedDirectory,
@@ -73,7 +74,7 @@ pub(super) fn name_for(image_name: &str) -> String {
     format!("{image_name}.json")
 }
 
-/// Whether a picture has a sidecar for this content. Its bytes were synced before it got its name.
+/// Whether an image has a sidecar for this content. Its bytes were synced before it got its name.
 pub(super) fn exists(directory: &LockedDirectory, image_name: &str, content: Fingerprint) -> bool {
     open(directory, image_name).and_then(|file| Sidecar::read(file).ok()?.content()) == Some(content)
 }

@@ -3,16 +3,18 @@
 //! ```text
 //! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
-//! DIR/.heliograph-partial-*      images that are being received, or the proof of their delivery: `drafts`
+//! DIR/.heliograph-partial-*      images that are being received, or the proof of their delivery: `proofs`
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! DIR/DCIM/photo.jpg.json        its details, if the user wants that: `sidecar_file`
 //! ```
-//! An image is written under a partial name. A `Batch` makes those that are whole durable under their own names; only then
-//! may they be acknowledged. One that comes again counts as received only if the record names it, and its file has the right
-//! bytes or its draft is proven to have been renamed. All of that is synced before the acknowledgement.
+//! An image is written under a partial name. A `FileBatch` makes those that are whole durable under their own names;
+//! only then may they be acknowledged. One that comes again counts as received only if the record names it, and its
+//! file has the right bytes or its draft is proven to have been renamed. All of that is synced before the
+//! acknowledgement.
 //!
-//! A sealed image is received whole, and then replaced by the picture in it. If it cannot be opened, it is not acknowledged.
+//! A sealed image is received whole, and then replaced by its plaintext. If it cannot be opened, it is not
+//! acknowledged.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
@@ -49,18 +51,24 @@ use crate::receiving::sidecar_file::{self, SidecarFile};
 pub(crate) struct FileStore {
     directory: Arc<LockedDirectory>,
     pub naming: Naming,
-    pub layout: Option<Layout>, // only with `Naming::Paths`
+    /// Only with `Naming::Paths`.
+    pub layout: Option<Layout>,
     pub has_sidecars: bool,
     pub acceptances: AcceptanceTimes,
-    record: Option<Arc<ReceiveRecord>>, // none before `bind`
+    /// None before `bind`.
+    record: Option<Arc<ReceiveRecord>>,
     current: Option<(ImageHead, File)>,
-    partial: String,        // the name of the current file, if there is one
-    draft: Option<DraftId>, // of the current file, if a whiteout proves anything here
+    /// The name of the current file, if there is one.
+    partial: String,
+    /// Of the current file, if a whiteout proves anything here.
+    draft: Option<DraftId>,
     proofs: DeliveryProofs,
     inherited_upto: Option<InboxSeq>,
-    whole: Vec<(CompleteDraft, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
+    /// At most BATCH_IMAGES_MAX, in the order of the inbox.
+    whole: Vec<(CompleteDraft, File)>,
     seals: SealOptions,
-    keys: Option<Keys>, // to open sealed images
+    /// To open sealed images.
+    keys: Option<Keys>,
 }
 
 impl FileStore {
@@ -192,7 +200,7 @@ impl FileStore {
         }
     }
 
-    /// Keeps the whole images at once: see `Batch::commit`.
+    /// Keeps the whole images at once: see `FileBatch::commit`.
     pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         self.take_batch().commit(stored)
     }
@@ -216,7 +224,8 @@ impl FileStore {
         Ok(())
     }
 
-    /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
+    /// Replaces the received file by its plaintext, if it is a sealed image. Returns the fingerprint of what is there
+    /// then.
     fn unseal(&mut self) -> Result<Fingerprint, ClientError> {
         let (head, sealed) = self.current.as_ref().expect("`begin` was first");
         let fingerprint = head.fingerprint;
@@ -257,7 +266,7 @@ impl FileStore {
         Ok(fingerprint)
     }
 
-    /// Writes the picture in a sealed image to a new partial file; `None` without keys.
+    /// Writes the plaintext of a sealed image to a new partial file; `None` without keys.
     fn open_sealed(&self, sealed: &mut File) -> Result<Option<Unsealed>, ClientError> {
         let Some(keys) = &self.keys else { return Ok(None) };
         let failed = |error| self.directory.at(&self.partial, error);
@@ -302,8 +311,8 @@ impl FileStore {
         let directory = &self.directory;
         let synced = file.map_or(Ok(()), File::sync_all).and_then(|()| record.sync());
         if let Err(error) = synced.and_then(|()| directory.sync_all(std::slice::from_ref(&entry.file))) {
-            // Another sync might succeed without having written anything, so the file must not count again. But it stays: an
-            // earlier run may have acknowledged it, or the cluster may have lost the image.
+            // Another sync might succeed without having written anything, so the file must not count again. But it
+            // stays: an earlier run may have acknowledged it, or the cluster may have lost the image.
             let _ = record.erase(entry.seq);
             return Err(directory.at(&entry.file, error));
         }
@@ -318,7 +327,7 @@ impl ImageSink for FileStore {
         let entry = record.entry(head.seq).map_err(|error| self.directory.at(RECORD, error))?;
         let is_this = |entry: &RecordEntry| (entry.image, entry.checksum) == (head.image, head.fingerprint.checksum);
         let entry = entry.filter(is_this);
-        // A withdrawn verdict needs no notice, unless its picture was stored before.
+        // A withdrawn verdict needs no notice, unless its image was stored before.
         if head.is_damaged && head.details.is_withdrawn() && entry.is_none() {
             return record.skip(head.seq).map(|()| true).map_err(|error| self.directory.at(RECORD, error));
         }
@@ -365,7 +374,7 @@ impl ImageSink for FileStore {
     }
 }
 
-/// The name and the file of a picture, or why it stays sealed.
+/// The name and the file of the plaintext, or why it stays sealed.
 type Unsealed = Result<(Option<seal::Inside>, ChecksumWriter), OpenError>;
 
 /// A file that is written, and its checksum.

@@ -1,7 +1,7 @@
 //! Makes many new files of one filesystem durable, with few flushes of the disk.
 //!
-//! `syncfs` needs one flush for all of them. But it also waits for what other programs have written, network and FUSE filesystems
-//! may ignore it, and older kernels hide its errors. In those cases each file is synced by itself.
+//! `syncfs` needs one flush for all of them. But it also waits for what other programs have written, network and FUSE
+//! filesystems may ignore it, and older kernels hide its errors. In those cases each file is synced by itself.
 
 use std::fs::{self, File};
 use std::{io, thread};
@@ -14,8 +14,8 @@ use crate::receiving::filesystem::obeys_syncfs;
 /// The first kernel whose `syncfs` reports failed writes.
 const KERNEL_MIN: (u32, u32) = (5, 17);
 
-/// On return all files are durable. The first one must have been opened before the others were written: `syncfs` reports the
-/// errors since then.
+/// On return all files are durable. The first one must have been opened before the others were written: `syncfs`
+/// reports the errors since then.
 pub fn sync_all(files: &[File]) -> io::Result<()> {
     // An error may be that of another program's file. Each of ours still reports its own.
     if files.len() >= SYNC_TOGETHER_FILES_MIN && suits_syncfs(&files[0]) && syncfs(&files[0]).is_ok() {

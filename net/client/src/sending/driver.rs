@@ -43,7 +43,8 @@ type KeyWaiter = oneshot::Sender<Result<(ImageId, Sequence), SendError>>;
 /// What the driver keeps of an image until its outcome.
 pub(crate) struct SubmittedImage {
     pub image: Outgoing,
-    pub begun: Instant, // when it was handed over, later when it was begun
+    /// When it was handed over, later when it was begun.
+    pub begun: Instant,
     pub slot: Arc<OutcomeSlot>,
     pub keyed: Option<KeyedId>,
     pub input: Option<PoolInput>,
@@ -229,7 +230,8 @@ impl SenderDriver {
             self.failure = Some(failure.clone());
             self.shared.change(|state| state.failure = Some(failure.clone()));
         }
-        let mut unread: BTreeMap<RequestKey, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
+        // The unsent bytes of each image that failed.
+        let mut unread: BTreeMap<RequestKey, u64> = BTreeMap::new();
         for action in actions.drain(..) {
             match self.io.execute(action) {
                 None => {}

@@ -1,4 +1,4 @@
-//! Sending images: the inputs and events of the session. The session itself is in `sender/session.rs`.
+//! The inputs and events of a `SenderSession`.
 
 pub use crate::sending::session::SenderSession;
 pub(crate) use crate::sending::session::too_large;
@@ -11,7 +11,7 @@ use proto::refusal::Refusal;
 use crate::connecting::actions::{ConnectionId, ConnectionInput, RequestKey, SessionFailure};
 use crate::connecting::address_errors::AddressErrors;
 
-/// An image to send. The bytes stay with the shell.
+/// An image to send. The bytes stay with the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageJob {
     /// The user's name for it.
@@ -30,9 +30,12 @@ pub struct ImageJob {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PoolInput {
     pub(crate) place: Box<PoolPlace>,
-    pub(crate) is_passed: bool, // the result shares its bytes
-    pub(crate) output: u32,     // see `Begin::output`
-    pub(crate) proof: u64,      // see `Begin::proof`
+    /// The result shares its bytes.
+    pub(crate) is_passed: bool,
+    /// See `Begin::output`.
+    pub(crate) output: u32,
+    /// See `Begin::proof`.
+    pub(crate) proof: u64,
 }
 
 /// The place of an image in the session of an idempotency key.
@@ -72,11 +75,11 @@ pub enum SenderInput {
     SubmitPass(ImageJob, Details, Box<PoolPlace>),
     /// Send a further output: see `Begin::output`.
     SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
-    /// Any of the last three, with the witness of its input.
+    /// Any of the last three, with the proof of its input.
     SubmitOf(ImageJob, Details, PoolInput),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// Bytes that `SendChunk` asked for since the last input and that did not leave.
         unsent: u64,
@@ -90,11 +93,11 @@ pub enum SenderInput {
 pub enum SenderEvent {
     /// Read these bytes of the image, and send them as `ClientRequest::Chunk` with their CRC-32.
     SendChunk {
-        /// On which link.
+        /// The connection that it concerns.
         connection: ConnectionId,
         /// Whose bytes.
         key: RequestKey,
-        /// Which image.
+        /// The image's id.
         image: ImageId,
         /// First byte.
         offset: u64,
@@ -119,21 +122,21 @@ pub enum SenderEvent {
     },
     /// The image has its id, which it keeps for ever.
     Begun {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// Its id.
         image: ImageId,
     },
     /// Bytes of the image are durable.
     Progress {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// Exclusive end of the durable prefix. May fall when a home changes.
         durable_end: u64,
     },
     /// Promise P1 holds for the image. Finished.
     Accepted {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// Its id.
         image: ImageId,
@@ -148,16 +151,16 @@ pub enum SenderEvent {
     /// may still get it, once. `NoSpace` ends only a first attempt: a later one cannot tell whether an earlier one will
     /// still succeed.)
     Refused {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
-        /// Why.
+        /// The kind of refusal.
         refusal: Refusal,
-        /// For people.
+        /// The explanation for people.
         text: String,
     },
     /// No progress until the deadline. Finished for the session; if `begun`, the cluster may still accept it.
     GaveUp {
-        /// Which.
+        /// The key that its submission or request had.
         key: RequestKey,
         /// Whether the image was ever announced to a node.
         begun: bool,

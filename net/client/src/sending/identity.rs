@@ -1,4 +1,5 @@
-//! Idempotency keys and tracks: by them the cluster recognises an image that another process sends again. See `proto::tracks`.
+//! Idempotency keys and tracks: by them the cluster recognises an image that another process sends again. See
+//! `proto::tracks`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -20,7 +21,8 @@ pub struct PendingKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenKey {
     pub(super) secret: u128,
-    pub(super) next: ImageId, // the first one of its session that is not decided
+    /// The first one of its session that is not decided.
+    pub(super) next: ImageId,
 }
 
 impl PendingKey {
@@ -46,8 +48,8 @@ impl OpenKey {
     }
 }
 
-/// A track, and the id of one image on it. Record both durably before you send, and use the id for no other image. Whatever
-/// happens then, `Sender::open_track` tells whether the image was accepted, until the next one is sent.
+/// A track, and the id of one image on it. Record both durably before you send, and use the id for no other image.
+/// Whatever happens then, `Sender::open_track` tells whether the image was accepted, until the next one is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Track {
     /// Drawn at random.
@@ -59,7 +61,8 @@ pub struct Track {
 /// What a cluster knows of a track.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackState {
-    /// The first id on it that is neither accepted nor refused. A track that the cluster did not know has a new session.
+    /// The first id on it that is neither accepted nor refused. A track that the cluster did not know has a new
+    /// session.
     pub next: Track,
     /// Its last image, if that was accepted.
     pub accepted: Option<ImageId>,

@@ -1,4 +1,4 @@
-//! What a sender is to send.
+//! `Image`, the builder for one image and the options for sending it.
 
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -28,10 +28,12 @@ use crate::sending::source::{FileSource, ImageSource, MemorySource};
 pub struct Image {
     pub(super) source: Arc<dyn ImageSource>,
     pub(super) description: Description,
-    pub(crate) if_plain: Option<Description>, // replaces that unless the image is sealed
+    /// Replaces that unless the image is sealed.
+    pub(crate) if_plain: Option<Description>,
     pub(super) receivers: Vec<String>,
     pub(super) fingerprint: Option<Fingerprint>,
-    pub(super) identities: Vec<ImageIdentity>, // more than one is refused
+    /// More than one is refused.
+    pub(super) identities: Vec<ImageIdentity>,
     pub(super) previous: Option<ImageId>,
     pub(super) seal_rule: SealRule,
 }
@@ -89,8 +91,8 @@ impl Image {
         Ok(Image::new(Arc::new(source)).named(&hint))
     }
 
-    /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
-    /// public key, if any. A `Worker` does that for a program.
+    /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers
+    /// must have the pool's public key, if any. A `Worker` does that for a program.
     #[doc(hidden)]
     pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
         let input = PoolInput { place: input.into(), is_passed: true, output: 0, proof: 0 };
@@ -113,23 +115,23 @@ impl Image {
         Image { description, ..self }
     }
 
-    /// Its length and checksum are known, so it is read only once, and sent as it is. For receivers with public keys the program
-    /// must have sealed it (`seal::seal`), and nodes can read its description.
+    /// Its length and checksum are known, so it is read only once, and sent as it is. For receivers with public keys
+    /// the program must have sealed it (`seal::seal`), and nodes can read its description.
     pub fn fingerprint(self, fingerprint: Fingerprint) -> Image {
         Image { fingerprint: Some(fingerprint), ..self }
     }
 
-    /// If this image was accepted under the key before, the outcome is the old receipt: see `Options::idempotency_key`. That takes a
-    /// further commit.
+    /// If this image was accepted under the key before, the outcome is the old receipt: see `Options::idempotency_key`.
+    /// That takes a further commit.
     pub fn idempotency_key(self, key: impl Into<String>) -> Image {
         self.known_by(ImageIdentity::Key(key.into()))
     }
 
-    /// It is a further image under its `idempotency_key`; `previous` is the last one that was accepted under that. This takes no
-    /// further commit, and the cluster remembers only the newest image of the key.
+    /// It is a further image under its `idempotency_key`; `previous` is the last one that was accepted under that. This
+    /// takes no further commit, and the cluster remembers only the newest image of the key.
     ///
-    /// It may be repeated, also by another sender of this name, until the next one is sent. An image that was refused stays so:
-    /// send it under a new key. It needs its `fingerprint`, since sealing it again would give other bytes.
+    /// It may be repeated, also by another sender of this name, until the next one is sent. An image that was refused
+    /// stays so: send it under a new key. It needs its `fingerprint`, since sealing it again would give other bytes.
     #[doc(hidden)]
     pub fn after(self, previous: ImageId) -> Image {
         Image { previous: Some(previous), ..self }
@@ -156,8 +158,8 @@ impl Image {
         Image { seal_rule, ..self }
     }
 
-    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that equals the
-    /// last accepted output of its number, from any sender, gets `Refusal::Repeated`.
+    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that
+    /// equals the last accepted output of its number, from any sender, gets `Refusal::Repeated`.
     #[doc(hidden)]
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
         self.known_by(ImageIdentity::Result(PoolInput {

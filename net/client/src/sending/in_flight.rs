@@ -3,10 +3,10 @@
 //! ```text
 //!   (new) --Begin, bytes follow at once--> Sending <------+
 //!                                           |  ^          | BeginAnswer: from `resume_from`
-//!        link lost: Parked <----------------+  |          |
+//!  connection lost: Parked <----------------+  |          |
 //!          |   transient refusal: Pausing <----+          |
 //!          |                         | time is up         |
-//!          +--- link up, Begin ------+----------------> Asking
+//!          +- connected, Begin ------+----------------> Asking
 //! ```
 
 use proto::description::Description;
@@ -22,11 +22,11 @@ const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
 /// What an image waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendStage {
-    /// For a link, to begin again.
+    /// For a connection, to begin again.
     Parked,
     /// For a moment, to begin again.
     Pausing {
-        /// Which moment.
+        /// The end of the pause.
         until: Timestamp,
     },
     /// For the answer to a repeated `Begin`, which says where to go on.
@@ -55,15 +55,21 @@ pub(crate) struct InFlight {
     pub(crate) image: ImageId,
     pub(crate) keyed: Option<KeyedId>,
     pub(crate) input: Option<PoolInput>,
-    pub(crate) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
+    /// It was decided before it was begun here, so it gets its answer without its bytes.
+    pub(crate) is_decided: bool,
     stage: SendStage,
-    sent_end: u64,                 // <= length; end of the bytes sent on this link
-    durable_end: u64,              // <= length; as last told
-    durable_best: u64,             // >= durable_end
-    pub(crate) sent_at: Timestamp, // its last chunk, or else its first `Begin`
+    /// `sent_end <= length`; end of the bytes sent on this connection.
+    sent_end: u64,
+    /// `durable_end <= length`; as last told.
+    durable_end: u64,
+    /// `durable_best >= durable_end`.
+    durable_best: u64,
+    /// Its last chunk, or else its first `Begin`.
+    pub(crate) sent_at: Timestamp,
     pub(crate) last_activity: Timestamp,
     pub(crate) progressed_at: Timestamp,
-    pub(crate) refusals: u32, // in a row
+    /// In a row.
+    pub(crate) refusals: u32,
     pub(crate) last_error: Option<AddressError>,
 }
 
@@ -144,7 +150,7 @@ impl InFlight {
         // Chunks begin at multiples of their size, so a partly durable chunk is sent again.
         let resume_from = if resume_from == self.length() { resume_from } else { resume_from - resume_from % CHUNK };
         match self.stage {
-            // It answers a `Begin` from before the last refusal or lost link.
+            // It answers a `Begin` from before the last refusal or lost connection.
             SendStage::Parked | SendStage::Pausing { .. } => return ProgressChange::Nothing,
             SendStage::Asking => {
                 self.become_stage(SendStage::Sending, now);

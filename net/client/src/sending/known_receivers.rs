@@ -1,8 +1,9 @@
-//! Who vouches for a receiver's key? The cluster says which one a receiver has, and could lie. So this machine remembers the first one that it
-//! saw, as ssh does, and refuses another one until the user confirms it.
+//! Trust on first use for receivers' public keys, like ssh's `known_hosts`. The cluster could lie about a key, so this
+//! machine remembers the first one, and refuses another until the user confirms it.
 //!
-//! Each line of the file is a name and a key, or a comment after `#`. The last line of a name counts. Lines are only appended, so programs that run at the same
-//! time lose none. The cluster's id is no part of a line: a cluster that lies about a key would lie about its id, too.
+//! Each line of the file is a name and a key, or a comment after `#`. The last line of a name counts. Lines are only
+//! appended, so programs that run at the same time lose none. The cluster's id is no part of a line: a cluster that
+//! lies about a key would lie about its id, too.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -34,7 +35,8 @@ pub(super) fn check(options: &SealOptions, receivers: &[String], seals: &[String
         return Ok(());
     }
     let failed = |error| ClientError::File { path: path.clone(), error };
-    // Another program may have been told another key meanwhile. A later line would replace it without the user's consent.
+    // Another program may have been told another key meanwhile. A later line would replace it without the user's
+    // consent.
     let _lock = lock(path).map_err(failed)?;
     Ok(text_file::append(path, &lines_to_add(path, pinned, receivers, seals)?).map_err(failed)?)
 }
@@ -87,7 +89,8 @@ fn parse(text: &str) -> io::Result<BTreeMap<&str, &str>> {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => {}
             [first, ..] if first.starts_with('#') => {}
-            // A name with a quote or an invisible character would match no receiver, and leave the one that was meant without a key.
+            // A name with a quote or an invisible character would match no receiver, and leave the one that was meant
+            // without a key.
             [name, seal] if check_receiver(name).is_ok() => _ = known.insert(name, seal),
             _ => {
                 let text = format!("line {number} is not NAME KEY: correct or remove it");

@@ -121,8 +121,10 @@ pub(crate) struct OutcomeState {
     past: Option<TimelinePosition>,
     done: bool,
     outcome: Option<Result<Receipt, SendError>>,
-    waker: Option<Waker>, // of the task that waits
-    has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
+    /// Of the task that waits.
+    waker: Option<Waker>,
+    /// A thread waits for `changed`; a notification costs a system call even if none does.
+    has_thread: bool,
 }
 
 impl OutcomeState {

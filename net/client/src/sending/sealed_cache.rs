@@ -1,12 +1,13 @@
-//! Sealed images that another process may send again. Sealing the same image twice gives different bytes, and the cluster accepts one
-//! image for each idempotency key. So the sealed bytes are kept until the image is decided, and their checksum for as long as a cluster
-//! remembers it.
+//! Sealed images that another process may send again. Sealing the same image twice gives different bytes, and the
+//! cluster accepts one image for each idempotency key. So the sealed bytes are kept until the image is decided, and
+//! their checksum for as long as a cluster remembers it.
 //!
 //! ```text
 //! SESSION-CONTENT                 length, checksum and seals of what is sent under this key; written last
 //! SESSION-CONTENT.CHECKSUM.age    the sealed bytes, until the image is accepted or refused
 //! ```
-//! CONTENT stands for the image before it was sealed: other bytes under the same key are sealed anew, and refused by the cluster.
+//! CONTENT stands for the image before it was sealed: other bytes under the same key are sealed anew, and refused by
+//! the cluster.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -155,7 +156,8 @@ impl CacheIndex {
 }
 
 impl CacheFiles {
-    /// The image is decided. What was refused gets a new answer next time. Files that cannot be removed now are removed when they are old.
+    /// The image is decided. What was refused gets a new answer next time. Files that cannot be removed now are removed
+    /// when they are old.
     pub fn settle(&self, is_accepted: bool) {
         if !is_accepted {
             let _ = fs::remove_file(&self.note);

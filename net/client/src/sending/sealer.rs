@@ -1,7 +1,8 @@
-//! How a sender seals images: it asks the cluster for the receivers' public keys, checks that they are the ones it knows, and encrypts each
-//! image once, before its checksum is taken. A retry sends the same bytes.
+//! How a sender seals images: it asks the cluster for the receivers' public keys, checks that they are the ones it
+//! knows, and encrypts each image once, before its checksum is taken. A retry sends the same bytes.
 //!
-//! An image needs its checksum before it is sent, so the sealed bytes wait in memory, or in a file without a name if they are many.
+//! An image needs its checksum before it is sent, so the sealed bytes wait in memory, or in a file without a name if
+//! they are many.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -34,7 +35,8 @@ type Seals = Arc<[String]>;
 pub(crate) struct Outgoing {
     pub source: Arc<dyn ImageSource>,
     pub fingerprint: Fingerprint,
-    pub chunks: Option<Vec<u32>>, // CRC-32 of each, if the source was read here
+    /// CRC-32 of each, if the source was read here.
+    pub chunks: Option<Vec<u32>>,
     pub description: Description,
     pub receivers: Vec<String>,
     pub seals: u64,
@@ -45,8 +47,10 @@ pub(crate) struct Outgoing {
 #[derive(Debug)]
 pub(super) struct Sealer {
     options: Options,
-    cluster: Mutex<ClusterId>, // of the sender
-    secret: Option<u128>,      // of the sender's session, if another process may send its images again
+    /// Of the sender.
+    cluster: Mutex<ClusterId>,
+    /// Of the sender's session, if another process may send its images again.
+    secret: Option<u128>,
     cache: SealedCache,
     runtime: Runtime,
     client: async_lock::Mutex<Option<AsyncClient>>,
@@ -57,7 +61,7 @@ impl Sealer {
     pub fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealer {
         let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
         let cache = SealedCache::new(&options.seals);
-        // A question gets its answer from any node, so it needs no session of its own kind.
+        // A request gets its answer from any node, so it needs no session of its own kind.
         let options = Options { idempotency_key: None, ..options.clone() };
         let cluster = Mutex::new(options.cluster);
         Sealer {
@@ -156,7 +160,8 @@ impl Sealer {
         Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, cache_files: None })
     }
 
-    /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers with keys.
+    /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers
+    /// with keys.
     async fn number_for(&self, source: Arc<dyn ImageSource>, receivers: &[String]) -> Result<u64, SendError> {
         let is_sealed = self.runtime.offload(source.in_memory().is_none(), move || {
             let mut start = [0; seal::MAGIC.len()];

@@ -1,7 +1,7 @@
-//! The sender.
+//! `Sender` and `AsyncSender`, which prepare images and hand them to the driver.
 //!
-//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender, however large
-//! the images, and on a slow line as much as the credit.
+//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender,
+//! however large the images, and on a slow network as much as the credit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -56,7 +56,8 @@ pub struct AsyncSender {
     runtime: Runtime,
     name: String,
     options: Options,
-    looked_at: async_lock::Mutex<Option<Instant>>, // when it last looked for its receivers in vain
+    /// When it last looked for its receivers in vain.
+    looked_at: async_lock::Mutex<Option<Instant>>,
     commander: CommandSender<SenderCommand>,
     shared: Arc<SenderShared>,
     key_last: AtomicU64,
@@ -150,8 +151,9 @@ impl AsyncSender {
         }
     }
 
-    /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
-    /// order of these calls. It waits while `PENDING_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
+    /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are
+    /// accepted in the order of these calls. It waits while `PENDING_IMAGES_MAX` are under way. An image larger than
+    /// the cluster accepts is not read.
     pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
         let identity = image.identities.pop();
         if !image.identities.is_empty() {
@@ -230,8 +232,8 @@ impl AsyncSender {
         self.commander.send(SenderCommand::EndSession(track.image.session, track_secret(&self.name, track.name)));
     }
 
-    /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
-    /// and only whole chunks count as progress of an image.
+    /// A function that tells whether bytes have moved on a slow network since it was last called. There, a whole chunk
+    /// may take minutes, and only whole chunks count as progress of an image.
     #[doc(hidden)]
     pub fn watch_transfer(&self) -> impl FnMut() -> bool + Send + 'static {
         let shared = self.shared.clone();
@@ -247,8 +249,9 @@ impl AsyncSender {
         self.commander.send(SenderCommand::LimitRate(bytes_per_second));
     }
 
-    /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
-    /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
+    /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this
+    /// sender gives up all later ones. So none with a key overtakes it, and a new sender can repeat them in their
+    /// order.
     #[doc(hidden)]
     pub fn halt_at_passing_refusal(&self) {
         self.commander.send(SenderCommand::MakeStrict);

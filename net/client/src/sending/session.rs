@@ -1,19 +1,21 @@
-//! The pure session of a sender: from a submitted image to its outcome, whatever node or connection fails on the way.
+//! The sans-I/O session of a sender: from a submitted image to its outcome, whatever node or connection fails on the
+//! way.
 //!
 //! - The session is opened once (a log record). Each image gets the next sequence when its turn comes and keeps it for
 //!   ever, so a retry at any node has the same id.
 //! - An image with an idempotency key has a session of its own, on the same connection. To keep the order, it names the
 //!   unfinished one before it (`Begin::after`), and is announced again if that one fails.
 //! - A new image's `Begin` and bytes are sent together. A repeated `Begin` waits for the answer, which says where to
-//!   resume. Body bytes obey the credit of the link, and new images wait while earlier ones queue (`window`).
-//! - After a transient refusal or a lost link the image is tried again, after a wait and if need be at another node. A
-//!   permanent refusal, or the deadline, ends it. If the cluster no longer knows the session, that ends with an error: an
-//!   image never gets a second id.
-//! - On a slow line a window of bytes takes minutes, and every later message waits behind it. So bytes that have become useless
-//!   are dropped with their connection, and none are sent while an earlier image still has to be begun again.
+//!   resume. Body bytes obey the credit of the connection, and new images wait while earlier ones queue (`window`).
+//! - After a transient refusal or a lost connection the image is tried again, after a wait and if need be at another
+//!   node. A permanent refusal, or the deadline, ends it. If the cluster no longer knows the session, that ends with an
+//!   error: an image never gets a second id.
+//! - On a slow network a window of bytes takes minutes, and every later message waits behind it. So bytes that have
+//!   become useless are dropped with their connection, and none are sent while an earlier image still has to be begun
+//!   again.
 //!
-//! Invariants: `low_water <= every own sequence in flight < next_sequence <= low_water + SESSION_WINDOW`; `spent <= credit`;
-//! an image in flight is in `sendable` exactly if it has a next chunk.
+//! Invariants: `low_water <= every own sequence in flight < next_sequence <= low_water + SESSION_WINDOW`; `spent <=
+//! credit`; an image in flight is in `sendable` exactly if it has a next chunk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -42,38 +44,46 @@ use crate::sending::in_flight::{InFlight, ProgressChange, SendStage};
 use crate::sending::session_opens::{SessionOpen, SessionOpens};
 use crate::sending::window::SendWindow;
 
-/// The pure session of a sender: one connection, one session of the cluster, many images in flight.
+/// The sans-I/O session of a sender: one connection, one session of the cluster, many images in flight.
 #[derive(Debug)]
 pub struct SenderSession {
     connector: NodeConnector,
     routing: Routing,
-    receiver_last: String, // the first one of the image that was submitted last
+    /// The first one of the image that was submitted last.
+    receiver_last: String,
     receiver_since: Timestamp,
     sender: String,
     key: u128,
-    is_repeated: bool,          // the key may have been used before
-    repeated: Option<Sequence>, // the image that was decided then
+    /// The key may have been used before.
+    is_repeated: bool,
+    /// The image that was decided then.
+    repeated: Option<Sequence>,
     deadline: Option<Duration>,
     phase: SenderPhase,
-    is_strict: bool, // see `make_strict`
+    /// See `make_strict`.
+    is_strict: bool,
     is_halted: bool,
     session_opens: SessionOpens,
     waiting: VecDeque<QueuedImage>,
     flights: BTreeMap<SendOrder, InFlight>,
-    orders: BTreeMap<ImageId, SendOrder>, // of the flights
+    /// Of the flights.
+    orders: BTreeMap<ImageId, SendOrder>,
     sendable: BTreeSet<SendOrder>,
     next_order: SendOrder,
-    keys: BTreeMap<RequestKey, Option<SendOrder>>, // all unfinished; None while waiting
+    /// All unfinished; None while waiting.
+    keys: BTreeMap<RequestKey, Option<SendOrder>>,
     next_sequence: Sequence,
     window: Option<SendWindow>,
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
-    accepted_here: u64, // on this link
+    /// On this connection.
+    accepted_here: u64,
     accepted_at: Timestamp,
     progressed_at: Timestamp,
     credit_at: Timestamp,
-    retries_end: Timestamp, // no image pauses for longer
+    /// No image pauses for longer.
+    retries_end: Timestamp,
     tick_at: Timestamp,
 }
 
@@ -89,7 +99,8 @@ struct QueuedImage {
     keyed: Option<KeyedId>,
     input: Option<PoolInput>,
     since: Timestamp,
-    is_worth_moving: bool, // to the home of its receiver
+    /// To the home of its receiver.
+    is_worth_moving: bool,
 }
 
 /// How far the session itself is.
@@ -229,7 +240,7 @@ impl SenderSession {
         self.image_bytes_max
     }
 
-    /// When bytes last moved on a slow line; 0 if the line was never slow.
+    /// When bytes last moved on a slow network; 0 if the network was never slow.
     pub(crate) fn moved_at(&self) -> Timestamp {
         self.connector.moved_at()
     }
@@ -247,7 +258,8 @@ impl SenderSession {
         }
     }
 
-    /// The last message of a sender that has nothing under way: the cluster may forget its session. One with a user's key stays.
+    /// The last message of a sender that has nothing under way: the cluster may forget its session. One with a user's
+    /// key stays.
     pub fn end(&self) -> Option<(ConnectionId, ClientRequest)> {
         if !self.keys.is_empty() || self.is_repeated {
             return None;
@@ -390,7 +402,7 @@ impl SenderSession {
         self.image_bytes_max = welcome.image_bytes_max;
         self.accepted_here = 0;
         self.accepted_at = now;
-        self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no link.
+        self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no connection.
         let parked = |flight: &InFlight| flight.stage() == SendStage::Parked;
         let again: Vec<SendOrder> =
             self.flights.iter().filter(|(_, flight)| parked(flight)).map(|(order, _)| *order).collect();
@@ -402,7 +414,7 @@ impl SenderSession {
     fn on_down(&mut self, now: Timestamp) {
         self.sendable.clear();
         for flight in self.flights.values_mut() {
-            // A pausing image keeps its pause: it begins again on the link that is up then.
+            // A pausing image keeps its pause: it begins again on the connection that is up then.
             if matches!(flight.stage(), SendStage::Asking | SendStage::Sending) {
                 flight.become_stage(SendStage::Parked, now);
             }
@@ -448,11 +460,11 @@ impl SenderSession {
                 self.connector.note_refusal(refusal, &text);
                 self.on_failure(now, request, refusal, text, actions);
             }
-            replies_of!(line, receiver, questions) => {}
+            replies_of!(connector, receiver, requests) => {}
         }
     }
 
-    /// Whether a slow line is carrying bytes of that image from `offset` on, which the node does not take any more.
+    /// Whether a slow network is carrying bytes of that image from `offset` on, which the node does not take any more.
     fn is_wasting(&self, image: ImageId, offset: u64) -> bool {
         let flight = self.orders.get(&image).map(|order| &self.flights[order]);
         self.connector.is_slow() && flight.is_some_and(|flight| flight.has_sent(offset))
@@ -581,7 +593,7 @@ impl SenderSession {
     /// Begins images again whose pause is over or that had no news for long, and gives up those past their deadline.
     fn on_tick(&mut self, now: Timestamp, actions: &mut Actions) {
         self.give_up(now, actions);
-        // On a slow line, a request waits behind the bytes of images.
+        // On a slow network, a request waits behind the bytes of images.
         let asked_at = self.session_opens.asked_at().map(|at| at.max(self.progressed_at));
         if asked_at.is_some_and(|at| now >= self.connector.due_at(at, REQUEST_RETRY)) {
             self.session_opens.ask_again();

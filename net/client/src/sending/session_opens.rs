@@ -1,4 +1,5 @@
-//! Requests of a sender that open a session: its own, and one for each idempotency key. Each is repeated until it is answered.
+//! Requests of a sender that open a session: its own, and one for each idempotency key. Each is repeated until it is
+//! answered.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +11,20 @@ use crate::connecting::actions::RequestKey;
 /// A session that is to be opened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionOpen {
-    pub(crate) key: Option<RequestKey>, // none for the sender's own
+    /// None for the sender's own.
+    pub(crate) key: Option<RequestKey>,
     pub(crate) secret: u128,
     pub(crate) since: Timestamp,
-    pub(crate) ask_at: Timestamp, // when it is sent next, or was sent
+    /// When it is sent next, or was sent.
+    pub(crate) ask_at: Timestamp,
     pub(crate) refusals: u32,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionOpens {
     unasked: Vec<SessionOpen>,
-    asked: BTreeMap<RequestId, SessionOpen>, // on the present link
+    /// On the present connection.
+    asked: BTreeMap<RequestId, SessionOpen>,
     request_last: u64,
     opened_at: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! What a sender and its driver both know.
+//! The state that a sender shares with its driver: the open session, its failure, and the bound on pending images.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,8 @@ use crate::limits::PENDING_IMAGES_MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct SenderShared {
-    pub moved_at: AtomicU64, // see `SenderSession::moved_at`
+    /// See `SenderSession::moved_at`.
+    pub moved_at: AtomicU64,
     state: Mutex<SenderState>,
     changed: Event,
 }
@@ -24,18 +25,23 @@ pub(crate) struct SenderShared {
 #[derive(Debug, Default)]
 pub(crate) struct SenderState {
     pub is_open: bool,
-    pub session: SessionId, // that was opened last
+    /// That was opened last.
+    pub session: SessionId,
     pub cluster: ClusterId,
     /// It never moves to another cluster: this one may have accepted an image, or the user has learned an id of it.
     pub is_bound: bool,
-    under_way: usize, // <= SHELL_IMAGES_MAX
+    /// `under_way <= SHELL_IMAGES_MAX`.
+    under_way: usize,
     pub last_errors: AddressErrors,
-    pub image_bytes_max: u64, // since it was opened
+    /// Since it was opened.
+    pub image_bytes_max: u64,
     pub failure: Option<SessionFailure>,
     pub ended: bool,
-    pub pasts: Vec<TimelinePosition>, // the last accepted record of each timeline, <= TIMELINES_MAX
+    /// The last accepted record of each timeline, <= TIMELINES_MAX.
+    pub pasts: Vec<TimelinePosition>,
     pub connections: u64,
-    pub was_wrong_seal: bool, // an image was refused for that
+    /// An image was refused for that.
+    pub was_wrong_seal: bool,
 }
 
 impl SenderShared {

@@ -52,7 +52,8 @@ fn part_of(bytes: &[u8], offset: u64, length: usize) -> io::Result<&[u8]> {
 pub struct FileSource {
     file: File,
     length: u64,
-    modified: Option<SystemTime>, // none for a file that the caller opened, and may have just written
+    /// None for a file that the caller opened, and may have just written.
+    modified: Option<SystemTime>,
 }
 
 impl FileSource {

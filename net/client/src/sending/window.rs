@@ -1,5 +1,5 @@
-//! How much a sender has under way. More than the cluster takes within a second only queues up, and holds up everybody
-//! else.
+//! Delay-based congestion control for a sender. What the cluster cannot take within a second only queues up, and delays
+//! everybody else.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::limits::{QUEUED_TIME, UNQUEUED_MAX};
 pub struct SendWindow {
     size: u64,
     size_max: u64,
-    base_latency: Option<Duration>, // what an acceptance takes without a queue, as far as is known
+    /// What an acceptance takes without a queue, as far as is known.
+    base_latency: Option<Duration>,
 }
 
 impl SendWindow {

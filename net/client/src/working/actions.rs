@@ -43,7 +43,7 @@ pub enum WorkerAction {
     Ask(Vec<PoolRequest>),
     /// Wait for the result of the oldest deferred job, if it has one, and call `on_confirmed`.
     Confirm,
-    /// Poll again after the feeder's next step, or after this time.
+    /// Poll again after the prefetcher's next step, or after this time.
     Wait(Duration),
     /// Wait until the process lets these jobs run, and call `on_admission`.
     Admit(Vec<Job>),
@@ -51,7 +51,7 @@ pub enum WorkerAction {
     Return(Vec<Job>),
 }
 
-/// The next step of the feeder, which works ahead of the function and behind it.
+/// The next step of the prefetcher, which works ahead of the function and behind it.
 #[derive(Debug)]
 pub enum PrefetchAction {
     /// Send this.

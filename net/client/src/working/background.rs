@@ -1,5 +1,5 @@
-//! Shares a worker's session with two threads or tasks. The keeper renews leases while the user's function runs, and
-//! the feeder works ahead of it. They connect only when needed, and report no error: the worker meets it by itself.
+//! Shares a worker's session with two threads or tasks. The renewer renews leases while the user's function runs, and
+//! the prefetcher works ahead of it. They connect only when needed, and report no error: the worker meets it by itself.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,10 +19,10 @@ use crate::error::ClientError;
 use crate::limits::{RENEWAL_POLL_INTERVAL, WORKER_DEADLINE};
 use crate::working::{PoolRequest, PrefetchAction, WorkerSession};
 
-/// Reads of this process besides the first of each feeder. A node lets a key wait for 16.
+/// Reads of this process besides the first of each prefetcher. A node lets a key wait for 16.
 static SPARE_READS: Semaphore = Semaphore::new(12);
 
-/// Dropping it ends the keeper and the feeder.
+/// Dropping it ends the renewer and the prefetcher.
 #[derive(Debug)]
 pub(crate) struct SharedSession {
     shared: Arc<WorkerShared>,
@@ -65,12 +65,12 @@ impl SharedSession {
         self.shared.step(step)
     }
 
-    /// The shift lasts while the session is busy.
+    /// The guard is held while the session is busy.
     pub fn keep_guard(&self, guard: JobGuard) {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(guard);
     }
 
-    /// For the feeder's next step.
+    /// For the prefetcher's next step.
     pub fn listen(&self) -> EventListener {
         self.shared.for_worker.listen()
     }

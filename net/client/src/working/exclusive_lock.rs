@@ -1,6 +1,5 @@
-//! An image that may have crashed its worker runs alone in its process. Otherwise the images beside it would die with
-//! it, come back at the same moment, and use up their attempts, too. Any job may hang, so that has a bound; but two
-//! such images never run at once.
+//! A lock that runs a suspected poison image alone in its process. Otherwise its crash would cost the images beside it
+//! their attempts, too. Any job may hang, so each wait has a bound; but two suspect images never run at once.
 
 use std::time::Duration;
 
@@ -10,14 +9,16 @@ use crate::limits::EXCLUSIVE_WAIT_MAX;
 #[derive(Debug, Default)]
 pub struct ExclusiveLock {
     permits: usize,
-    closed_until: Option<Duration>, // set while a permit has a suspect image
+    /// Set while a permit has a suspect image.
+    closed_until: Option<Duration>,
 }
 
 /// A worker has one from asking for an image until its job has ended.
 #[derive(Debug, Default)]
 pub struct JobPermit {
     has_suspect: bool,
-    waits_until: Option<Duration>, // for the other permits to end
+    /// For the other permits to end.
+    waits_until: Option<Duration>,
 }
 
 impl ExclusiveLock {

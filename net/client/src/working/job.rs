@@ -22,10 +22,13 @@ pub struct Job {
     accepted_ms: u64,
     pub(crate) lease: u64,
     pub(crate) proof: ImageProof,
-    pub(crate) is_shared: bool, // see `LeaseGrant::is_shared`
+    /// See `LeaseGrant::is_shared`.
+    pub(crate) is_shared: bool,
     pub(crate) pool: (ClusterId, InboxId),
-    pub(crate) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
-    pub(crate) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
+    /// What the nodes know, once a sealed image is opened.
+    pub(crate) outer: Option<Box<ImageHead>>,
+    /// How it ended, if the last attempt to read it failed.
+    pub(crate) unread: Option<Ending>,
 }
 
 impl Job {
@@ -60,7 +63,8 @@ impl<E: std::error::Error> From<E> for Fault {
 pub enum Ending {
     /// The image is done, and its result is accepted if it has one.
     Done,
-    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop or an outage.
+    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop
+    /// or an outage.
     Superseded,
     /// It was given back for that.
     Fault(Fault),

@@ -1,4 +1,4 @@
-//! Shares one `ExclusiveLock` among the workers of this process, and waits as it says.
+//! The process-wide `ExclusiveLock`, and the guard that a worker holds on it during a job.
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,7 +14,8 @@ static CHANGED: Event = Event::new();
 /// The workers of a process need the same time.
 pub(crate) static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at most one.
+/// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at
+/// most one.
 #[derive(Debug)]
 pub struct JobGuard {
     permit: JobPermit,
@@ -26,8 +27,8 @@ impl JobGuard {
         block_on(JobGuard::begin_on(Runtime::Threads))
     }
 
-    /// Whether a job may run. For a suspect image it waits until all other shifts have ended, for some seconds at most. If another
-    /// one has such an image already, the job must be given back untouched.
+    /// Whether a job may run. For a suspect image it waits until all other guards are dropped, for some seconds at
+    /// most. If another one has such an image already, the job must be given back untouched.
     pub fn admits(&mut self, is_suspect: bool) -> bool {
         block_on(self.admits_on(Runtime::Threads, is_suspect))
     }
@@ -44,7 +45,7 @@ impl JobGuard {
         is_admitted
     }
 
-    /// Whether a shift of this process has a suspect image.
+    /// Whether a worker of this process has a suspect image.
     pub(crate) fn any_has_suspect() -> bool {
         lock().has_suspect()
     }

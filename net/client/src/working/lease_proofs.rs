@@ -1,4 +1,5 @@
-//! Which images a worker has leased. Finishing names them, so that it spares others that a restored cluster has there.
+//! Remembers a digest of each leased image. A request to finish it carries that digest, so it cannot finish another
+//! image that a restored cluster has at the same place.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a result or a further output says about itself. The gateway describes those of its workers with this, too.
+//! Builds the description of a result or output from its input's. The gateway uses this for its workers, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -209,13 +209,9 @@ impl ResultChanges {
     }
 }
 
-/// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows the image's
-/// sender and the result's type.
-pub fn description_of_result(
-    input: ImageId,
-    name: &str,
-    inherited: &Details,
-) -> Result<Description, DetailsError> {
+/// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows
+/// the image's sender and the result's type.
+pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
     Lineage::new(input, "", name, inherited).describe(name, &ResultChanges::default(), None)
 }
 

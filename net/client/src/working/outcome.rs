@@ -32,8 +32,8 @@ pub(crate) enum ResultBody {
     Copied(SharedSource),
 }
 
-/// A further image that a job makes, such as a crop. It inherits like a result, and is accepted before that. It is skipped if an
-/// earlier attempt has delivered the very same output under its number.
+/// A further image that a job makes, such as a crop. It inherits like a result, and is accepted before that. It is
+/// skipped if an earlier attempt has delivered the very same output under its number.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Output {

@@ -28,15 +28,17 @@ use crate::working::worker::{Ending, Job, Worker};
 const PART_BYTES: u64 = 8 << 20;
 const _: () = assert!(LEASE_BATCH_IMAGES_MAX as usize <= BATCH_IMAGES_MAX);
 
-/// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
-/// worker may get the image, too. This directory does not, under the same conditions as that of a `DirectoryInbox`.
+/// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two
+/// steps, another worker may get the image, too. This directory does not, under the same conditions as that of a
+/// `DirectoryInbox`.
 #[derive(Debug)]
 pub struct PoolDirectory {
     worker: Worker,
     store: FileStore,
     unopened: u64,
     damaged: u64,
-    is_in_doubt: bool, // an image that was stored here may not be done, and come again
+    /// An image that was stored here may not be done, and come again.
+    is_in_doubt: bool,
 }
 
 impl PoolDirectory {
@@ -90,8 +92,8 @@ impl PoolDirectory {
         self
     }
 
-    /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because
-    /// of the image. That one stays in the pool: see `unopened_attempts` and `damaged_attempts`.
+    /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed
+    /// because of the image. That one stays in the pool: see `unopened_attempts` and `damaged_attempts`.
     pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
         Ok(self.receive_upto(Some(1), timeout)?.pop())
     }

@@ -1,4 +1,4 @@
-//! How many images a worker leases at once, and how many its function gets.
+//! Sizes a worker's prefetch from the time that its jobs take, and the batches that its function gets.
 
 use std::time::Duration;
 
@@ -38,8 +38,10 @@ pub(super) struct PrefetchSizer {
     pub images_max: u32,
     images: u32,
     stored: u32,
-    job_time: Option<Duration>,    // a moving mean
-    call: Option<(Duration, u32)>, // when the function got its jobs, and how many
+    /// A moving mean.
+    job_time: Option<Duration>,
+    /// When the function got its jobs, and how many.
+    call: Option<(Duration, u32)>,
 }
 
 impl Default for PrefetchSizer {

@@ -9,14 +9,17 @@ use crate::error::ClientError;
 use crate::working::actions::{Goal, JobActivity};
 use crate::working::worker::{Ending, Fault, Job, Worker};
 
-/// Leased images of a pool. Sealed ones stay sealed. The leases are renewed until the batch ends, however long that takes.
+/// Leased images of a pool. Sealed ones stay sealed. The leases are renewed until the batch ends, however long that
+/// takes.
 #[derive(Debug)]
 #[must_use]
 pub struct RawBatch<'a> {
     worker: &'a mut Worker,
     jobs: Vec<Job>,
-    read: usize,                 // the first jobs, whose bytes the caller has
-    unread: Option<ClientError>, // why the next one was not read
+    /// The first jobs, whose bytes the caller has.
+    read: usize,
+    /// Why the next one was not read.
+    unread: Option<ClientError>,
     rejected: Vec<usize>,
 }
 
@@ -72,7 +75,8 @@ impl<'a> RawBatch<'a> {
         images
     }
 
-    /// The job at this position fails at once, and stays in the pool. The cluster hears the reason, even of a sealed image.
+    /// The job at this position fails at once, and stays in the pool. The cluster hears the reason, even of a sealed
+    /// image.
     pub fn reject(&mut self, at: usize, reason: &str) -> Result<(), ClientError> {
         self.rejected.push(at);
         block_on(self.worker.0.fail_with_summary(&self.jobs[at], Fault::Rejected(reason.to_owned()), reason)).map(drop)

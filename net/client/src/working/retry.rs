@@ -1,4 +1,4 @@
-//! How a worker waits out an outage, and says so.
+//! Decides which errors a worker retries, and pauses and warns during an outage.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -36,10 +36,11 @@ use crate::working::actions::{
 /// A lease is renewed early enough to find another node if this one is silent.
 const RENEWALS_PER_LEASE: u32 = 4;
 
-/// One worker. Its program, its feeder and its keeper poll it; each completes a step before it polls again.
+/// One worker. Its program, its prefetcher and its renewer poll it; each completes a step before it polls again.
 #[derive(Debug, Default)]
 pub struct WorkerSession {
-    id: u64, // among those that share a standing
+    /// Among those that share a status.
+    id: u64,
     pool_name: String,
     pool: (ClusterId, InboxId),
     attempt_time: Duration,
@@ -48,21 +49,30 @@ pub struct WorkerSession {
     proofs: LeaseProofs,
     progress: GoalProgress,
     leases_drawn: u64,
-    next_lease: Option<u64>, // kept until it gets an image, so a repeated request takes no second one
+    /// Kept until it gets an image, so a repeated request takes no second one.
+    next_lease: Option<u64>,
     lease_time: Duration,
     attempt: Option<CurrentAttempt>,
-    done_alone: Option<InboxSeq>, // the next lease finishes it
+    /// The next lease finishes it.
+    done_alone: Option<InboxSeq>,
     ahead: VecDeque<Prefetched>,
     taken: Vec<u64>,
-    fetched: BTreeMap<InboxSeq, Vec<u8>>, // of the taken jobs
+    /// Of the taken jobs.
+    fetched: BTreeMap<InboxSeq, Vec<u8>>,
     deferred: VecDeque<DeferredEnd>,
-    returning: Vec<u64>,         // the keeper is giving them back, which a process does not wait for
-    renewed: Duration,           // no shared lease is older
-    wanted: u32,                 // how many should be ahead
-    asks_from: Option<Duration>, // none if the pool had fewer images than were asked for
+    /// The renewer is giving them back, which a process does not wait for.
+    returning: Vec<u64>,
+    /// No shared lease is older.
+    renewed: Duration,
+    /// How many should be ahead.
+    wanted: u32,
+    /// None if the pool had fewer images than were asked for.
+    asks_from: Option<Duration>,
     is_asking: bool,
-    commits_from: Duration,       // later after a failure
-    busy_since: Option<Duration>, // none while the program waits for images
+    /// Later after a failure.
+    commits_from: Duration,
+    /// None while the program waits for images.
+    busy_since: Option<Duration>,
     mutant: Option<WorkerMutant>,
 }
 
@@ -73,23 +83,28 @@ struct GoalProgress {
     began: Duration,
     jobs: Vec<Job>,
     gathers_since: Option<Duration>,
-    idle: Option<Duration>, // spent waiting for a batch to fill; none until more was asked for
-    has_lease: bool,        // `jobs` came straight from a request
+    /// Spent waiting for a batch to fill; none until more was asked for.
+    idle: Option<Duration>,
+    /// `jobs` came straight from a request.
+    has_lease: bool,
     has_asked: bool,
     is_over: bool,
-    is_stuck: bool, // something was given up, and a stop waits out no trouble twice
+    /// Something was given up, and a stop waits out no outage twice.
+    is_stuck: bool,
 }
 
 /// The present job, or batch of jobs.
 #[derive(Debug)]
 struct CurrentAttempt {
     lease: u64,
-    batch: u32, // see `WorkerFacts::batch`
+    /// See `WorkerFacts::batch`.
+    batch: u32,
     place: InboxSeq,
     number: u32,
     activity: JobActivity,
     since: Duration,
-    renew_at: Option<Duration>, // none once the lease is over
+    /// None once the lease is over.
+    renew_at: Option<Duration>,
     knows_rules: bool,
     is_given_up: bool,
 }
@@ -97,7 +112,8 @@ struct CurrentAttempt {
 #[derive(Debug)]
 struct Prefetched {
     job: Job,
-    is_ready: bool, // it has its bytes, or the program must read them
+    /// It has its bytes, or the program must read them.
+    is_ready: bool,
     bytes: Option<Vec<u8>>,
 }
 
@@ -106,7 +122,8 @@ struct DeferredEnd {
     lease: u64,
     place: InboxSeq,
     result_bytes: Option<u64>,
-    done_since: Option<Duration>, // without a result, until the cluster knows
+    /// Without a result, until the cluster knows.
+    done_since: Option<Duration>,
 }
 
 impl WorkerSession {
@@ -160,7 +177,7 @@ impl WorkerSession {
         action.unwrap_or(WorkerAction::Return(Vec::new()))
     }
 
-    /// The feeder's next step. Whatever fails there is done again by the program, which meets the error then.
+    /// The prefetcher's next step. Whatever fails there is done again by the program, which meets the error then.
     pub fn poll_prefetcher(&mut self, now: Duration) -> PrefetchAction {
         let mut done = self.deferred.iter().filter_map(|deferred| deferred.done_since);
         let delay = if 2 * done.clone().count() >= DEFERRED_JOBS_MAX { Duration::ZERO } else { DONE_DELAY };
@@ -181,7 +198,7 @@ impl WorkerSession {
         PrefetchAction::Ask(self.request(RequestPurpose::LeaseAhead, action, self.wanted))
     }
 
-    /// What the keeper sends in order, up to a request that fails. It polls again after `RENEWAL_POLL_INTERVAL`.
+    /// What the renewer sends in order, up to a request that fails. It polls again after `RENEWAL_POLL_INTERVAL`.
     pub fn poll_renewer(&mut self, now: Duration) -> Vec<PoolRequest> {
         let mut requests = self.give_up_if_hung(now);
         let is_too_many = self.ahead.len() > 4 * self.wanted as usize;
@@ -239,7 +256,7 @@ impl WorkerSession {
         }
     }
 
-    /// The feeder has tried to read these images, and `found` some.
+    /// The prefetcher has tried to read these images, and `found` some.
     pub fn on_fetched(&mut self, images: &[(InboxSeq, Fingerprint)], mut found: BTreeMap<InboxSeq, Vec<u8>>) {
         for ahead in &mut self.ahead {
             if images.contains(&(ahead.job.head.seq, ahead.job.head.fingerprint)) {
@@ -249,7 +266,7 @@ impl WorkerSession {
         }
     }
 
-    /// A job's bytes, if the feeder has fetched them.
+    /// A job's bytes, if the prefetcher has fetched them.
     pub fn take_bytes(&mut self, job: &Job) -> Option<Vec<u8>> {
         self.fetched.remove(&job.head.seq)
     }
@@ -296,7 +313,7 @@ impl WorkerSession {
         job.is_shared && job.unread.is_none()
     }
 
-    /// The job is done, or its result is under way. `Action::Confirm` follows, unless the image was leased alone.
+    /// The job is done, or its result is under way. `WorkerAction::Confirm` follows, unless the image was leased alone.
     pub fn defer(&mut self, now: Duration, job: &Job, result_bytes: Option<u64>) {
         if result_bytes.is_none() {
             self.status.on_finished();
@@ -568,7 +585,7 @@ impl WorkerSession {
 
     fn on_renewed(&mut self, now: Duration, lease: u64, answer: Option<LeaseGrant>) {
         if answer.is_none() {
-            self.renewed = Duration::ZERO; // The keeper has skipped the shared leases.
+            self.renewed = Duration::ZERO; // The renewer has skipped the shared leases.
         }
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.lease == lease) else { return };
         attempt.knows_rules = true;
@@ -613,7 +630,7 @@ impl WorkerSession {
         self.ahead.drain(..).map(|ahead| ahead.job.lease).collect()
     }
 
-    /// When the feeder will lease more.
+    /// When the prefetcher will lease more.
     fn asks_at(&self) -> Option<Duration> {
         if 2 * self.ahead.len() < self.wanted as usize { self.asks_from } else { None }
     }

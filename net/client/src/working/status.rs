@@ -1,4 +1,4 @@
-//! A worker's name, and how it has fared. One that fails on many images in a row is probably broken, so it slows down.
+//! A worker's name and failure streak. One that fails on many images in a row is probably broken, so it backs off.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,10 +18,12 @@ pub struct WorkerStatus {
 #[derive(Debug, Default)]
 struct FailureStreak {
     failures: u32,
-    images: u32, // failures at a first attempt; a later one says more about the image than about the worker
+    /// Failures at a first attempt; a later one says more about the image than about the worker.
+    images: u32,
     pause: Duration,
     paused_until: Option<Duration>,
-    prober: Option<(u64, Duration)>, // who tries for all that share this, and since when
+    /// Who tries for all that share this, and since when.
+    prober: Option<(u64, Duration)>,
 }
 
 impl WorkerStatus {

@@ -1,4 +1,4 @@
-//! The images of one job's outcome, as far as they are not accepted yet. Any number of shipments can share a sender.
+//! Uploads the outputs and then the result of one job. Any number of uploads can share a sender.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -21,7 +21,8 @@ const OUTPUTS_AT_ONCE: usize = 16;
 /// The result and outputs of one job that are not accepted yet.
 #[derive(Debug)]
 pub(crate) struct OutcomeUpload {
-    outputs: BTreeMap<usize, Image>, // by number
+    /// By number.
+    outputs: BTreeMap<usize, Image>,
     result: Option<Image>,
 }
 
@@ -92,8 +93,9 @@ impl OutcomeUpload {
         self.outputs.keys().next().copied()
     }
 
-    /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call is safe
-    /// whatever became of this one: at worst it repeats a sealed output, and the input goes with the first result.
+    /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call
+    /// is safe whatever became of this one: at worst it repeats a sealed output, and the input goes with the first
+    /// result.
     pub async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
         while !self.outputs.is_empty() {
             self.send_some_outputs(sender).await?;

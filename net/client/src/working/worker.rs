@@ -43,7 +43,8 @@ use crate::working::{Goal, JobActivity, JobEnd, PoolRequest, RetryDecision, Work
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
 
-/// A worker of a pool. Any number of them share its images. The lease of its job is renewed until the job ends, so end each one.
+/// A worker of a pool. Any number of them share its images. The lease of its job is renewed until the job ends, so end
+/// each one.
 ///
 /// A function may run twice for one image, but only one of its results is accepted.
 ///
@@ -168,7 +169,8 @@ impl AsyncWorker {
         Ok(self)
     }
 
-    /// Once `stop` is set, `run` finishes its job and returns. A result that waits for its receiver is dropped, and costs no attempt.
+    /// Once `stop` is set, `run` finishes its job and returns. A result that waits for its receiver is dropped, and
+    /// costs no attempt.
     pub fn with_stop(mut self, stop: Arc<AtomicBool>) -> Self {
         self.retry.stop = stop;
         self
@@ -180,8 +182,8 @@ impl AsyncWorker {
         self
     }
 
-    /// The nodes may learn the details of a sealed image through a plain result or output, and the reasons of its failures.
-    /// `Outcome::pass_on` may send the picture itself to plain receivers.
+    /// The nodes may learn the details of a sealed image through a plain result or output, and the reasons of its
+    /// failures. `Outcome::pass_on` may send the image itself to plain receivers.
     pub fn with_revealed_details(mut self) -> Self {
         self.reveals_details = true;
         self

@@ -1,6 +1,7 @@
 //! Where a folder is: on which filesystem, and under which path inside it.
 //!
-//! Device, mount and inode numbers are no part of that. They change when a drive is plugged in again, and others get them.
+//! Device, mount and inode numbers are no part of that. They change when a drive is plugged in again, and others get
+//! them.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -23,11 +24,16 @@ const LOGIN_MOUNTS: &str = "/run/user";
 /// Where a folder is, or would be if it were created. Without `/proc`, only links are seen, not mounts.
 #[derive(Clone, Debug)]
 pub struct FolderLocation {
-    pub(super) real: PathBuf,  // absolute, without links
-    pub(super) mount: PathBuf, // the mount point: `real` or above it
-    pub(super) inner: PathBuf, // from the root of the filesystem, which a bind mount does not show
-    pub(super) kind: String,   // the filesystem's type; "disk" for all on devices, since one may have several drivers
-    pub(super) volume: String, // "SCHEME VALUE", or empty if unknown; the scheme of a tmpfs names the boot
+    /// Absolute, without links.
+    pub(super) real: PathBuf,
+    /// The mount point: `real` or above it.
+    pub(super) mount: PathBuf,
+    /// From the root of the filesystem, which a bind mount does not show.
+    pub(super) inner: PathBuf,
+    /// The filesystem's type; "disk" for all on devices, since one may have several drivers.
+    pub(super) kind: String,
+    /// "SCHEME VALUE", or empty if unknown; the scheme of a tmpfs names the boot.
+    pub(super) volume: String,
 }
 
 impl FolderLocation {

@@ -1,7 +1,8 @@
-//! The files in which locations are remembered: one for each path, so that processes need no lock, and a user can remove one.
+//! The files in which locations are remembered: one for each path, so that processes need no lock, and a user can
+//! remove one.
 //!
-//! A note is named after the CRC-64 of the absolute path, with the ending `.folder`, or `.drive` for a mount point. Backslashes and
-//! line feeds in its values are octal escapes.
+//! A note is named after the CRC-64 of the absolute path, with the ending `.folder`, or `.drive` for a mount point.
+//! Backslashes and line feeds in its values are octal escapes.
 //!
 //! ```text
 //! heliograph folder 1

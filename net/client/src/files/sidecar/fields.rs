@@ -15,7 +15,8 @@ pub struct SidecarFields(Vec<FieldPattern>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct FieldPattern {
     typed: String,
-    keys: [String; 2], // patterns for its own label, and for those nested in it
+    /// Patterns for its own label, and for those nested in it.
+    keys: [String; 2],
 }
 
 impl FromStr for SidecarFields {

@@ -14,15 +14,16 @@ pub(super) type OnEnd<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
 
 #[blocking(Worker)]
 impl AsyncWorker {
-    /// `run`, `process` and `next_ahead` lease up to so many images at once while jobs are quick: 64 by default, and 128 at most.
-    /// With 0, a job's end is committed before the next image is leased.
+    /// `run`, `process` and `next_ahead` lease up to so many images at once while jobs are quick: 64 by default, and
+    /// 128 at most. With 0, a job's end is committed before the next image is leased.
     pub fn with_prefetch(self, images: u32) -> Self {
         self.session.step(|session, _| session.limit_prefetch(images));
         self
     }
 
-    /// As `take`, with the care of `run`: the job has a `JobGuard`, and there is none after a stop, or while this worker slows down.
-    /// Further images are fetched meanwhile. End each job before the next call, and `settle` after the last.
+    /// As `take`, with the care of `run`: the job has a `JobGuard`, and there is none after a stop, or while this
+    /// worker slows down. Further images are fetched meanwhile. End each job before the next call, and `settle` after
+    /// the last.
     #[doc(hidden)]
     pub async fn next_ahead(&mut self, timeout: Duration, on_end: OnEnd<'_>) -> Result<Option<Job>, SendError> {
         self.runtime.yield_now().await;
@@ -82,7 +83,7 @@ impl AsyncWorker {
         }
     }
 
-    /// `None` at `Action::Confirm`.
+    /// `None` at `WorkerAction::Confirm`.
     async fn advance(&mut self, goal: Goal) -> Result<Option<Vec<Job>>, ClientError> {
         let mut guard = None;
         loop {

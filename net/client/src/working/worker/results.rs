@@ -29,9 +29,10 @@ impl AsyncWorker {
         self.results.as_ref().map_or(0, |results| results.sender.image_bytes_max())
     }
 
-    /// Sends the outputs. Then it sends the result and finishes the image, in one commit. They have the image's id in `INPUT_LABEL`, and
-    /// inherit its details: but see `with_revealed_details`. While a receiver is full it waits, which costs no attempt. What is invalid,
-    /// or refused by a route, fails the attempt. After an error it may be called again.
+    /// Sends the outputs. Then it sends the result and finishes the image, in one commit. They have the image's id in
+    /// `INPUT_LABEL`, and inherit its details: but see `with_revealed_details`. While a receiver is full it waits,
+    /// which costs no attempt. What is invalid, or refused by a route, fails the attempt. After an error it may be
+    /// called again.
     pub async fn finish(&mut self, job: &Job, mut outcome: Outcome) -> Result<Ending, SendError> {
         self.check_own(job)?;
         if job.unread.is_some() || outcome.is_empty() {
@@ -52,7 +53,8 @@ impl AsyncWorker {
         Ok(self.send_outcome(&job, &outcome).await?.expect("a copy shares no bytes"))
     }
 
-    /// Begins to send a result, if that is all that `finish` would do. A file could change meanwhile, so it must be in memory.
+    /// Begins to send a result, if that is all that `finish` would do. A file could change meanwhile, so it must be in
+    /// memory.
     pub(super) async fn start_result(&mut self, job: &Job, outcome: &Outcome) -> Option<PendingImage> {
         if !outcome.is_in_memory() || self.needs_copy(job, outcome) {
             return None;

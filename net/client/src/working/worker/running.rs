@@ -1,4 +1,4 @@
-//! A worker's way from one job to the next.
+//! The loop behind `Worker::run` and `process`: it leases images, calls the user's function, and ends the jobs.
 
 use std::any::Any;
 use std::future::ready;
@@ -17,9 +17,9 @@ use crate::limits::RENEWAL_POLL_INTERVAL;
 use crate::working::actions::Goal;
 
 impl Worker {
-    /// Calls `work` with each image until it is stopped, and outlasts any outage. `work` returns the bytes of the result, or `None` if
-    /// there is none; an error or a panic is a failed attempt. Those cause warnings through `tracing`, as does the first `None` if
-    /// results have receivers.
+    /// Calls `work` with each image until it is stopped, and outlasts any outage. `work` returns the bytes of the
+    /// result, or `None` if there is none; an error or a panic is a failed attempt. Those cause warnings through
+    /// `tracing`, as does the first `None` if results have receivers.
     pub fn run(
         &mut self,
         mut work: impl FnMut(&Job, Vec<u8>) -> Result<Option<Vec<u8>>, Fault>,
@@ -27,7 +27,8 @@ impl Worker {
         block_on(self.0.run(|job, bytes| ready(work(&job, bytes))))
     }
 
-    /// As `run`, until no image has come for `idle`. An outage ends it after `Options::deadline`, unless it was made `with_endless_retries`.
+    /// As `run`, until no image has come for `idle`. An outage ends it after `Options::deadline`, unless it was made
+    /// `with_endless_retries`.
     pub fn run_until_idle(
         &mut self,
         idle: Duration,

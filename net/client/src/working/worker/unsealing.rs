@@ -1,4 +1,4 @@
-//! Gives a worker the picture in its image, sealed or not.
+//! Reads a job's image, and decrypts it if it is sealed.
 
 use std::io::{self, Cursor, Read, Write};
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ use crate::receiving::store::load_keys;
 use crate::working::actions::JobActivity;
 
 impl Worker {
-    /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
-    /// Otherwise the job has ended, also with an error, and what was written is worthless.
+    /// Writes the image to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if
+    /// it is whole. Otherwise the job has ended, also with an error, and what was written is worthless.
     pub fn read(&mut self, job: &mut Job, out: impl Write) -> Result<Option<Ending>, ClientError> {
         let worker = &mut self.0;
         worker.begin_reading(job)?;
@@ -29,7 +29,7 @@ impl Worker {
 
 #[blocking(Worker)]
 impl AsyncWorker {
-    /// As [`Worker::read`], but the picture replaces `out`. Most images are one piece, which is then not copied.
+    /// As [`Worker::read`], but the image replaces `out`. Most images are one piece, which is then not copied.
     pub async fn read_to_memory(&mut self, job: &mut Job, out: &mut Vec<u8>) -> Result<Option<Ending>, ClientError> {
         self.begin_reading(job)?;
         let copied = self.fetch(job, out).await;
