@@ -11,7 +11,7 @@ trap 'interrupt 130' INT
 trap 'interrupt 141' PIPE
 trap 'interrupt 143' TERM
 
-# Each such line of a stage is one skipped check. The test bed puts a scenario's name first.
+# Each such line of a stage is one skipped check. The network tests put a scenario's name first.
 NOT_RUN='^[^ ]* *not run: '
 
 count() { echo "$1 $2 $3 ${stage:-run}" >>"$work/counts"; } # count PASSED FAILED SKIPPED
@@ -42,7 +42,7 @@ check() { # check NAME COMMAND...: exit code 77 means that the command could not
 failures() {
     awk '/^---- .* stdout ----$/ { is_failed = 1 }
         is_failed && /panicked at / { is_failed = 0; lines = 2 }
-        lines-- > 0 || /^(FAILED: |WRONG: |test .* FAILED$|error: test failed)/ { print substr($0, 1, 300) }' | head -n 12
+        lines-- > 0 || /^(FAILED:? |ERROR [a-z]+\/|WRONG: |test .* FAILED$|error: test failed)/ { print substr($0, 1, 300) }' | head -n 12
 }
 
 run_stage() {

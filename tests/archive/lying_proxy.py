@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from plant import ADDRESS
+from archive.plant import ADDRESS
 
 KINDS = ("put images", "put index", "put erased", "delete", "list", "read")
 STATUSES = (201, 202, 204, 206, 304, 400, 401, 403, 404, 405, 408, 409, 412, 413, 415, 416, 429, 500, 501, 502, 503, 504, 507)

@@ -1,10 +1,11 @@
-"""What one part has: a MinIO or SeaweedFS with the bucket `plant`, a cluster with the pool `records`, and commands that use both."""
+"""What one test has: a MinIO or SeaweedFS with the bucket `plant`, a cluster with the pool `records`, and commands that use both."""
 
 import json
 import os
 import secrets
 import shutil
 import subprocess
+import sys
 
 from harness.checks import equal, until
 from harness.cluster import Cluster
@@ -52,7 +53,7 @@ class Plant:
             self.start_store()
             self.make_bucket("plant")
         except BaseException:
-            self.__exit__()
+            self.__exit__(*sys.exc_info())
             raise
         return self
 
@@ -61,6 +62,7 @@ class Plant:
             process.kill_session()
         if self.cluster:
             self.cluster.__exit__(*error)
+        self.check_logs()
 
     def spawn(self, name, command, **environment):
         self.processes.append(Process(command, self.folder / f"{name}-{len(self.processes)}.log", {**self.environment, **environment}))

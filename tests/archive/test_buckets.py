@@ -4,8 +4,10 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
+
+from archive.plant import ADDRESS, ARCHIVE
 from harness.checks import equal
-from plant import ADDRESS, ARCHIVE
 
 USAGE, REFUSED, UNREACHABLE = 2, 3, 4
 
@@ -21,11 +23,13 @@ def cargo_test(plant, *chosen):
     assert "<Key>" in plant.s3("GET", "plant"), "the tests did not use the bucket"
 
 
-def schedules(plant):
+@pytest.mark.every_store
+def test_rust_schedules_pass_on_a_bucket(plant):
     cargo_test(plant, "schedules")
 
 
-def commands(plant):
+@pytest.mark.every_store
+def test_rust_tests_of_the_commands_pass_on_a_bucket(plant):
     cargo_test(plant, "cluster", "archive::")
 
 
@@ -43,7 +47,7 @@ def refused(plant, archive, code, remedy, **environment):
         assert remedy in said, f"{command}: {said[-1000:]}"
 
 
-def credentials(plant):
+def test_wrong_credentials_are_refused_with_a_remedy_and_never_printed(plant):
     plant.start_cluster()
     sent = plant.fill(20, "--attempts=1")
     # The wrong values contain the right ones, which no output may have.
@@ -60,7 +64,7 @@ def credentials(plant):
     plant.check_archive(sent)
 
 
-def https(plant):
+def test_https_needs_the_right_authority(plant):
     plant.store.kill()
     request = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
     for name in ("authority", "other"):
@@ -81,7 +85,7 @@ def https(plant):
     plant.check_archive(sent)
 
 
-def versions(plant):
+def test_erasing_in_a_versioned_bucket_reports_hidden_versions(plant):
     archive = "s3://versioned/images"
     plant.make_bucket("versioned", is_versioned=True)
     plant.start_cluster()
@@ -94,6 +98,3 @@ def versions(plant):
     assert image["object"] not in plant.s3("GET", "versioned")
     assert f"<Version><Key>images/{image['object']}" in plant.s3("GET", "versioned?versions=")
     equal(len(plant.find("--archive", archive)), 19)
-
-
-PARTS = [schedules, commands, credentials, https, versions]

@@ -7,12 +7,12 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
+from archive.plant import ARCHIVE
 from harness.checks import equal
-from plant import ARCHIVE
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/archive.md"
-#: By module.
-PACKAGES = {"duckdb": "duckdb", "ray": "ray[data]", "PIL": "pillow", "fsspec": "fsspec"}
 SCORES = ["0.1", "0.5", "0.51", "1", "NaN", "high", None]
 HIGH_SCORES = ("0.51", "1")
 #: DuckDB would download its own S3 extension from the internet, so it reads through Arrow's.
@@ -97,7 +97,8 @@ def high_serials(images):
     return sorted(int(image["labels"]["serial"]) for image in images if image["labels"].get("score") in HIGH_SCORES)
 
 
-def manual(plant):
+@pytest.mark.usefixtures("analysis_packages")
+def test_manual_works(plant):
     blocks = {"sh": "", "sql": "", "python": "", "text": ""}
     for language, text in re.findall(r"^```(\w*)\n(.*?)^```", PAGE.read_text(), re.M | re.S):
         blocks[language] += text

@@ -6,8 +6,10 @@ import socket
 import time
 from collections import Counter
 
+import pytest
+
+from archive.plant import ARCHIVE, DETAILS, same
 from harness.checks import equal, pause, until
-from plant import ARCHIVE, DETAILS, same
 from harness.relay import Relay
 
 IMAGES = 20_000
@@ -43,7 +45,8 @@ def drain(plant, left=0):
         until(f"fewer than {before} images in the pool", lambda: plant.waiting() < before)
 
 
-def frozen(plant):
+@pytest.mark.every_store
+def test_frozen_store_fails_no_image(plant):
     """For longer than a request and a lease last. One lost attempt would fail an image."""
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
@@ -66,7 +69,8 @@ def frozen(plant):
     plant.check_archive(sent)
 
 
-def answers(plant):
+@pytest.mark.every_store
+def test_lost_answers_lose_no_image(plant):
     plant.start_cluster()
     sent = plant.fill(50, "--attempts=1")
     with LossyRelay(plant.environment["AWS_ENDPOINT_URL"]) as relay:
@@ -97,7 +101,7 @@ def answers(plant):
     equal(plant.s3("GET", "plant").count("<Key>images/images/"), len(kept))
 
 
-def kills(plant):
+def test_kills_lose_no_image(plant):
     """Then the cluster is destroyed, and a new one gets a day from the archive."""
     plant.start_cluster(nodes=3, cores=2)
     plant.run("archive", "--create", ARCHIVE)
@@ -136,6 +140,3 @@ def kills(plant):
     plant.run("replay", "--archive", ARCHIVE, "--since", since, "--until", end, "--to=detect")
     expected = [{**image, "origin": image["from"]} for image in sent if image["accepted_ms"] // DAY_MS == day]
     same(plant.find("detect"), expected, (*DETAILS, "origin"))
-
-
-PARTS = [frozen, answers, kills]

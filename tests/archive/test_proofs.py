@@ -7,9 +7,11 @@ import random
 import re
 import subprocess
 
+import pytest
+
+from archive.lying_proxy import KINDS, Liar
+from archive.plant import ARCHIVE, COMMAND_SECONDS_MAX
 from harness.checks import equal
-from liar import KINDS, Liar
-from plant import ARCHIVE, COMMAND_SECONDS_MAX
 
 SEED = int(os.environ.get("HELIO_SEED") or random.randrange(1 << 32))
 LOT_IMAGES = 12
@@ -68,7 +70,8 @@ def check_kept(plant, images, out):
     equal(sorted(path for path, _ in found ^ set(images.items())), [])
 
 
-def lies(plant):
+@pytest.mark.every_store
+def test_lying_proxy_loses_no_image(plant):
     """Each round archives, merges and erases. Half of one kind of request get a lie, and a few of some others."""
     print(f"  HELIO_SEED={SEED}", flush=True)
     dice = random.Random(SEED)
@@ -102,7 +105,7 @@ def lies(plant):
     assert f"{len(kept)} images intact" in plant.run("archive", "--verify", ARCHIVE).stdout
 
 
-def encrypted(plant):
+def test_encrypted_bucket_proves_writes_with_few_requests(plant):
     """Its ETags are no MD5. With checksums, proof costs no request, and without them a few for each batch."""
     plant.store.kill()
     plant.environment["MINIO_KMS_SECRET_KEY"] = f"key:{base64.b64encode(os.urandom(32)).decode()}"
@@ -130,7 +133,7 @@ def encrypted(plant):
     plant.run("archive", "--verify", "s3://plant/second")
 
 
-def rotten(plant):
+def test_corrupt_object_costs_one_image(plant):
     """MinIO begins its answer for an object with corrupt bytes, and cuts it off."""
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
@@ -148,7 +151,7 @@ def rotten(plant):
     equal([len(list(plant.folder.glob("found/*.jpg"))), len(plant.find("again"))], [len(sent) - 1] * 2)
 
 
-def stalled(plant):
+def test_stalled_proxy_is_waited_for(plant):
     """A proxy's window stays closed for longer than the 30 s that the HTTP library allows by default."""
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
@@ -160,7 +163,7 @@ def stalled(plant):
     plant.check_archive(sent)
 
 
-def single_deletions(plant):
+def test_single_deletions_are_confirmed_by_a_listing(plant):
     """For stores without bulk deletion. The answer is only a status, so a listing must confirm it."""
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
@@ -174,6 +177,3 @@ def single_deletions(plant):
         assert "the listing disagrees" in said, said
     plant.run(*erase)
     plant.check_archive([image for image in sent if image["labels"]["camera"] != "camera-0"])
-
-
-PARTS = [lies, encrypted, rotten, stalled, single_deletions]

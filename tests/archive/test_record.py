@@ -7,9 +7,11 @@ import secrets
 import sys
 from pathlib import Path
 
-from examples import DUCKDB, run_script
+import pytest
+
+from archive.plant import ARCHIVE
+from archive.test_manual import DUCKDB, run_script
 from harness.checks import equal, until
-from plant import ARCHIVE
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/record.md"
 #: 2026-03-01 at noon, UTC.
@@ -32,7 +34,9 @@ def end_history(plant):
     until("the end of the history", lambda: not plant.find("--everywhere"))
 
 
-def record(plant):
+@pytest.mark.every_store
+@pytest.mark.usefixtures("analysis_packages")
+def test_quality_record_works(plant):
     blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.M | re.S)
     set_up, inspect, archive, query, rerun, correct, correct_late, erase_old, erase_customer = blocks
 

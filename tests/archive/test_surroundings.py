@@ -1,14 +1,15 @@
 """What a plant has between the archiver and its store, and beside it."""
 
 import contextlib
-import os
 import re
 import socket
 import time
 
+import pytest
+
+from archive.plant import ADDRESS, ARCHIVE
+from archive.test_outages import drain
 from harness.checks import equal, until
-from outages import drain
-from plant import ADDRESS, ARCHIVE
 
 UPLINK_BYTES = 250_000
 PROXY = ("127.0.0.1", 9100)
@@ -38,7 +39,7 @@ http {
 
 
 @contextlib.contextmanager
-def thin_line(plant):
+def slow_uplink(plant):
     """2 Mbit/s to the store, and as much from it. Gives a call for the bytes that were sent to it."""
     commands = ["ip link set lo mtu 1500 gso_max_size 1500", "tc qdisc add dev lo root handle 1: htb"]
     for number, side in enumerate(("dport", "sport"), 1):
@@ -54,13 +55,13 @@ def thin_line(plant):
         plant.execute("sh", "-c", "tc qdisc del dev lo root; ip link set lo mtu 65536 gso_max_size 65536")
 
 
-def uplink(plant):
+def test_slow_uplink_carries_each_image_once(plant):
     """One image alone takes longer than the timeout, in both directions."""
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(30, "--attempts=1", size=lambda serial: 3 << 20 if serial == 4 else 256 << 10)
     size = sum(image["bytes"] for image in sent)
-    with thin_line(plant) as carried:
+    with slow_uplink(plant) as carried:
         began = time.monotonic()
         said = plant.run("archive", "records", "--to", ARCHIVE, "--timeout=10").stderr
         print(f"  images took {size / (time.monotonic() - began) / UPLINK_BYTES:.0%} of the uplink", flush=True)
@@ -77,7 +78,8 @@ def start_nginx(plant, limit):
     return nginx
 
 
-def proxy(plant):
+@pytest.mark.every_store
+def test_failing_proxy_costs_only_the_image_that_it_refuses(plant):
     plant.start_cluster()
     plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(200, "--attempts=1", size=lambda serial: 2 << 20 if serial == 0 else 5000)
@@ -102,28 +104,24 @@ def proxy(plant):
     assert "404" in said and "missing" not in said, said
 
 
-def released(plant):
+def test_archive_is_shared_with_the_released_program(plant, released):
     """An archiver of 0.6.0 shares pool and archive, and each program erases what the other has written."""
-    old = os.environ["HELIO_RELEASED"]
     plant.start_cluster(history=True)
     plant.run("archive", "--create", ARCHIVE)
     plant.run("register", "detect", "--pool")
     sent = plant.fill(300, to="records,detect")
     plant.run("archive", "records", "--to", ARCHIVE)
     plant.run("work", "detect", "--pass-on", "--result-to=records", "--jobs=4", "--", "echo", "verdict=pass")
-    archivers = [plant.spawn("archiver", [old, "archive", "records", "--to", ARCHIVE, "--follow"]), plant.archiver()]
+    archivers = [plant.spawn("archiver", [released, "archive", "records", "--to", ARCHIVE, "--follow"]), plant.archiver()]
     drain(plant)
     for archiver in archivers:
         archiver.kill()
-    plant.execute(old, "erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-3", "--yes")
+    plant.execute(released, "erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-3", "--yes")
     kept = [image["path"] for image in sent if image["labels"]["camera"] != "camera-3"]
     equal({image["original"] is None for image in plant.find("--archive", ARCHIVE)}, {False})
     latest = plant.find("--archive", ARCHIVE, "--latest")
     equal(sorted((image["path"], image["labels"].get("verdict")) for image in latest), sorted((path, "pass") for path in kept))
 
     plant.run("erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-2", "--label=verdict=pass", "--yes")
-    for program in (old, plant.helio):
+    for program in (released, plant.helio):
         assert "300 images intact" in plant.execute(program, "archive", "--verify", ARCHIVE).stdout
-
-
-PARTS = [uplink, proxy, released]

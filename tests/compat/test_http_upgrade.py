@@ -1,9 +1,5 @@
 """Upgrades a node of a release, and checks that no request and no module loses a path or a label on the way.
 
-    released.py HELIO RELEASED FOLDER
-
-FOLDER has user.mjs, and the TypeScript module beside it. This program needs the Python module.
-
 The node has keys and three cores, in any run. One node is enough for what requests say across versions; tests/compat/upgrade upgrades
 whole clusters.
 """
@@ -12,32 +8,36 @@ import base64
 import contextlib
 import json
 import os
-import random
 import subprocess
+import shutil
 import sys
 import urllib.error
 import urllib.request
-from pathlib import Path
 
-sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.checks import ROOT, until, workspace  # noqa: E402
-from harness.cluster import Cluster, token_of  # noqa: E402
-from harness.process import Process  # noqa: E402
-from shape import Shape  # noqa: E402
+import pytest
 
-helio, released, folder = sys.argv[1:]
-ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
-NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
-USERS = [[sys.executable, ROOT / "net/python/tests/client/programs/user.py"], ["node", Path(folder, "user.mjs")]]
+from harness.checks import ROOT, TIMEOUT, until
+from harness.cluster import Cluster, token_of
+from harness.process import Process
+from harness.requirements import require_release, require_typescript
+from shape import Shape
+
+RELEASES = subprocess.check_output([ROOT / "tests/compat/released"], text=True).split()
+#: The ports of the node's own gateway, and of a separate one.
+NODE, GATEWAY = 7480, 7481
+USERS = [[sys.executable, "-B", ROOT / "net/python/tests/client/programs/user.py"], ["node", "user.mjs"]]
 SHAPE = Shape(cores=3, keys=True, drives=1, history=True, nodes=1)
 LABELS = {"labels": {"line": "3"}}
 
 
-def ask(address, method, path, headers=None, body=None):
+def url_of(cluster, port):
+    return f"http://{cluster.hosts[0]}:{port}"
+
+
+def ask(cluster, port, method, path, headers=None, body=None):
     headers = cluster.headers | (headers or {})
     try:
-        answer = urllib.request.urlopen(urllib.request.Request(address + path, body, headers, method=method), timeout=60)
+        answer = urllib.request.urlopen(urllib.request.Request(url_of(cluster, port) + path, body, headers, method=method), timeout=TIMEOUT)
     except urllib.error.HTTPError as refusal:
         answer = refusal
     with answer:
@@ -45,88 +45,95 @@ def ask(address, method, path, headers=None, body=None):
 
 
 @contextlib.contextmanager
-def gateway(program):
-    until("the node", cluster.is_ready, 60)
-    process = Process([program, "gateway", f"--http={ip}:7481"], Path("gateway.log"), cluster.environment | cluster.admin)
+def gateway(cluster, program):
+    until("the node", cluster.is_ready)
+    process = Process([program, "gateway", f"--http={cluster.hosts[0]}:{GATEWAY}"], cluster.folder / "gateway.log", cluster.environment | cluster.admin)
     try:
-        until("the gateway", lambda: cluster.is_ready(port=7481), 60)
+        until("the gateway", lambda: cluster.is_ready(port=GATEWAY))
         yield
     finally:
         process.kill()
 
 
-def use(user, addresses, do, **job):
-    job = {"do": do, "addresses": addresses, "name": "gallery", "path": "cat.png", "key_file": None, "patience": 0, **job}
+def use(cluster, user, port, do, **job):
+    job = {"do": do, "addresses": [url_of(cluster, port)], "name": "gallery", "path": "cat.png", "key_file": None, "patience": 0, **job}
     job["token"] = token_of(cluster.folder / "tester.pem")
-    return json.loads(subprocess.run([*user, json.dumps(job)], stdout=subprocess.PIPE, check=True).stdout)
+    return json.loads(subprocess.run([*user, json.dumps(job)], stdout=subprocess.PIPE, check=True, timeout=3 * TIMEOUT).stdout)
 
 
-def send_plainly(address, key):
+def send_plainly(cluster, port, key):
     """A body and an upload with only a name and a type. Returns the notes."""
     headers = {"Content-Type": "image/png", "Idempotency-Key": key, "Content-Disposition": "attachment; filename=a.png"}
-    sent = ask(address, "POST", "/v1/images?from=a&to=gallery", headers, b"abc")
+    sent = ask(cluster, port, "POST", "/v1/images?from=a&to=gallery", headers, b"abc")
     pairs = {"from": "a", "to": "gallery", "key": f"tus-{key}", "filename": "a.png", "relativePath": "b/a.png", "checksum": "md5"}
     metadata = ",".join(f"{name} {base64.b64encode(text.encode()).decode()}" for name, text in pairs.items())
-    created = ask(address, "POST", "/v1/uploads", {"Tus-Resumable": "1.0.0", "Upload-Length": "3", "Upload-Metadata": metadata})
+    created = ask(cluster, port, "POST", "/v1/uploads", {"Tus-Resumable": "1.0.0", "Upload-Length": "3", "Upload-Metadata": metadata})
     headers = {"Tus-Resumable": "1.0.0", "Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
-    ended = ask(address, "PATCH", created[1]["Location"], headers, b"abc")
+    ended = ask(cluster, port, "PATCH", created[1]["Location"], headers, b"abc")
     assert (sent[0], ended[0]) == (201, 204), (sent, ended)
     return [" ".join(answer[1].get_all("Heliograph-Note", [])) for answer in (sent, ended)]
 
 
-def waiting():
-    return json.loads(ask(NODE, "GET", "/v1/inboxes/gallery")[2])["waiting"]
+def waiting(cluster):
+    return json.loads(ask(cluster, NODE, "GET", "/v1/inboxes/gallery")[2])["waiting"]
 
 
-def send_with_details():
+def send_with_details(cluster):
     """Each module sends one image through each address, with a path and a key that it has always used."""
     paths = []
     for number, user in enumerate(USERS):
-        for name, address in ("node", NODE), ("gateway", GATEWAY):
+        for name, port in ("node", NODE), ("gateway", GATEWAY):
             path = f"{number}/{name}/cat.png"
-            facts = use(user, [address], "send", details={"path": path, "modified": 1, **LABELS}, key=path)
+            facts = use(cluster, user, port, "send", details={"path": path, "modified": 1, **LABELS}, key=path)
             assert "result" in facts and not facts["result"].get("notes"), facts
             paths.append(path)
     return paths
 
 
-def check_kept():
+def check_kept(cluster):
     """Before and after the upgrade. Nothing arrives twice."""
-    assert send_plainly(NODE, "node") == send_plainly(GATEWAY, "gateway")
-    paths = send_with_details()
-    assert waiting() == 8
+    assert send_plainly(cluster, NODE, "node") == send_plainly(cluster, GATEWAY, "gateway")
+    paths = send_with_details(cluster)
+    assert waiting(cluster) == 8
     for user in USERS:
-        for address in NODE, GATEWAY:
-            images = use(user, [address], "waiting")["result"]
+        for port in NODE, GATEWAY:
+            images = use(cluster, user, port, "waiting")["result"]
             assert [image["path"] for image in images] == [None, "b/a.png"] * 2 + paths, images
-            images = use(user, [address], "waiting", **LABELS)["result"]
+            images = use(cluster, user, port, "waiting", **LABELS)["result"]
             found = [(image["path"], image["modified"], image["labels"]) for image in images]
             assert found == [(path, 1, LABELS["labels"]) for path in paths], images
 
 
-def check_backlog():
+def check_backlog(cluster):
     """Each module drains an inbox through each address."""
-    pictures = [os.urandom(1000 + number) for number in range(40)]
-    ask(NODE, "PUT", "/v1/inboxes/backlog")
+    images = [os.urandom(1000 + number) for number in range(40)]
+    ask(cluster, NODE, "PUT", "/v1/inboxes/backlog")
     for user in USERS:
-        for address in NODE, GATEWAY:
-            for data in pictures:
-                assert ask(NODE, "POST", "/v1/images?from=a&to=backlog", {"Content-Type": "image/png"}, data)[0] == 201
-            assert use(user, [address], "drain", name="backlog") == {"result": [data.hex() for data in pictures]}
+        for port in NODE, GATEWAY:
+            for data in images:
+                assert ask(cluster, NODE, "POST", "/v1/images?from=a&to=backlog", {"Content-Type": "image/png"}, data)[0] == 201
+            assert use(cluster, user, port, "drain", name="backlog") == {"result": [data.hex() for data in images]}
 
 
-with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "--http={host}:7480", [ip]) as cluster:
-    os.chdir(cluster.folder)
-    os.environ["XDG_CONFIG_HOME"] = str(site)
-    Path("cat.png").write_bytes(os.urandom(300_000))
-    with gateway(helio):
-        ask(NODE, "PUT", "/v1/inboxes/gallery")
-        check_kept()
-        check_backlog()
-    cluster.stop([1])
-    cluster.helio = helio
-    cluster.start()
-    with gateway(released):
-        cluster.run("cluster", "upgraded")
-        check_kept()
-        check_backlog()
+@pytest.mark.parametrize("release", RELEASES)
+def test_upgrade_loses_no_path_and_no_label(release, helio, folder, monkeypatch):
+    released = require_release(release)
+    require_typescript(folder)
+    shutil.copy(ROOT / "net/typescript/tests/user.mjs", folder)
+    (folder / "cat.png").write_bytes(os.urandom(300_000))
+    monkeypatch.chdir(folder)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(folder))
+    monkeypatch.setenv("PYTHONPATH", str(ROOT / "net/python"))
+    monkeypatch.delenv("HELIO_KEY", raising=False)
+    with Cluster(released, folder / "cluster", SHAPE, "--http={host}:7480") as cluster:
+        with gateway(cluster, helio):
+            ask(cluster, NODE, "PUT", "/v1/inboxes/gallery")
+            check_kept(cluster)
+            check_backlog(cluster)
+        cluster.stop([1])
+        cluster.helio = helio
+        cluster.start()
+        with gateway(cluster, released):
+            cluster.run("cluster", "upgraded")
+            check_kept(cluster)
+            check_backlog(cluster)

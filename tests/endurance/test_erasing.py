@@ -1,25 +1,17 @@
-#!/usr/bin/env python3
 """Erases one of five customers while the command and the leader are killed.
 
-Pictures pass a route, an archive and two pools. The second pool retains nothing, and its crops lack the customer's label,
-so only their family leads to them. HELIO names the program (default: target/debug/helio), and HELIO_SHAPE the cores.
+Images pass a route, an archive and two pools. The second pool retains nothing, and its crops lack the customer's label,
+so only their family leads to them.
 """
 
-import argparse
 import json
 import signal
-import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-sys.dont_write_bytecode = True
-ROOT = Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / "tests"), str(ROOT / "net/python")]
-
-from harness.checks import HELIO, TIMEOUT, check, equal, summary, until, workspace  # noqa: E402
-from harness.cluster import Cluster  # noqa: E402
-from heliograph import Heliograph, Output, PassOn, Result  # noqa: E402
-from shape import chosen  # noqa: E402
+from harness.checks import TIMEOUT, equal, until
+from harness.cluster import Cluster
+from heliograph import Heliograph, Output, PassOn, Result
+from shape import chosen
 
 CUSTOMERS = ["acme", "birch", "cedar", "delta", "elm"]
 WORKERS = 16
@@ -31,12 +23,12 @@ def finish(cluster, *arguments):
     return cluster.run(*arguments, timeout=3600)
 
 
-def fill(cluster, pictures):
+def fill(cluster, images):
     cluster.run("register", "archive", "judged", "crops", "again", "--retain-for=1d")
     cluster.run("register", "detect", "--pool", "--retain-for=1d")
     cluster.run("register", "classify", "--pool", "--retain-for=off")
     cluster.run("route", "add", "line", "--to=archive,detect")
-    for number in range(pictures):
+    for number in range(images):
         file = cluster.folder / "card" / CUSTOMERS[number % 5] / f"{number}.jpg"
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(f"{CUSTOMERS[number % 5]} {number} picture")
@@ -83,29 +75,22 @@ def contents(folder):
     return sorted(file.read_text() for file in folder.rglob("*.jpg"))
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pictures", type=int, default=20_000, help="a multiple of 5 (default: %(default)s)")
-    pictures = parser.parse_args().pictures
-    others = sorted(f"{CUSTOMERS[number % 5]} {number} picture" for number in range(pictures) if number % 5)
-    with workspace("customer") as site, check("a customer is erased", site):
-        folder = site / "cluster"
-        with Cluster(HELIO, folder, chosen().pinned(keys=True, nodes=3)) as cluster:
-            fill(cluster, pictures)
-            erase_through_kills(cluster, 3 * pictures // 5)
-            found = [json.loads(line) for line in finish(cluster, "find", "--everywhere", "--json").splitlines()]
-            equal([image for image in found if "acme" in json.dumps(image)], [])
-            # A picture is in the archive and the first pool, and passed on. Its crop has a result and a crop.
-            equal(len(found), 5 * len(others))
-            finish(cluster, "replay", "detect", "--to=again")
-            equal(len(finish(cluster, "find", "again", "--json").splitlines()), len(others))
-            until("the trail's line", lambda: all("customer=acme" in log.read_text() for log in folder.glob("node-*.log")))
-            cluster.kill()
-            finish(cluster, "salvage", *sorted(folder.glob("data-?")), "--retained", "--out=saved")
-        for inbox, ending in [("archive", ""), ("again", ""), ("crops", " crop crop")]:
-            equal(contents(folder / "saved" / inbox), sorted(text + ending for text in others))
-        equal([text for text in contents(folder / "saved") if "acme" in text], [])
-    return summary()
-
-
-sys.exit(main())
+def test_customer_is_erased_through_kills(helio, folder, pytestconfig):
+    images = pytestconfig.option.images
+    assert images % len(CUSTOMERS) == 0
+    others = sorted(f"{CUSTOMERS[number % 5]} {number} picture" for number in range(images) if number % 5)
+    with Cluster(helio, folder / "cluster", chosen().pinned(keys=True, nodes=3)) as cluster:
+        fill(cluster, images)
+        erase_through_kills(cluster, 3 * images // 5)
+        found = [json.loads(line) for line in finish(cluster, "find", "--everywhere", "--json").splitlines()]
+        equal([image for image in found if "acme" in json.dumps(image)], [])
+        # An image is in the archive and the first pool, and passed on. Its crop has a result and a crop.
+        equal(len(found), 5 * len(others))
+        finish(cluster, "replay", "detect", "--to=again")
+        equal(len(finish(cluster, "find", "again", "--json").splitlines()), len(others))
+        until("the trail's line", lambda: all("customer=acme" in log.read_text() for log in cluster.folder.glob("node-*.log")))
+        cluster.kill()
+        finish(cluster, "salvage", *sorted(cluster.folder.glob("data-?")), "--retained", "--out=saved")
+    for inbox, ending in [("archive", ""), ("again", ""), ("crops", " crop crop")]:
+        equal(contents(cluster.folder / "saved" / inbox), sorted(text + ending for text in others))
+    equal([text for text in contents(cluster.folder / "saved") if "acme" in text], [])

@@ -1,13 +1,8 @@
-#!/usr/bin/env python3
 """Opens short connections of every kind for an hour, and fails if a node's memory still grows in the second half.
 
-    tests/short-connections [--minutes N] [--pause SECONDS] [KIND...]
-
 History and sessions are kept for a minute, so that nothing that a node is meant to remember grows.
-HELIO names the program, which should be optimised, and HELIO_SHAPE the cores.
 """
 
-import argparse
 import contextlib
 import json
 import os
@@ -16,7 +11,6 @@ import secrets
 import socket
 import ssl
 import statistics
-import sys
 import threading
 import time
 from collections import Counter
@@ -24,12 +18,9 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPSConnection
 from pathlib import Path
 
-sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parent))
-
-from harness.checks import HELIO, TIMEOUT, check, select, summary, workspace  # noqa: E402
-from harness.cluster import Cluster  # noqa: E402
-from shape import chosen  # noqa: E402
+from harness.checks import TIMEOUT, select
+from harness.cluster import Cluster
+from shape import chosen
 
 FLAGS = "--http={host}:7480 --session-idle-seconds=60 --upload-idle-seconds=60"
 PICTURE = b"\xff\xd8\xff\xe0" + os.urandom(20_000)
@@ -149,26 +140,16 @@ def measure(site, kinds, minutes, pause):
     return samples
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--minutes", type=float, default=60)
-    parser.add_argument("--pause", type=float, default=0.2, help="seconds between two rounds of each kind")
-    parser.add_argument("kinds", nargs="*", metavar="KIND")
-    options = parser.parse_args()
-    kinds = select([ports, probes, requests, hangups, commands], options.kinds)
+def test_memory_stays_flat(helio, folder, pytestconfig):
+    options = pytestconfig.option
+    kinds = select([ports, probes, requests, hangups, commands], options.connections.split(",") if options.connections else [])
     shape = chosen().pinned(keys=True)  # TLS keeps the most for each connection.
     print(f"{shape}; MiB of each node: allocated + mapped files", flush=True)
-    with workspace("short-connections") as folder, check("the nodes' memory stays flat", folder):
-        with Cluster(HELIO, folder / "cluster", shape, FLAGS) as cluster:
-            samples = measure(Site(cluster), kinds, options.minutes, options.pause)
-        quarter = SAMPLES // 4
-        for number, found in samples.items():
-            totals = [sum(sample) for sample in found]
-            third, last = statistics.mean(totals[2 * quarter : 3 * quarter]), statistics.mean(totals[3 * quarter :])
-            print(f"node {number}: {third:.0f} MiB in the third quarter, {last:.0f} MiB in the last")
-            assert last <= third * GROWTH, f"node {number} keeps growing"
-    return summary()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    with Cluster(helio, folder / "cluster", shape, FLAGS) as cluster:
+        samples = measure(Site(cluster), kinds, options.minutes, options.pause)
+    quarter = SAMPLES // 4
+    for number, found in samples.items():
+        totals = [sum(sample) for sample in found]
+        third, last = statistics.mean(totals[2 * quarter : 3 * quarter]), statistics.mean(totals[3 * quarter :])
+        print(f"node {number}: {third:.0f} MiB in the third quarter, {last:.0f} MiB in the last")
+        assert last <= third * GROWTH, f"node {number} keeps growing"

@@ -1,11 +1,12 @@
-"""Waits, runs checks and counts them. A suite exits with 1 if a check failed, and with 77 if it could not run."""
+"""Paths and waits for all Python tests. `check`, `select` and `summary` serve the programs that tests/doors/run calls.
+
+This module, `cluster`, `process` and `relay` need only the standard library, since programs without pytest import them.
+"""
 
 from __future__ import annotations
 
 import os
-import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import threading
@@ -49,28 +50,8 @@ def equal(found: object, expected: object) -> None:
     assert found == expected, f"found {found!r}, expected {expected!r}"
 
 
-def require(condition: object, need: str) -> None:
-    if not condition:
-        print(f"not run: it needs {need}")
-        sys.exit(77)
-
-
-def require_programs(*programs: str | Path) -> None:
-    for program in programs:
-        require(shutil.which(program), f"the program {program}; see tests/README.md")
-
-
-def require_success(need: str, *command: str | Path) -> None:
-    require_programs(command[0])
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=10 * TIMEOUT)
-    require(ended.returncode == 0, f"{need}: {ended.stderr[-1000:]}")
-
-
-def pip_install(site: Path, *arguments: str | Path) -> Path:
-    """Makes the virtual environment `site/python`, and returns its interpreter."""
-    require_success("python3 with venv", sys.executable, "-m", "venv", site / "python")
-    require_success("PyPI", site / "python/bin/pip", "install", "--no-compile", *arguments)
-    return site / "python/bin/python"
+def log_tails(folder: Path) -> str:
+    return "".join(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}\n" for log in sorted(folder.rglob("*.log")))
 
 
 @contextmanager
@@ -97,12 +78,11 @@ def check(title: str, logs: Path | None = None) -> Iterator[None]:
         yield
     except Exception as error:
         _verdicts.append(False)
-        ends = [f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}\n" for log in sorted(logs.rglob("*.log") if logs else [])]
-        report = "" if INTERRUPTED.is_set() else f"FAILED: {title}: {error!r:.250}\n{traceback.format_exc()}{''.join(ends)}\n"
+        report = f"FAILED: {title}: {error!r:.250}\n{traceback.format_exc()}{log_tails(logs) if logs else ''}\n"
     else:
         _verdicts.append(True)
         report = f"ok: {title} ({time.monotonic() - began:.0f} s)\n"
-    print(report, end="", flush=True)  # One write, since checks run in threads.
+    print(report, end="", flush=True)
 
 
 def summary() -> int:

@@ -1,4 +1,4 @@
-"""Plays one seed, in the namespaces that `run` makes for it: seed.py KIND SEED HELIO WORK LOGS"""
+"""Plays one seed, in the namespaces that test_mistakes.py makes for it: seed.py KIND SEED HELIO WORK LOGS"""
 
 import os
 import sys
@@ -54,7 +54,7 @@ def play(seed, world, draw, count):
 
 if __name__ == "__main__":
     if os.getpid() != 1:
-        sys.exit("a seed needs namespaces of its own; start it with tests/mistakes/run")
+        sys.exit("a seed needs namespaces of its own; start it with pytest tests/mistakes")
     kind, seed = sys.argv[1:3]
     enter(*sys.argv[3:])
     try:

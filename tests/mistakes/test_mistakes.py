@@ -1,33 +1,31 @@
-#!/usr/bin/env python3
-"""Draws sequences of people's mistakes, plays them with real processes, and checks that no picture is lost.
+"""Draws sequences of people's mistakes, plays them with real processes, and checks that no image is lost. See README.md.
 
-The clusters have the shape in tests/shape, or in HELIO_SHAPE. A seed with time travel draws what HELIO_SHAPE leaves
-open. The exit code is 1 if a seed failed, and 77 if the test cannot run here.
+The clusters have the shape in tests/shape, or in HELIO_SHAPE. A seed with time travel draws what HELIO_SHAPE leaves open.
+MODULES names another folder with `python` and `typescript`.
 """
 
-import argparse
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 from random import Random
 
-sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1]))
+import pytest
 
-from harness.checks import HELIO, ROOT, check, require_programs, require_success, summary  # noqa: E402
-from shape import chosen, parse  # noqa: E402
+from harness.checks import INTERRUPTED, ROOT, TIMEOUT, until
+from harness.requirements import require_programs, require_success
+from shape import chosen, parse
 
+JOBS = 4
+MODULES = Path(os.environ.get("MODULES", ROOT / "net"))
 SHAPE = chosen()
 HERE = Path(__file__).resolve().parent
 # The seed is process 1 of its namespaces, so its processes, mounts and ports end with it.
 ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc"]
-SEED_SECONDS_MAX = 1200
+SEED_TIMEOUT = 15 * TIMEOUT
 TRAVEL_SHAPES = {
     "cores": (1, 1, 2),
     "keys": (True, False),
@@ -37,44 +35,20 @@ TRAVEL_SHAPES = {
 }
 
 
-def positive(text):
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError("must be at least 1")
-    return int(text)
-
-
-def parse_arguments():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", type=positive, default=4, metavar="N", help="how many seeds (default: 4)")
-    parser.add_argument("--from", type=int, default=1, dest="first", metavar="S", help="the first seed (default: 1)")
-    parser.add_argument("--jobs", type=positive, default=4, metavar="J", help="seeds at a time (default: 4)")
-    parser.add_argument("--helio", type=Path, default=HELIO, metavar="FILE",
-                        help="the program (default: $HELIO, or the debug build)")
-    parser.add_argument("--modules", type=Path, default=os.environ.get("MODULES", ROOT / "net"), metavar="DIR",
-                        help="the folder with python and typescript (default: $MODULES, or net)")
-    parser.add_argument("--time-travel", choices=["all", "even", "none"], default="even",
-                        help="which seeds restore backups and start clones (default: even)")
-    parser.add_argument("--keep", action="store_true", help="print the steps and keep the logs of passing seeds, too")
-    arguments = parser.parse_args()
-    if not all((arguments.modules / language).is_dir() for language in ("python", "typescript")):
-        parser.error(f"{arguments.modules} needs the folders python and typescript")
-    return arguments
-
-
-def check_machine(helio, work):
-    require_programs(helio, "bindfs", "ip", "node", "npm", "rclone", "rsync", "setpriv", "unshare")
+def check_machine(work):
+    require_programs("bindfs", "ip", "node", "npm", "rclone", "rsync", "setpriv", "unshare")
     require_success("root, for namespaces and mounts", *ISOLATED, "mount", "-t", "tmpfs", "probe", work / "world")
     require_success("a file /etc/fstab", "test", "-f", "/etc/fstab")
     require_success("FUSE", *ISOLATED, "bindfs", HERE, work / "world")
 
 
-def install(modules, work):
+def install(work):
     """Puts the users' programs into `work`, and both modules where these find them."""
     shutil.copytree(HERE / "users", work, dirs_exist_ok=True)
-    shutil.copytree(modules / "python/heliograph", work / "heliograph")
+    shutil.copytree(MODULES / "python/heliograph", work / "heliograph")
     require_success("npm with its registry", "npm", "install", "--prefix", work, "--prefer-offline", "--no-audit", "typescript@5.9")
     package = work / "node_modules/heliograph"
-    shutil.copytree(modules / "typescript", package, ignore=shutil.ignore_patterns("node_modules", "dist"))
+    shutil.copytree(MODULES / "typescript", package, ignore=shutil.ignore_patterns("node_modules", "dist"))
     compiler = work / "node_modules/.bin/tsc"
     subprocess.run([compiler, "--project", package, "--noCheck", "--declaration", "false"], check=True)
 
@@ -85,52 +59,58 @@ def travel_shape(seed):
     return SHAPE.pinned(**{**drawn, **parse(os.environ.get("HELIO_SHAPE", ""), "HELIO_SHAPE")})
 
 
-def play(helio, work, arguments, seed):
-    travels = {"all": True, "even": seed % 2 == 0, "none": False}[arguments.time_travel]
-    kind = "travel" if travels else "plain"
+def play(helio, work, seed, time_travel):
+    """Returns the exit code of the seed. Its steps and logs are in `work/logs-SEED`."""
+    travels = {"all": True, "even": seed % 2 == 0, "none": False}[time_travel]
     shape = travel_shape(seed) if travels else SHAPE
     logs = work / f"logs-{seed}"
     logs.mkdir()
-    command = [*ISOLATED, sys.executable, "-Bu", HERE / "seed.py", kind, str(seed), helio, work, logs]
+    command = [*ISOLATED, sys.executable, "-Bu", HERE / "seed.py", "travel" if travels else "plain", str(seed), helio, work, logs]
     # No key, proxy or credential of the caller reaches the programs.
     environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "HELIO_SHAPE": str(shape)}
-    with check(f"seed {seed}{' with time travel' if travels else ''} ({shape})"), open(logs / "steps", "a") as steps:
-        keeps_logs = True
-        try:
-            subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=steps, stderr=steps,
-                           timeout=SEED_SECONDS_MAX, check=True)
-            keeps_logs = arguments.keep
-        finally:
-            report = (logs / "steps").read_text()
-            if keeps_logs:
-                kept = shutil.copytree(logs, tempfile.mkdtemp(prefix=f"mistakes-{seed}-"), dirs_exist_ok=True)
-                print(f"seed {seed}: logs are in {kept}\n{report}")
-            else:
-                print(f"seed {seed}: {report.splitlines()[-1]}")
+    with open(logs / "steps", "a") as steps:
+        print(f"seed {seed}{' with time travel' if travels else ''} ({shape})", file=steps, flush=True)
+        with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=steps, stderr=steps) as process:
+            try:
+                until(f"the end of seed {seed}", lambda: process.poll() is not None, SEED_TIMEOUT)
+            finally:
+                process.kill()
+    return process.returncode
 
 
-def main():
-    arguments = parse_arguments()
-    helio = arguments.helio.resolve()
-    seeds = range(arguments.first, arguments.first + arguments.seeds)
-    if arguments.time_travel != "all":
-        print(f"shape: {SHAPE}", flush=True)
+def pytest_generate_tests(metafunc):
+    options = metafunc.config.option
+    metafunc.parametrize("seed", range(options.first_seed, options.first_seed + options.seeds), ids="seed-{}".format)
+
+
+@pytest.fixture(scope="module")
+def work():
     with tempfile.TemporaryDirectory(prefix="mistakes-") as folder:
         work = Path(folder)
-
-        def interrupt(number, _frame):
-            shutil.rmtree(work, ignore_errors=True)
-            os._exit(128 + number)  # An ordinary exit would wait for the seeds; this one kills them.
-
-        signal.signal(signal.SIGINT, interrupt)
-        signal.signal(signal.SIGTERM, interrupt)
         (work / "world").mkdir()
-        check_machine(helio, work)
-        install(arguments.modules, work)
-        with ThreadPoolExecutor(arguments.jobs) as pool:
-            list(pool.map(partial(play, helio, work, arguments), seeds))
-    return summary()
+        check_machine(work)
+        install(work)
+        yield work
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.fixture(scope="module")
+def playing(request, helio, work):
+    """Plays the selected seeds side by side, since they mostly wait. Gives the future of each."""
+    options = request.config.option
+    seeds = [item.callspec.params["seed"] for item in request.session.items if item.path == request.path]
+    threads = ThreadPoolExecutor(options.jobs or JOBS)
+    yield {seed: threads.submit(play, helio, work, seed, options.time_travel) for seed in seeds}
+    # Seeds are left only after an interrupt, or a failure with --exitfirst.
+    INTERRUPTED.set()
+    threads.shutdown(cancel_futures=True)
+    INTERRUPTED.clear()
+
+
+def test_no_image_is_lost(seed, playing, work, pytestconfig):
+    error = playing[seed].exception()
+    logs = work / f"logs-{seed}"
+    print((logs / "steps").read_text())
+    if error or playing[seed].result() != 0 or pytestconfig.option.keep:
+        kept = shutil.copytree(logs, tempfile.mkdtemp(prefix=f"mistakes-{seed}-"), dirs_exist_ok=True)
+        print(f"The logs are in {kept}")
+    assert playing[seed].result() == 0, f"seed {seed} has failed"

@@ -1,5 +1,8 @@
-"""Follows docs/recipes.md on a server with a real systemd. This process plays the cameras, the PCs and the receivers of the workers.
-recipes.py HELIO WORK [RECIPE...]"""
+"""Follows docs/recipes.md, docs/ftp.md and the setup for monitoring watchers and archivers, on a server with a real systemd.
+
+The server is a container that boots an overlay of this machine's files, on a network of its own, so nothing here changes. The tests
+share it, and play the cameras, the PCs and the receivers of the workers. They need root, and what `.ci/run recipes` installs.
+"""
 
 import ftplib
 import io
@@ -7,29 +10,76 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
-import sys
+import tempfile
 import threading
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 from urllib.request import urlopen
 
-from harness import checks
-from machines import PATIENCE, Machine, Page, host, make_network, wait_for
+import pytest
 
-TOP = Path(__file__).resolve().parents[2]
-PAGE = Page(TOP / "docs/recipes.md")
-HELIO, WORK = sys.argv[1], Path(sys.argv[2])
+from harness.checks import ROOT, TIMEOUT
+from harness.isolation import NETWORK_AND_MOUNTS, Isolated
+from harness.requirements import require, require_programs, require_success
+from package.machines import Machine, Page, host, make_network, wait_for
+
+PAGE = Page(ROOT / "docs/recipes.md")
 SERVER, OUTSIDE = "10.0.0.1", "10.0.0.2"
-IMAGE = (TOP / "tools/images/retina.jpg").read_bytes()
-OTHER_IMAGE = (TOP / "tools/images/grace_hopper.jpg").read_bytes()
+IMAGE = (ROOT / "tools/images/retina.jpg").read_bytes()
+OTHER_IMAGE = (ROOT / "tools/images/grace_hopper.jpg").read_bytes()
 HALF = len(IMAGE) // 2
-#: The programs out here get no proxy, credentials or settings of the user.
-ENVIRONMENT = {"PATH": os.environ["PATH"], "HOME": str(WORK)}
+PROGRAMS = ("adduser", "curl", "node", "openssl", "prometheus", "prometheus-node-exporter", "rclone", "setfacl", "smbclient", "smbd",
+            "systemctl", "systemd-nspawn")
+
+
+@pytest.fixture(scope="module")
+def folder():
+    """It holds the server's disk, which must not be on tmpfs."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as path:
+        yield Path(path)
+
+
+@pytest.fixture(scope="module")
+def server(helio, folder):
+    require(os.getuid() == 0, "root, to boot a container")
+    require_programs(*PROGRAMS)
+    require_success("python3-pil and python3-pyftpdlib", "/usr/bin/python3", "-c", "import PIL, pyftpdlib")
+    with Isolated(booted_server, helio, folder, namespaces=NETWORK_AND_MOUNTS) as server:
+        yield server
+
+
+@pytest.fixture(autouse=True)
+def journal(server):
+    """Prints the end of the server's journal, which pytest shows if the test has failed."""
+    yield
+    if not server.is_busy:
+        server.call(print_journal, "server", {})
+
+
+def print_journal(server: Machine) -> None:
+    print(server.run("journalctl --lines 40"))
+
+
+@contextmanager
+def booted_server(helio: Path, folder: Path):
+    # The programs outside the server get no proxy, credentials or settings of the user.
+    path = os.environ["PATH"]
+    os.environ.clear()
+    os.environ.update(PATH=path, HOME=str(folder))
+    os.chdir(folder)
+    make_network()
+    host(f"ip address add {OUTSIDE}/8 dev switch")
+    make_root(helio, folder)
+    server = Machine(None, str(folder), "server", SERVER)
+    try:
+        start_node(server)
+        yield server
+    finally:
+        server.close()
 
 
 def equal(found, expected) -> None:
@@ -45,8 +95,8 @@ def filled(text: str, values: dict[str, str]) -> str:
 
 @contextmanager
 def running(*command: str, **options):
-    with open(WORK / "outside.log", "a") as log:
-        process = subprocess.Popen(command, env=ENVIRONMENT, cwd=WORK, stdout=log, stderr=log, **options)
+    with open("outside.log", "a") as log:
+        process = subprocess.Popen(command, stdout=log, stderr=log, **options)
     try:
         yield process
     finally:
@@ -54,21 +104,22 @@ def running(*command: str, **options):
         process.wait()
 
 
-def make_root(root: Path) -> None:
+def make_root(helio: Path, folder: Path) -> None:
     """This machine's programs without its services, and what the package installs."""
-    package = TOP / "tools/package"
-    host(f"""mkdir -p {root} {WORK}/changes; mount -t tmpfs tmpfs {WORK}/changes; mkdir {WORK}/changes/{{upper,work}}
-        mount -t overlay overlay -o lowerdir=/,upperdir={WORK}/changes/upper,workdir={WORK}/changes/work {root}
-        for folder in root srv tmp var/tmp var/log etc/heliograph etc/systemd/system etc/init.d var/lib/heliograph; do
-            mkdir -p {WORK}/disk/$folder {root}/$folder; mount --bind {WORK}/disk/$folder {root}/$folder
+    root = folder / "server/root"
+    package = ROOT / "tools/package"
+    host(f"""mkdir -p {root} {folder}/changes; mount -t tmpfs tmpfs {folder}/changes; mkdir {folder}/changes/{{upper,work}}
+        mount -t overlay overlay -o lowerdir=/,upperdir={folder}/changes/upper,workdir={folder}/changes/work {root}
+        for path in root srv tmp var/tmp var/log etc/heliograph etc/systemd/system etc/init.d var/lib/heliograph; do
+            mkdir -p {folder}/disk/$path {root}/$path; mount --bind {folder}/disk/$path {root}/$path
         done
         cd {root}; chmod 1777 tmp var/tmp; : >etc/fstab; mkdir -p etc/heliograph/{{send,work}} var/log/samba
         echo '127.0.0.1 localhost server' >etc/hosts; echo server >etc/hostname
-        install {HELIO} usr/bin/helio
+        install {helio} usr/bin/helio
         install -m 644 {package}/*.service usr/lib/systemd/system
         install -D -m 644 -t usr/share/heliograph {package}/own-user.conf
-        install -D -m 644 -t usr/share/doc/heliograph/examples {TOP}/tools/recipes/move-whole-images
-        mkdir -p etc/heliograph/ftp; cp -r {TOP}/net/python/heliograph usr/lib/python3/dist-packages
+        install -D -m 644 -t usr/share/doc/heliograph/examples {ROOT}/tools/recipes/move-whole-images
+        mkdir -p etc/heliograph/ftp; cp -r {ROOT}/net/python/heliograph usr/lib/python3/dist-packages
         install -D -m 600 {package}/archive.conf etc/heliograph/archive/example.conf
         install {package}/debian/postinst root
         # With an empty machine id, systemd would enable every installed service.
@@ -126,9 +177,9 @@ def folder_for_uploads(server: Machine) -> None:
     server.run(PAGE.block("enable --now move-whole-images"))
 
 
-def ftp(server: Machine) -> None:
+def test_ftp_server_takes_whole_images(server: Machine) -> None:
     """net/python/tests/ftp has the server's behaviour. This is its page, with the service and Debian's libraries."""
-    page = Page(TOP / "docs/ftp.md")
+    page = Page(ROOT / "docs/ftp.md")
     hashed = server.run(page.block("keys client cameras")).split()[-1]
     file = "/etc/heliograph/ftp/hall.conf"
     (server.root / file[1:]).write_text(filled(page.file(file), {"HASH": hashed}))
@@ -136,14 +187,14 @@ def ftp(server: Machine) -> None:
     server.until("ss -Hltn sport 21 | grep .")
 
     def upload(path: str, content: bytes, is_passive: bool = True) -> str:
-        with ftplib.FTP(SERVER, "gate", "PASSWORD", timeout=PATIENCE) as session:
+        with ftplib.FTP(SERVER, "gate", "PASSWORD", timeout=2 * TIMEOUT) as session:
             session.set_pasv(is_passive)
             try:
                 return session.storbinary(f"STOR {path}", io.BytesIO(content))[:3]
             except ftplib.error_temp as error:
                 return str(error)[:3]
 
-    png = (TOP / "tools/images/coffee.png").read_bytes()
+    png = (ROOT / "tools/images/coffee.png").read_bytes()
     equal([upload("day/a.jpg", IMAGE), upload("b.png", png, False), upload("cut.jpg", IMAGE[:HALF])], ["226", "226", "451"])
     expect(server, {"day/a.jpg": IMAGE, "b.png": png})
     server.until("journalctl -u heliograph-ftp@hall | grep 'kept as /var/lib/heliograph-ftp/hall/gate/unfinished'")
@@ -157,17 +208,17 @@ def ftp(server: Machine) -> None:
     server.run("systemctl stop heliograph-ftp@hall")
 
 
-def share(server: Machine) -> None:
+def test_samba_share_passes_only_whole_files(server: Machine) -> None:
     folder_for_uploads(server)
     PAGE.write(server, "/etc/samba/smb.conf")
     server.run(PAGE.block("restart smbd"))
-    (WORK / "a.jpg").write_bytes(IMAGE)
-    own_folders = "".join(f"{name} = {WORK}\n" for name in ("lock directory", "state directory", "cache directory", "private dir"))
-    (WORK / "smb.conf").write_text(f"[global]\n{own_folders}")
+    Path("a.jpg").write_bytes(IMAGE)
+    own_folders = "".join(f"{name} = {Path.cwd()}\n" for name in ("lock directory", "state directory", "cache directory", "private dir"))
+    Path("smb.conf").write_text(f"[global]\n{own_folders}")
     client = ["smbclient", f"//{SERVER}/images", "--configfile=smb.conf", "--user=bench%PASSWORD", "--command"]
 
     def copy(commands: str) -> None:
-        subprocess.run([*client, commands], env=ENVIRONMENT, cwd=WORK, check=True, capture_output=True, timeout=PATIENCE)
+        subprocess.run([*client, commands], check=True, capture_output=True, timeout=2 * TIMEOUT)
 
     copy("mkdir day; put a.jpg day/a.jpg")
     expect(server, {"bench/day/a.jpg": IMAGE})
@@ -180,10 +231,10 @@ def share(server: Machine) -> None:
             process.stdin.flush()
         wait_until_refused(server, "bench/slow.jpg", "bench/cut.jpg")
         cut.kill()
-        slow.communicate(large[-HALF:], timeout=PATIENCE)
+        slow.communicate(large[-HALF:], timeout=2 * TIMEOUT)
     assert 0 < (server.root / "srv/uploads/incoming/bench/cut.jpg").stat().st_size < len(large)
     # Windows sets the length of a copy first, so one that breaks off ends with zeros.
-    (WORK / "zeros.jpg").write_bytes(IMAGE[:HALF].ljust(len(IMAGE), b"\0"))
+    Path("zeros.jpg").write_bytes(IMAGE[:HALF].ljust(len(IMAGE), b"\0"))
     copy("put zeros.jpg")
     wait_until_refused(server, "bench/zeros.jpg")
     expect(server, {"bench/slow.jpg": large})
@@ -191,8 +242,8 @@ def share(server: Machine) -> None:
     expect(server, {"bench/cut.jpg": IMAGE, "bench/zeros.jpg": IMAGE})
 
     # Other formats pass, and each file that does not arrive is named.
-    png = (TOP / "tools/images/coffee.png").read_bytes()
-    (WORK / "a.png").write_bytes(png)
+    png = (ROOT / "tools/images/coffee.png").read_bytes()
+    Path("a.png").write_bytes(png)
     copy("put a.png; mkdir .old; put a.jpg .old/b.jpg; put a.jpg .c.jpg; put a.jpg d.jpg.download")
     wait_until_refused(server, "bench/.c.jpg", "bench/d.jpg.download")
     server.until("journalctl --unit move-whole-images | grep 'b.jpg. is whole, but a watcher leaves out'")
@@ -208,9 +259,9 @@ def share(server: Machine) -> None:
     expect(server, {"bench/same.jpg": IMAGE, "bench/same~2.jpg": png})
 
 
-def rclone(server: Machine) -> None:
+def test_rclone_moves_finished_files(server: Machine) -> None:
     server.run(PAGE.block("keys client microscope"))
-    pc = WORK / "pc"
+    pc = Path("pc")
     images = pc / "images"
     (images / "done/day").mkdir(parents=True)
     shutil.copy(server.home / "heliograph.crt", pc)
@@ -224,7 +275,7 @@ def rclone(server: Machine) -> None:
         os.utime(images / path, (an_hour_ago, an_hour_ago))
 
     def move(more: str = "") -> subprocess.CompletedProcess:
-        return subprocess.run(f"{command} {more}", shell=True, env=ENVIRONMENT, cwd=pc, capture_output=True, timeout=PATIENCE)
+        return subprocess.run(f"{command} {more}", shell=True, cwd=pc, capture_output=True, timeout=2 * TIMEOUT)
 
     save("done/day/a.jpg", IMAGE)
     save("paused.jpg", IMAGE[:HALF])
@@ -265,7 +316,7 @@ class Receiver(BaseHTTPRequestHandler):
         pass
 
 
-def webhook(server: Machine) -> None:
+def test_webhook_posts_each_image(server: Machine) -> None:
     server.run(PAGE.block("keys client webhook"))
     PAGE.write(server, "/usr/local/bin/post-image")
     with ThreadingHTTPServer((OUTSIDE, 0), Receiver) as receiver:
@@ -292,29 +343,29 @@ def webhook(server: Machine) -> None:
 
 
 def start_archiver(server: Machine) -> None:
-    page = Page(TOP / "docs/services.md")
+    page = Page(ROOT / "docs/services.md")
     server.run(page.block("keys client records") + page.block("archive/example.conf"))
     server.run(f"sed -Ei 's/^#(HELIO_KEY|METRICS_FILE)/\\1/; s/127.0.0.1/{SERVER}/' /etc/heliograph/archive/records.conf")
     server.run(page.block("enable --now heliograph-archive@records"))
 
 
-def monitoring(server: Machine) -> None:
+def test_monitoring_sees_watchers_and_archivers(server: Machine) -> None:
     """The alerts and the dashboard get what they ask for from a real watcher and archiver, through the node exporter."""
-    page = Page(TOP / "docs/monitoring.md")
+    page = Page(ROOT / "docs/monitoring.md")
     folder_for_uploads(server)
     for user in ("helio-send-uploads", "heliograph-archive"):
         server.run(filled(page.block("setfacl"), {"heliograph-client": user}))
     start_archiver(server)
     server.run(f"""sed -i 's|^OPTIONS=.*|& {page.block("--metrics-file").strip()}|' /etc/heliograph/send/uploads.conf
         systemctl restart heliograph-send@uploads prometheus-node-exporter""")
-    rules = TOP / "docs/alerts.yml"
+    rules = ROOT / "docs/alerts.yml"
     settings = f"global: {{ scrape_interval: 2s, evaluation_interval: 2s }}\nrule_files: [{rules}]\nscrape_configs:\n"
-    (WORK / "prometheus.yml").write_text(settings + page.block("job_name: node"))
+    Path("prometheus.yml").write_text(settings + page.block("job_name: node"))
     address = f"{OUTSIDE}:9090"
 
     def query(expression: str) -> list:
         try:
-            with urlopen(f"http://{address}/api/v1/query?{urlencode({'query': expression})}", timeout=PATIENCE) as answer:
+            with urlopen(f"http://{address}/api/v1/query?{urlencode({'query': expression})}", timeout=2 * TIMEOUT) as answer:
                 return json.load(answer)["data"]["result"]
         except OSError:
             return []
@@ -326,8 +377,8 @@ def monitoring(server: Machine) -> None:
         for name in set(re.findall(r"heliograph_(?:watch|archive)_\w+", rules.read_text())):
             wait_for(f"{name} is served", lambda name=name: query(name))
         wait_for("there is a rate", lambda: query("rate(heliograph_watch_accepted_total[10s])"))
-        dashboard = [TOP / "tests/doors/dashboard.mjs", TOP / "net/gateway/console/dashboard.json", f"http://{address}", "watchers"]
-        subprocess.run(["node", *dashboard], env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL, timeout=PATIENCE)
+        dashboard = [ROOT / "tests/doors/dashboard.mjs", ROOT / "net/gateway/console/dashboard.json", f"http://{address}", "watchers"]
+        subprocess.run(["node", *dashboard], check=True, stdout=subprocess.DEVNULL, timeout=2 * TIMEOUT)
         equal(query('ALERTS{alertname=~"Heliograph(Watcher|Archive).*"}'), [])
 
         server.run("systemctl stop heliograph-archive@records; touch -d '3 minutes ago' /var/lib/prometheus/node-exporter/helio-archive-*")
@@ -344,26 +395,12 @@ def monitoring(server: Machine) -> None:
         wait_for_alert("WatcherSilent")
 
 
-def main(names: list[str]) -> None:
-    recipes = checks.select([ftp, share, rclone, webhook, monitoring], names)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    os.environ["no_proxy"] = "*"
-    make_network()
-    host(f"ip link set lo up; ip address add {OUTSIDE}/8 dev switch")
-    make_root(WORK / "server/root")
-    with ExitStack() as cleanup:
-        server = Machine(None, str(WORK), "server", SERVER)
-        cleanup.callback(server.close)
-        for step in [start_node, *recipes]:
-            with checks.check(step.__name__):
-                try:
-                    step(server)
-                except Exception:
-                    print(server.run("journalctl --lines 40"))
-                    host(f"touch {WORK}/outside.log; tail {WORK}/outside.log")
-                    raise
-    assert names or not PAGE.unused, f"blocks that were not used: {PAGE.unused}"
-    sys.exit(checks.summary())
+@pytest.fixture
+def after_all_recipes(request):
+    tests = {name for name in vars(request.module) if name.startswith("test_")}
+    require(tests <= {item.name for item in request.session.items}, "all other tests of the recipes in the same run")
 
 
-main(sys.argv[3:])
+@pytest.mark.usefixtures("after_all_recipes")
+def test_every_block_of_the_page_was_used(server: Machine) -> None:
+    assert not PAGE.unused, f"blocks that were not used: {PAGE.unused}"

@@ -3,14 +3,12 @@
 import json
 import os
 import subprocess
+from contextlib import AbstractContextManager
 
-from harness.checks import HELIO, TIMEOUT, equal
+from harness.checks import TIMEOUT, equal
 from harness.process import Process
 from shape import discards
 
-#: No process outlives these namespaces.
-ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-ISOLATED += ["--map-root-user"] if os.getuid() else []
 NAME = "images.example.org"
 
 
@@ -22,14 +20,13 @@ def ip(words):
     subprocess.run(["ip", *words.split()], check=True)
 
 
-class Network:
-    def __init__(self, folder):
-        assert os.getpid() == 1, "it must run in its own namespaces"
+class Network(AbstractContextManager):
+    def __init__(self, helio, folder):
+        assert os.getppid() == 1 and os.getpid() < 100, "it must run in its own namespaces"
         self.folder = folder
         (folder / "bin").mkdir()
-        (folder / "bin/helio").symlink_to(HELIO)
+        (folder / "bin/helio").symlink_to(helio)
         self.environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "HELIO_VOLATILE_DATA": "1"}
-        ip("link set lo up")
         # Packets for a machine that is off vanish here without an answer.
         ip("link add void type veth peer name sink")
         ip("link set void up arp off")
@@ -41,6 +38,9 @@ class Network:
             if os.path.exists(f"/etc/{name}"):
                 subprocess.run(["mount", "--bind", folder / name, f"/etc/{name}"], check=True)
         self.point([])
+
+    def __exit__(self, *_):
+        """Everything ends with the namespaces."""
 
     def point(self, addresses):
         """The name has these addresses from now on. One write of a fixed length, so that no reader finds it empty."""

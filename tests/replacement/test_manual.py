@@ -13,9 +13,11 @@ import sys
 import threading
 from pathlib import Path
 
-from client import picture
+import pytest
+
 from harness.checks import ROOT, equal, pause, until
-from network import NAME, host
+from replacement.client import picture
+from replacement.network import NAME, host
 from shape import chosen
 
 HERE = Path(__file__).parent
@@ -223,7 +225,8 @@ def form_old_cluster(network, machines):
     network.run("HELIO_NODES=10.0.0.1:7400 HELIO_KEY=heliograph-keys/admin.pem helio keys client prometheus --timeout 90")
 
 
-def page(network):
+@pytest.mark.usefixtures("typescript")
+def test_all_machines_are_replaced_under_load(network):
     old = [Machine(network, number) for number in OLD]
     new = [Machine(network, number) for number in NEW]
     form_old_cluster(network, old)

@@ -8,7 +8,7 @@ import shutil
 import socket
 
 from harness.checks import equal, pause, until
-from network import NAME, host
+from replacement.network import NAME, host
 
 STRAY = "10.0.0.1:7400"
 REAL = "10.0.0.2:7400"
@@ -54,7 +54,7 @@ def post(network, sender):
     return network.attempt(f'curl -fsS -m 3 -H "{token}" --data-binary @a.jpg "{url}"').returncode == 0
 
 
-def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
+def test_new_commands_take_the_cluster_that_knows_key_and_receiver(network):
     start_both(network, f"{STRAY},{REAL}")
     register(network, REAL)
     network.run(f"helio register unrelated --nodes {STRAY}")
@@ -92,7 +92,7 @@ def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
     assert WARNING in network.run("helio unregister line --yes").stderr
 
 
-def commands_without_a_receiver_skip_an_empty_cluster(network):
+def test_commands_without_a_receiver_skip_an_empty_cluster(network):
     start_both(network, f"{STRAY},{REAL}")
     register(network, REAL)
     network.run(f"export HELIO_NODES={REAL}; helio keys client camera; helio send a.jpg --to gallery --label a=b")
@@ -169,15 +169,15 @@ def clients_stay_through_an_outage(network, nodes):
     until("the gateway follows", lambda: post(network, "last"))
 
 
-def clients_with_a_list_stay(network):
+def test_clients_with_a_list_stay(network):
     clients_stay_through_an_outage(network, f"{STRAY},{REAL}")
 
 
-def clients_with_a_name_stay(network):
+def test_clients_with_a_name_stay(network):
     clients_stay_through_an_outage(network, f"{NAME}:7400")
 
 
-def every_address_of_a_name_is_tried(network):
+def test_every_address_of_a_name_is_tried(network):
     """Machine 3 is off, 4 is frozen, and 5 runs no node."""
     _, real = start_both(network, f"{NAME}:7400")
     register(network, REAL)
@@ -210,12 +210,3 @@ def every_address_of_a_name_is_tried(network):
         start_node(network, 7, "joining", 2, f"--join {NAME}:7400")
         equal(len(network.lines("helio cluster list --json")[0]["nodes"]), 2)
     network.check_discards()
-
-
-PARTS = [
-    new_commands_take_the_cluster_that_knows_key_and_receiver,
-    commands_without_a_receiver_skip_an_empty_cluster,
-    clients_with_a_list_stay,
-    clients_with_a_name_stay,
-    every_address_of_a_name_is_tried,
-]

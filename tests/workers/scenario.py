@@ -23,6 +23,7 @@ $CALLS, before it takes any steps. The errors of fail, ramble and reject are amo
 With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back).
 """
 
+import re
 import secrets
 from collections import namedtuple
 
@@ -30,6 +31,15 @@ from harness.checks import equal, until
 from harness.process import Process
 
 KINDS = ("command", "rust", "python", "asyncio", "typescript")
+MODULES = ("python", "asyncio", "typescript")
+PYTHON = ("python", "asyncio")
+#: These open sealed images.
+NATIVE = ("command", "rust")
+#: These cannot end a hung function.
+BLOCKING = ("rust", "python")
+#: These have batch handlers.
+BATCHING = ("rust", *MODULES)
+
 Call = namedtuple("Call", "tag attempt pid")
 
 
@@ -37,11 +47,19 @@ def tag_of(name):
     return name.split(".")[0]
 
 
+def numbered(count, steps=""):
+    return [f"image{number}{steps}" for number in range(count)]
+
+
+def matches(text, pattern):
+    assert re.search(pattern, text, re.S), f"{text!r} does not match {pattern!r}"
+
+
 def rust_worker(helio):
     return helio.parent / "examples/scripted_worker"
 
 
-class Stage:
+class Scenario:
     def __init__(self, cluster, folder, kind, batch=None):
         """The parent of `folder` has the installed modules and the programs."""
         self.cluster = cluster

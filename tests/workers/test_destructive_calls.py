@@ -10,10 +10,11 @@ import shlex
 from collections.abc import Iterator
 from string import Template
 
+import pytest
+
 from harness.checks import equal
 from harness.cluster import Cluster
-from scenarios import MODULES, scenario
-from stage import Stage
+from workers.scenario import MODULES, Scenario
 
 #: A call, and a pattern for its refusal. A request is "METHOD TARGET | BODY | HEADER: VALUE".
 Row = tuple[str, str]
@@ -254,13 +255,13 @@ def refusal_of(cluster: Cluster, entrance: str, call: str) -> str:
     return answer.decode() if entrance == "s3" else json.loads(answer)["detail"]
 
 
-def refusals_of(stage: Stage, cluster: Cluster, entrance: str, calls: list[str]) -> list[str]:
+def refusals_of(scenario: Scenario, cluster: Cluster, entrance: str, calls: list[str]) -> list[str]:
     if entrance not in MODULES:
         return [refusal_of(cluster, entrance, call) for call in calls]
-    site = stage.folder.parent
+    site = scenario.folder.parent
     python = [site / "python/bin/python", site / "programs/destroying.py", entrance]
     program = ["node", site / "programs/destroying.mjs"] if entrance == "typescript" else python
-    process = stage.spawn([*program, *calls], ADDRESS=cluster.urls[0], HELIO_KEY="")
+    process = scenario.spawn([*program, *calls], ADDRESS=cluster.urls[0], HELIO_KEY="")
     equal(process.exit_code(), 0)
     return json.loads(process.output())
 
@@ -288,19 +289,19 @@ def check_plain_calls(cluster: Cluster, names: dict[str, object]) -> None:
     equal(state_of(cluster)[0], [])
 
 
-@scenario(("command", *MODULES))
-def destructive_call_uses_all_of_its_input_or_refuses(stage: Stage) -> None:
+@pytest.mark.workers(("command", *MODULES))
+def test_destructive_call_uses_all_of_its_input_or_refuses(scenario: Scenario) -> None:
     # Without keys, S3 needs no signature.
     # An undo needs the history.
     with Cluster(
-        stage.cluster.helio, stage.folder / "cluster", stage.cluster.shape.pinned(history=True, nodes=1, keys=False)
+        scenario.cluster.helio, scenario.folder / "cluster", scenario.cluster.shape.pinned(history=True, nodes=1, keys=False)
     ) as cluster:
         names = fill(cluster)
         before = state_of(cluster)
         wrong = []
-        for entrance in ("command", "http", "s3") if stage.kind == "command" else (stage.kind,):
+        for entrance in ("command", "http", "s3") if scenario.kind == "command" else (scenario.kind,):
             rows = TABLE["python" if entrance == "asyncio" else entrance]
-            refusals = refusals_of(stage, cluster, entrance, [Template(call).substitute(names) for call, _ in rows])
+            refusals = refusals_of(scenario, cluster, entrance, [Template(call).substitute(names) for call, _ in rows])
             wrong += [
                 f"{call}: {said or 'it succeeded'}"
                 for (call, why), said in zip(rows, refusals)
@@ -308,6 +309,6 @@ def destructive_call_uses_all_of_its_input_or_refuses(stage: Stage) -> None:
             ]
         assert not wrong, "\n".join(wrong)
         equal(state_of(cluster), before)
-        if stage.kind == "command":
+        if scenario.kind == "command":
             check_routes(cluster)
             check_plain_calls(cluster, names)

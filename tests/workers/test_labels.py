@@ -7,10 +7,11 @@ import unicodedata
 from collections import namedtuple
 from urllib.parse import urlencode
 
+import pytest
+
 from harness.checks import equal
 from harness.cluster import Cluster
-from scenarios import BATCHING, numbered, scenario
-from stage import tag_of
+from workers.scenario import BATCHING, numbered, tag_of
 
 #: An input as JSON, the same as KEY=VALUE texts, and the labels that both give; None if both are refused.
 Row = namedtuple("Row", "json texts labels")
@@ -112,92 +113,90 @@ def try_door(cluster, folder, door, inbox, rows):
     check(cluster, inbox, rows)
 
 
-@scenario(["command"])
-def equal_input_gives_equal_labels_at_every_door(stage):
+@pytest.mark.workers(["command"])
+def test_equal_input_gives_equal_labels_at_every_door(scenario):
     for door in [by_flag, by_sidecar, by_path, by_query, by_form]:
-        try_door(stage.cluster, stage.folder, door, f"{stage.receiver}-{door.__name__[3:]}", ROWS)
+        try_door(scenario.cluster, scenario.folder, door, f"{scenario.receiver}-{door.__name__[3:]}", ROWS)
     # S3 takes requests without signatures only if there are no keys. The names of its headers have no capitals.
-    with Cluster(stage.cluster.helio, stage.folder / "plain", stage.cluster.shape.pinned(keys=False, nodes=1)) as plain:
-        try_door(plain, stage.folder, by_s3, "bucket", {name: row for name, row in ROWS.items() if name != "nested"})
+    with Cluster(scenario.cluster.helio, scenario.folder / "plain", scenario.cluster.shape.pinned(keys=False, nodes=1)) as plain:
+        try_door(plain, scenario.folder, by_s3, "bucket", {name: row for name, row in ROWS.items() if name != "nested"})
 
 
-@scenario(["python", "typescript"])
-def equal_input_gives_equal_labels_in_a_send_and_a_filter(stage):
-    rows = stage.folder / "rows"
+@pytest.mark.workers(["python", "typescript"])
+def test_equal_input_gives_equal_labels_in_a_send_and_a_filter(scenario):
+    rows = scenario.folder / "rows"
     rows.mkdir()
     for name, row in TYPED.items():
         (rows / f"{name}.json").write_text(row.json)
-    stage.allow("--receive", stage.receiver, "--send-to", stage.receiver)
-    site = stage.folder.parent
+    scenario.allow("--receive", scenario.receiver, "--send-to", scenario.receiver)
+    site = scenario.folder.parent
     program = {"python": [site / "python/bin/python", site / "programs/labelling.py"], "typescript": ["node", site / "programs/labelling.mjs"]}
-    sender = stage.spawn([*program[stage.kind], rows], ADDRESS=stage.cluster.urls[0], SENDER=stage.client, INBOX=stage.receiver)
+    sender = scenario.spawn([*program[scenario.kind], rows], ADDRESS=scenario.cluster.urls[0], SENDER=scenario.client, INBOX=scenario.receiver)
     equal(sender.exit_code(), 0)
-    check(stage.cluster, stage.receiver, TYPED)
+    check(scenario.cluster, scenario.receiver, TYPED)
 
 
-@scenario()
-def equal_input_gives_equal_labels_in_a_result(stage):
+def test_equal_input_gives_equal_labels_in_a_result(scenario):
     printed = {**ROWS, "torn": ROWS["torn"]._replace(labels={"v": "b"})}  # A command's last value counts.
     flat = {name: row for name, row in TYPED.items() if name != "nested"}
-    rows = {"command": printed, "rust": flat}.get(stage.kind, TYPED)
+    rows = {"command": printed, "rust": flat}.get(scenario.kind, TYPED)
     for name, row in rows.items():
-        stage.send(f"{name}.told", picture=row.json.encode())
-    if stage.kind == "command":
+        scenario.send(f"{name}.told", picture=row.json.encode())
+    if scenario.kind == "command":
         for name, row in ROWS.items():
-            stage.send(f"{name}2.told", picture="\n".join(texts_of(row.texts)).encode())
+            scenario.send(f"{name}2.told", picture="\n".join(texts_of(row.texts)).encode())
         rows = {**rows, **{f"{name}2": row for name, row in printed.items()}}
-    full = {"from": "camera", "to": stage.pool, "name": "full.told.crops", "label": texts_of(MOST.items())}
+    full = {"from": "camera", "to": scenario.pool, "name": "full.told.crops", "label": texts_of(MOST.items())}
     more = {key.upper(): value for key, value in MOST.items()}
-    stage.start()
-    stage.done(*rows)
-    check(stage.cluster, stage.receiver, rows)
+    scenario.start()
+    scenario.done(*rows)
+    check(scenario.cluster, scenario.receiver, rows)
 
     # A sender's most labels leave room for as many of a worker, and for our own.
-    stage.send("bare.unlabel")
-    stage.cluster.request("POST", "images", json.dumps(more).encode(), **full)
-    stage.until("both", lambda: all(work["stage"] == "failed" for work in stage.work().values()))
-    *_, bare, _, crop, result = (image["labels"] for image in stage.cluster.images(stage.receiver))
+    scenario.send("bare.unlabel")
+    scenario.cluster.request("POST", "images", json.dumps(more).encode(), **full)
+    scenario.until("both", lambda: all(work["stage"] == "failed" for work in scenario.work().values()))
+    *_, bare, _, crop, result = (image["labels"] for image in scenario.cluster.images(scenario.receiver))
     equal(list(bare), ["input"])
     equal(result, {**MOST, **more, "input": result["input"]})
-    equal(crop, {**MOST, "kind": "crop", "input": result["input"], "output": "2", "output_of": stage.pool})
+    equal(crop, {**MOST, "kind": "crop", "input": result["input"], "output": "2", "output_of": scenario.pool})
 
 
-@scenario()
-def image_offers_the_same_to_every_worker(stage):
+def test_image_offers_the_same_to_every_worker(scenario):
     query = {"path": "a.facts", "modified": "2026-01-02T03:04:05Z", "content_type": "image/png", "label": "line=3"}
-    receipt = json.loads(stage.cluster.request("POST", "images", b"image", **{"from": "camera", "to": stage.pool, **query}))
-    [image] = stage.cluster.images(stage.pool)
-    stage.start()
-    stage.done("a")
+    receipt = json.loads(scenario.cluster.request("POST", "images", b"image", **{"from": "camera", "to": scenario.pool, **query}))
+    [image] = scenario.cluster.images(scenario.pool)
+    scenario.start()
+    scenario.done("a")
     told = ["a.facts", "a.facts", "camera", "camera", "image/png", receipt["image"], 1, 5, image["checksum"], image["accepted_ms"]]
-    equal(json.loads(stage.cluster.request("GET", f"inboxes/{stage.receiver}/1")), [*told, 1, 1767323045, {"line": "3"}])
+    equal(json.loads(scenario.cluster.request("GET", f"inboxes/{scenario.receiver}/1")), [*told, 1, 1767323045, {"line": "3"}])
 
 
-@scenario(BATCHING)
-def result_belongs_to_its_image_whatever_happens_to_the_list(stage):
+@pytest.mark.workers(BATCHING)
+def test_result_belongs_to_its_image_whatever_happens_to_the_list(scenario):
     ways = ["keyed", "shift", "pop", "sort"]
     padded = ["padshift", "padpop", "padsort", "rotate"]
-    for way in {"rust": ["keyed"], "typescript": ways}.get(stage.kind, ways + padded):
+    for way in {"rust": ["keyed"], "typescript": ways}.get(scenario.kind, ways + padded):
         tags = [way + tag for tag in numbered(4)]
-        stage.send(*tags)
-        worker = stage.start(batch=4, batch_wait_ms=500, taking=way)
-        stage.done(*tags)
+        scenario.send(*tags)
+        worker = scenario.start(batch=4, batch_wait_ms=500, taking=way)
+        scenario.done(*tags)
         worker.stop()
-        equal([stage.attempts(tag) for tag in tags], [[1]] * 4)
-    for image in stage.cluster.images(stage.receiver):
-        equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{image['place']}").decode(), f"seen {image['name']}")
+        equal([scenario.attempts(tag) for tag in tags], [[1]] * 4)
+    for image in scenario.cluster.images(scenario.receiver):
+        equal(scenario.cluster.request("GET", f"inboxes/{scenario.receiver}/{image['place']}").decode(), f"seen {image['name']}")
 
 
-@scenario(["command"])
-def file_and_output_of_a_command_are_one_source_and_removing_takes_nested_labels(stage):
+@pytest.mark.workers(["command"])
+def test_file_and_output_of_a_command_are_one_source_and_removing_takes_nested_labels(scenario):
     def work(script):
-        query = {"from": "camera", "to": stage.pool, "name": "a", "label": ["lens.mm=8", "lens=x", "lenses=2"]}
-        stage.cluster.request("POST", "images", b"image", **query)
-        stage.cluster.attempt("work", stage.pool, "--pass-on", "--result-to", stage.receiver, "--", "sh", "-c", script)
+        query = {"from": "camera", "to": scenario.pool, "name": "a", "label": ["lens.mm=8", "lens=x", "lenses=2"]}
+        scenario.cluster.request("POST", "images", b"image", **query)
+        scenario.cluster.attempt("work", scenario.pool, "--pass-on", "--result-to", scenario.receiver, "--", "sh", "-c", script)
 
-    stage.rules(attempts=1)
+    scenario.rules(attempts=1)
     work('echo @remove=lens; echo v=1 >"$HELIO_RESULT_LABELS"')
     work('echo v=2; echo v=1 >"$HELIO_RESULT_LABELS"')
-    first, second = (image["labels"] for image in stage.cluster.images(stage.receiver))
+    first, second = (image["labels"] for image in scenario.cluster.images(scenario.receiver))
     equal(sorted(first), ["input", "lenses", "v"])
     equal(second["v"], "2")

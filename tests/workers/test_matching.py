@@ -6,8 +6,9 @@ import random
 import re
 import unicodedata
 
+import pytest
+
 from harness.checks import equal
-from scenarios import scenario
 
 SEED = int(os.environ.get("HELIO_SEED") or random.randrange(1 << 32))
 WORDS = ["Pr\u00fcfung", "prufung", "\u03bf\u03b4\u03cc\u03c2", "\u0419\u043e\u0434", "\ud55c", "\u00c5", "line"]
@@ -51,11 +52,11 @@ def flags_of(rule):
     return [f"--path={pattern}", *([] if wanted is None else [f"--label=v={wanted}"])]
 
 
-@scenario(["command"])
-def rules_searches_and_erasing_agree(stage):
-    (stage.folder / "seed.log").write_text(f"HELIO_SEED={SEED}")
+@pytest.mark.workers(["command"])
+def test_rules_searches_and_erasing_agree(scenario):
+    (scenario.folder / "seed.log").write_text(f"HELIO_SEED={SEED}")
     draw = random.Random(SEED)
-    cluster = stage.cluster
+    cluster = scenario.cluster
     words = draw.sample(WORDS, 3)
 
     def word():
@@ -67,9 +68,9 @@ def rules_searches_and_erasing_agree(stage):
     images = [(f"{word()}/{word()}.jpg", draw.choice(VALUES)) for _ in range(IMAGES)]
     shapes = ["*/{}/*", "*{}*", "{}.*", "*/{}.JPG", "*"]
     rules = [(draw.choice(shapes).format(word()), draw.choice([None, draw.choice(VALUES)])) for _ in range(RULES)]
-    route = f"route-{stage.folder.name}"
+    route = f"route-{scenario.folder.name}"
     targets = [f"{route}-{number}" for number in range(RULES)]
-    everything = stage.receiver
+    everything = scenario.receiver
     cluster.run("register", *targets)
     cluster.run("route", "add", route, "--to", everything)
 
@@ -94,7 +95,7 @@ def rules_searches_and_erasing_agree(stage):
         equal((path, told), (path, [everything, *(target for rule, target in zip(rules, targets) if follows(rule, rules, (path, value)))]))
 
     # Erasing minds the case.
-    cluster.run("inbox", everything, "--out", stage.folder / "received")
+    cluster.run("inbox", everything, "--out", scenario.folder / "received")
     erased = draw.choice(images)[0]
     cluster.run("erase", unicodedata.normalize(draw.choice(["NFC", "NFD"]), erased), "--all", "--yes")
     if cluster.shape.history:

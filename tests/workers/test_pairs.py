@@ -4,10 +4,11 @@ import json
 import secrets
 import traceback
 
+import pytest
+
 from harness.checks import equal, pause, until
 from harness.cluster import Cluster
-from scenarios import MODULES, matches, scenario
-from stage import tag_of
+from workers.scenario import MODULES, matches, tag_of
 
 #: As many labels as a sender may give, and as many more as workers may add.
 SENT = {f"sent{number}": "x" * 56 for number in range(10, 42)}
@@ -15,8 +16,8 @@ ADDED = {f"added{number}": "y" * 55 for number in range(10, 42)}
 CROP = 'cp "$0" "$HELIO_OUTPUTS/crop"; echo result'
 
 
-def names(stage, *words):
-    return [f"{word}-{stage.folder.name}" for word in words]
+def names(scenario, *words):
+    return [f"{word}-{scenario.folder.name}" for word in words]
 
 
 def flags(labels):
@@ -58,16 +59,16 @@ def work(cluster, pool, *options, script=CROP):
     return [image.get("work", {}).get("reason") or ended.stderr for image in left]
 
 
-def receive(stage, cluster, inbox, *options):
+def receive(scenario, cluster, inbox, *options):
     """Empties an inbox, and returns the sidecars of its images."""
-    folder = stage.folder / f"in-{inbox}"
+    folder = scenario.folder / f"in-{inbox}"
     cluster.run("inbox", inbox, "--out", folder, "--sidecar=json", "--wait=0", *options)
     return [json.loads(file.read_text()) for file in sorted(folder.glob("[0-9]*.json"))]
 
 
-def file_of(stage, name):
-    (stage.folder / name).write_text(name)
-    return stage.folder / name
+def file_of(scenario, name):
+    (scenario.folder / name).write_text(name)
+    return scenario.folder / name
 
 
 class Lease:
@@ -90,222 +91,221 @@ class Lease:
         return self.cluster.exchange("POST", f"/v1/{self.image}/{what}?{query}", body)[0]
 
 
-@scenario()
-def erased_image_of_a_running_job_gets_no_result_and_stops_no_worker(stage):
+def test_erased_image_of_a_running_job_gets_no_result_and_stops_no_worker(scenario):
     tags = ["plain.wait", "crops.crops.wait", "lazy.lazy.wait", "passed.pass.wait"]
-    worker = stage.start(prefetch=0)
+    worker = scenario.start(prefetch=0)
     for name in tags:
-        [image] = send(stage.cluster, stage.pool, name)
-        stage.begun(tag_of(name))
-        stage.cluster.run("erase", image, "--yes")
-        stage.release(tag_of(name))
-    stage.works("next")
-    equal([stage.results(), stage.work()], [["next"], {}])
-    equal([tag for tag in retained(stage.cluster, stage.pool) if tag != "next"], [])
+        [image] = send(scenario.cluster, scenario.pool, name)
+        scenario.begun(tag_of(name))
+        scenario.cluster.run("erase", image, "--yes")
+        scenario.release(tag_of(name))
+    scenario.works("next")
+    equal([scenario.results(), scenario.work()], [["next"], {}])
+    equal([tag for tag in retained(scenario.cluster, scenario.pool) if tag != "next"], [])
     worker.stop()
 
 
-@scenario(MODULES)
-def receiver_goes_on_if_its_image_is_dropped_before_or_after_it_is_read(stage):
-    stage.cluster.request("PUT", f"inboxes/{stage.receiver}/rules", max_images=1, drops_oldest="true")
-    stage.send("unread.lazy.wait", to=stage.receiver)
-    stage.allow("--receive", stage.receiver)
-    receiver = stage.start_receiver()
-    stage.begun("unread")
+@pytest.mark.workers(MODULES)
+def test_receiver_goes_on_if_its_image_is_dropped_before_or_after_it_is_read(scenario):
+    scenario.cluster.request("PUT", f"inboxes/{scenario.receiver}/rules", max_images=1, drops_oldest="true")
+    scenario.send("unread.lazy.wait", to=scenario.receiver)
+    scenario.allow("--receive", scenario.receiver)
+    receiver = scenario.start_receiver()
+    scenario.begun("unread")
     for former, name in [("unread", "read.wait"), ("read", "last")]:
-        stage.send(name, to=stage.receiver)
-        stage.until(f"the drop of {former}", lambda name=name: stage.results() == [tag_of(name)])
-        stage.release(former)
-        stage.begun(tag_of(name))
-    stage.until("the acknowledgement", lambda: not stage.results())
+        scenario.send(name, to=scenario.receiver)
+        scenario.until(f"the drop of {former}", lambda name=name: scenario.results() == [tag_of(name)])
+        scenario.release(former)
+        scenario.begun(tag_of(name))
+    scenario.until("the acknowledgement", lambda: not scenario.results())
     receiver.stop()
-    equal([call.tag for call in stage.calls()], ["unread", "read", "last"])
-    equal([name for name in stage.received() if name != "read.wait"], ["last"])
+    equal([call.tag for call in scenario.calls()], ["unread", "read", "last"])
+    equal([name for name in scenario.received() if name != "read.wait"], ["last"])
 
 
-@scenario(["command"])
-def each_target_of_a_route_has_its_own_limits_and_history_and_erasing_reaches_all(stage):
-    cluster = stage.cluster
-    route, archive, preview = names(stage, "line", "archive", "preview")
+@pytest.mark.workers(["command"])
+def test_each_target_of_a_route_has_its_own_limits_and_history_and_erasing_reaches_all(scenario):
+    cluster = scenario.cluster
+    route, archive, preview = names(scenario, "line", "archive", "preview")
     cluster.run("register", archive, "--retain-for=1d", "--max-images=3")
     cluster.run("register", preview, "--retain-for=off")
-    stage.rules(max_images=1, drops_oldest="true")
-    cluster.run("route", "add", route, "--to", f"{archive},{preview},{stage.pool}")
+    scenario.rules(max_images=1, drops_oldest="true")
+    cluster.run("route", "add", route, "--to", f"{archive},{preview},{scenario.pool}")
 
     # A full pool whose only image is leased blocks nobody. A full archive blocks all.
     [first] = send(cluster, route, "a")
-    lease = Lease(cluster, stage.pool, 1)
+    lease = Lease(cluster, scenario.pool, 1)
     last = send(cluster, route, "b", "c")[-1]
-    becomes(waiting, cluster, stage.pool, expected=["a", "c"])
-    refused(cluster, 9, "too much waits", "send", file_of(stage, "d"), "--to", route)
-    equal([waiting(cluster, name) for name in (preview, stage.pool)], [["a", "b", "c"], ["a", "c"]])
+    becomes(waiting, cluster, scenario.pool, expected=["a", "c"])
+    refused(cluster, 9, "too much waits", "send", file_of(scenario, "d"), "--to", route)
+    equal([waiting(cluster, name) for name in (preview, scenario.pool)], [["a", "b", "c"], ["a", "c"]])
 
     # Retained images leave room, and dropped ones are not retained.
-    receive(stage, cluster, archive)
-    receive(stage, cluster, preview)
-    equal([retained(cluster, name) for name in (archive, preview, stage.pool)], [["a", "b", "c"], [], []])
+    receive(scenario, cluster, archive)
+    receive(scenario, cluster, preview)
+    equal([retained(cluster, name) for name in (archive, preview, scenario.pool)], [["a", "b", "c"], [], []])
     cluster.run("erase", last, "--yes")
-    equal([retained(cluster, archive), waiting(cluster, stage.pool)], [["a", "b"], ["a"]])
+    equal([retained(cluster, archive), waiting(cluster, scenario.pool)], [["a", "b"], ["a"]])
     send(cluster, route, "d")
 
     # The lease outlasts the route.
     cluster.run("route", "remove", route, "--all", "--yes")
-    equal(lease.post("result", stage.receiver, b"result"), 201)
-    equal(cluster.images(stage.receiver)[0]["labels"], {"input": first})
+    equal(lease.post("result", scenario.receiver, b"result"), 201)
+    equal(cluster.images(scenario.receiver)[0]["labels"], {"input": first})
 
 
-@scenario(["command"])
-def no_limit_retention_or_replay_takes_a_leased_image_from_its_worker(stage):
-    cluster = stage.cluster
-    [copies] = names(stage, "copies")
+@pytest.mark.workers(["command"])
+def test_no_limit_retention_or_replay_takes_a_leased_image_from_its_worker(scenario):
+    cluster = scenario.cluster
+    [copies] = names(scenario, "copies")
     cluster.run("register", copies)
-    cluster.run("register", stage.pool, "--retain-for=1d")
-    send(cluster, stage.pool, "done", "passed", "late", "back", "failed", "fresh")
-    done, passed, late, back, failed = (Lease(cluster, stage.pool, place) for place in range(1, 6))
-    equal(done.post("outputs/1", stage.receiver, b"crop"), 201)
-    equal(done.post("result", stage.receiver, b"result"), 201)
-    equal(passed.post("forward", stage.receiver), 201)
+    cluster.run("register", scenario.pool, "--retain-for=1d")
+    send(cluster, scenario.pool, "done", "passed", "late", "back", "failed", "fresh")
+    done, passed, late, back, failed = (Lease(cluster, scenario.pool, place) for place in range(1, 6))
+    equal(done.post("outputs/1", scenario.receiver, b"crop"), 201)
+    equal(done.post("result", scenario.receiver, b"result"), 201)
+    equal(passed.post("forward", scenario.receiver), 201)
     failed.give_back("rejected")
-    equal(retained(cluster, stage.pool), ["done", "passed"])
-    cluster.run("replay", stage.pool, "--to", copies)
+    equal(retained(cluster, scenario.pool), ["done", "passed"])
+    cluster.run("replay", scenario.pool, "--to", copies)
 
-    cluster.run("register", stage.pool, "--retain-for=off", "--yes")
-    becomes(retained, cluster, stage.pool, expected=[])
-    equal([waiting(cluster, stage.pool), stage.leased()], [["late", "back", "failed", "fresh"], 2])
+    cluster.run("register", scenario.pool, "--retain-for=off", "--yes")
+    becomes(retained, cluster, scenario.pool, expected=[])
+    equal([waiting(cluster, scenario.pool), scenario.leased()], [["late", "back", "failed", "fresh"], 2])
 
-    cluster.run("register", stage.pool, "--retain-for=1d", "--ttl=1s", "--yes")
-    becomes(waiting, cluster, stage.pool, expected=["late", "back"])
+    cluster.run("register", scenario.pool, "--retain-for=1d", "--ttl=1s", "--yes")
+    becomes(waiting, cluster, scenario.pool, expected=["late", "back"])
     back.give_back("untouched")
-    equal(late.post("result", stage.receiver, b"in time"), 201)
-    becomes(waiting, cluster, stage.pool, expected=[])
-    equal(retained(cluster, stage.pool), [])
+    equal(late.post("result", scenario.receiver, b"in time"), 201)
+    becomes(waiting, cluster, scenario.pool, expected=[])
+    equal(retained(cluster, scenario.pool), [])
 
     # What was made of the images outlasts them.
     def bytes_of(inbox):
         places = [image["place"] for image in cluster.images(inbox)]
         return [cluster.request("GET", f"inboxes/{inbox}/{place}").decode() for place in places]
 
-    equal(bytes_of(stage.receiver), ["crop", "result", "passed", "in time"])
+    equal(bytes_of(scenario.receiver), ["crop", "result", "passed", "in time"])
     equal(bytes_of(copies), ["done", "passed", "late", "back", "failed", "fresh"])
 
 
-@scenario(["command"])
-def replayed_input_is_worked_on_anew_and_replayed_results_keep_their_labels(stage):
-    cluster = stage.cluster
-    [copies] = names(stage, "copies")
-    cluster.run("register", copies, stage.pool, "--retain-for=1d")
-    cluster.run("send", file_of(stage, "cat"), "--from=camera", "--to", stage.pool, *flags(SENT))
-    options = ["--result-to", stage.receiver, *flags(ADDED)]
-    equal(work(cluster, stage.pool, *options), [])
-    cluster.run("replay", stage.pool, "--to", stage.pool)
-    equal(work(cluster, stage.pool, *options), [])
-    made = cluster.images(stage.receiver)
-    inputs = [image["id"] for image in history(cluster, stage.pool)]
+@pytest.mark.workers(["command"])
+def test_replayed_input_is_worked_on_anew_and_replayed_results_keep_their_labels(scenario):
+    cluster = scenario.cluster
+    [copies] = names(scenario, "copies")
+    cluster.run("register", copies, scenario.pool, "--retain-for=1d")
+    cluster.run("send", file_of(scenario, "cat"), "--from=camera", "--to", scenario.pool, *flags(SENT))
+    options = ["--result-to", scenario.receiver, *flags(ADDED)]
+    equal(work(cluster, scenario.pool, *options), [])
+    cluster.run("replay", scenario.pool, "--to", scenario.pool)
+    equal(work(cluster, scenario.pool, *options), [])
+    made = cluster.images(scenario.receiver)
+    inputs = [image["id"] for image in history(cluster, scenario.pool)]
     equal([image["name"] for image in made], ["crop", "cat"] * 2)
     equal([image["labels"]["input"] for image in made], [inputs[0], inputs[0], inputs[1], inputs[1]])
 
-    cluster.run("replay", stage.receiver, "--to", copies)
+    cluster.run("replay", scenario.receiver, "--to", copies)
     replayed = [(image["labels"], image["origin"]) for image in cluster.images(copies)]
     equal(replayed, [(image["labels"], "camera") for image in made])
 
     # A replay does not open a circle.
-    cluster.run("replay", stage.receiver, "--place=1", "--to", stage.pool)
-    matches(str(work(cluster, stage.pool, *options)), "would never end")
+    cluster.run("replay", scenario.receiver, "--place=1", "--to", scenario.pool)
+    matches(str(work(cluster, scenario.pool, *options)), "would never end")
 
     # An output goes with its forwards. Its input and the result stay.
     cluster.run("erase", made[0]["id"], "--yes")
-    equal([waiting(cluster, name) for name in (stage.receiver, copies)], [["cat", "crop", "cat"]] * 2)
-    equal([waiting(cluster, stage.pool), retained(cluster, stage.pool)], [[], ["cat", "cat"]])
+    equal([waiting(cluster, name) for name in (scenario.receiver, copies)], [["cat", "crop", "cat"]] * 2)
+    equal([waiting(cluster, scenario.pool), retained(cluster, scenario.pool)], [[], ["cat", "cat"]])
 
 
-@scenario(["command"])
-def replay_drops_nothing_and_passes_over_an_erased_image_which_leaves_room(stage):
-    cluster = stage.cluster
-    images = send(cluster, stage.receiver, "a", "b", "c", "d")
+@pytest.mark.workers(["command"])
+def test_replay_drops_nothing_and_passes_over_an_erased_image_which_leaves_room(scenario):
+    cluster = scenario.cluster
+    images = send(cluster, scenario.receiver, "a", "b", "c", "d")
     cluster.run("erase", images[1], "--yes")
-    stage.rules(max_images=2, drops_oldest="true")
-    replay = ["replay", stage.receiver, "--to", stage.pool, "--timeout=2"]
+    scenario.rules(max_images=2, drops_oldest="true")
+    replay = ["replay", scenario.receiver, "--to", scenario.pool, "--timeout=2"]
     refused(cluster, 9, "1 image", *replay)
-    equal(waiting(cluster, stage.pool), ["a", "c"])
+    equal(waiting(cluster, scenario.pool), ["a", "c"])
     cluster.run("erase", images[0], "--yes")
     cluster.run(*replay)
-    equal(waiting(cluster, stage.pool), ["c", "d"])
+    equal(waiting(cluster, scenario.pool), ["c", "d"])
 
 
-@scenario(["command"])
-def sealed_images_are_dropped_erased_and_routed_without_their_details(stage):
-    cluster = stage.cluster
-    route, vault, sick = names(stage, "line", "vault", "sick")
-    key = ["--seal-key", stage.folder / "seal-key"]
-    cluster.run("register", stage.pool, "--pool", "--seal", *key, "--max-images=2", "--when-full=drop-oldest")
+@pytest.mark.workers(["command"])
+def test_sealed_images_are_dropped_erased_and_routed_without_their_details(scenario):
+    cluster = scenario.cluster
+    route, vault, sick = names(scenario, "line", "vault", "sick")
+    key = ["--seal-key", scenario.folder / "seal-key"]
+    cluster.run("register", scenario.pool, "--pool", "--seal", *key, "--max-images=2", "--when-full=drop-oldest")
     cluster.run("register", vault, "--seal", *key)
     cluster.run("register", sick)
     cluster.run("route", "add", route, "--label=diagnosis=fracture", "--to", sick)
-    cluster.run("route", "add", route, "--default", "--to", stage.receiver)
+    cluster.run("route", "add", route, "--default", "--to", scenario.receiver)
     refused(cluster, 3, "seal", "route", "add", route, "--to", vault)
     refused(cluster, 3, "route", "register", sick, "--seal", *key)
 
-    files = [file_of(stage, f"{stage.pool}-{letter}") for letter in "abc"]
-    cluster.run("send", *files, "--to", stage.pool, "--label=diagnosis=fracture")
-    until("the drop", lambda: [image["place"] for image in cluster.images(stage.pool)] == [2, 3])
-    cluster.run("replay", stage.pool, "--to", vault)
+    files = [file_of(scenario, f"{scenario.pool}-{letter}") for letter in "abc"]
+    cluster.run("send", *files, "--to", scenario.pool, "--label=diagnosis=fracture")
+    until("the drop", lambda: [image["place"] for image in cluster.images(scenario.pool)] == [2, 3])
+    cluster.run("replay", scenario.pool, "--to", vault)
     refused(cluster, 15, "sealed", "erase", files[2].name, "--yes")
-    refused(cluster, 3, "still wait", "erase", stage.pool, "2", "--yes")
-    cluster.run("erase", cluster.images(stage.pool)[0]["id"], "--yes")
+    refused(cluster, 3, "still wait", "erase", scenario.pool, "2", "--yes")
+    cluster.run("erase", cluster.images(scenario.pool)[0]["id"], "--yes")
     equal(len(waiting(cluster, vault)), 1)
 
     # Rules see the inherited labels only if the worker reveals them.
-    equal(work(cluster, stage.pool, *key, "--result-to", route), [])
-    equal([waiting(cluster, sick), waiting(cluster, stage.receiver)], [[], ["crop", "result"]])
-    cluster.run("replay", vault, "--to", stage.pool)
-    equal(work(cluster, stage.pool, *key, "--result-to", route, "--reveal-details"), [])
+    equal(work(cluster, scenario.pool, *key, "--result-to", route), [])
+    equal([waiting(cluster, sick), waiting(cluster, scenario.receiver)], [[], ["crop", "result"]])
+    cluster.run("replay", vault, "--to", scenario.pool)
+    equal(work(cluster, scenario.pool, *key, "--result-to", route, "--reveal-details"), [])
     equal(waiting(cluster, sick), ["crop", files[2].name])
 
 
-@scenario(["command"])
-def outputs_do_not_multiply_in_a_circle_through_a_sealed_pool(stage):
-    cluster = stage.cluster
-    [sealed] = names(stage, "sealed")
-    key = ["--seal-key", stage.folder / "seal-key"]
+@pytest.mark.workers(["command"])
+def test_outputs_do_not_multiply_in_a_circle_through_a_sealed_pool(scenario):
+    cluster = scenario.cluster
+    [sealed] = names(scenario, "sealed")
+    key = ["--seal-key", scenario.folder / "seal-key"]
     cluster.run("register", sealed, "--pool", "--attempts=1", "--seal", *key)
-    stage.send("cat")
-    equal(work(cluster, stage.pool, "--outputs-to", sealed), [])
-    equal(work(cluster, sealed, *key, "--result-to", stage.pool, script="cat"), [])
-    matches(str(work(cluster, stage.pool, "--outputs-to", sealed)), "would never end")
+    scenario.send("cat")
+    equal(work(cluster, scenario.pool, "--outputs-to", sealed), [])
+    equal(work(cluster, sealed, *key, "--result-to", scenario.pool, script="cat"), [])
+    matches(str(work(cluster, scenario.pool, "--outputs-to", sealed)), "would never end")
 
 
-@scenario(["command"])
-def label_of_a_worker_does_not_open_a_circle_of_outputs(stage):
-    cluster = stage.cluster
-    [other] = names(stage, "other")
+@pytest.mark.workers(["command"])
+def test_label_of_a_worker_does_not_open_a_circle_of_outputs(scenario):
+    cluster = scenario.cluster
+    [other] = names(scenario, "other")
     cluster.run("register", other, "--pool", "--attempts=1")
-    stage.send("cat")
-    equal(work(cluster, stage.pool, "--outputs-to", other), [])
-    equal(work(cluster, other, "--pass-on", "--result-to", stage.pool, script="echo output_of=camera"), [])
-    matches(str(work(cluster, stage.pool, "--outputs-to", other)), "would never end")
+    scenario.send("cat")
+    equal(work(cluster, scenario.pool, "--outputs-to", other), [])
+    equal(work(cluster, other, "--pass-on", "--result-to", scenario.pool, script="echo output_of=camera"), [])
+    matches(str(work(cluster, scenario.pool, "--outputs-to", other)), "would never end")
 
 
-@scenario(["command"])
-def backfill_gives_a_pool_none_of_its_own_results(stage):
-    cluster = stage.cluster
-    [route] = names(stage, "line")
-    cluster.run("route", "add", route, "--to", stage.receiver)
-    stage.send("result")
-    equal(work(cluster, stage.pool, "--result-to", route, script="cat"), [])
+@pytest.mark.workers(["command"])
+def test_backfill_gives_a_pool_none_of_its_own_results(scenario):
+    cluster = scenario.cluster
+    [route] = names(scenario, "line")
+    cluster.run("route", "add", route, "--to", scenario.receiver)
+    scenario.send("result")
+    equal(work(cluster, scenario.pool, "--result-to", route, script="cat"), [])
     send(cluster, route, "photo")
-    cluster.run("route", "add", route, "--to", stage.pool)
-    cluster.run("replay", stage.receiver, "--before-route", route, "--to", stage.pool)
-    equal(waiting(cluster, stage.pool), ["photo"])
+    cluster.run("route", "add", route, "--to", scenario.pool)
+    cluster.run("replay", scenario.receiver, "--before-route", route, "--to", scenario.pool)
+    equal(waiting(cluster, scenario.pool), ["photo"])
 
 
-@scenario(["command"])
-def place_of_an_erased_image_pushes_no_image_out(stage):
-    cluster = stage.cluster
-    cluster.run("register", stage.receiver, "--max-images=3", "--when-full=drop-oldest")
-    cluster.run("erase", send(cluster, stage.receiver, "a", "b", "c")[1], "--yes")
-    send(cluster, stage.receiver, "d")
+@pytest.mark.workers(["command"])
+def test_place_of_an_erased_image_pushes_no_image_out(scenario):
+    cluster = scenario.cluster
+    cluster.run("register", scenario.receiver, "--max-images=3", "--when-full=drop-oldest")
+    cluster.run("erase", send(cluster, scenario.receiver, "a", "b", "c")[1], "--yes")
+    send(cluster, scenario.receiver, "d")
     pause(2)
-    equal(waiting(cluster, stage.receiver), ["a", "c", "d"])
+    equal(waiting(cluster, scenario.receiver), ["a", "c", "d"])
 
 
 # Links. `west` is the shared cluster, and `east` a single node.
@@ -325,28 +325,28 @@ def register_there(west, east, name, *rules):
     return f"{name}@east"
 
 
-def results_and_outputs_cross_a_link_with_all_their_labels_also_sealed(stage, west, east):
-    [pool] = names(stage, "labelling")
-    key = ["--seal-key", stage.folder / "seal-key"]
+def results_and_outputs_cross_a_link_with_all_their_labels_also_sealed(scenario, west, east):
+    [pool] = names(scenario, "labelling")
+    key = ["--seal-key", scenario.folder / "seal-key"]
     west.run("register", pool, "--pool", "--attempts=1")
     for name, rules, opening in [("plain", [], []), ("vault", ["--seal", *key], key)]:
         there = register_there(west, east, name, *rules)
         for options, script in [([], CROP), (["--pass-on"], "true")]:
-            west.run("send", file_of(stage, "cat"), "--from=camera", "--to", pool, *flags(SENT))
+            west.run("send", file_of(scenario, "cat"), "--from=camera", "--to", pool, *flags(SENT))
             equal(work(west, pool, "--result-to", there, *flags(ADDED), *options, script=script), [])
         until("the arrival", lambda name=name: len(east.images(name)) == 3)
-        arrived = receive(stage, east, name, *opening)
+        arrived = receive(scenario, east, name, *opening)
         equal([(image["name"], len(image["labels"])) for image in arrived], [("crop", 67), ("cat", 65), ("cat", 65)])
         assert all(image["labels"].items() > {**SENT, **ADDED}.items() for image in arrived), arrived
 
 
-def replay_crosses_a_link_and_each_cluster_has_its_own_history_and_limits(stage, west, east):
-    [archive] = names(stage, "archive")
+def replay_crosses_a_link_and_each_cluster_has_its_own_history_and_limits(scenario, west, east):
+    [archive] = names(scenario, "archive")
     west.run("register", archive, "--retain-for=1d")
     there = register_there(west, east, "copies", "--retain-for=1d", "--max-images=2", "--when-full=drop-oldest")
     first = send(west, f"{archive},{there}", "a")[0]
     becomes(waiting, east, "copies", expected=["a"])
-    receive(stage, east, "copies")
+    receive(scenario, east, "copies")
     west.run("erase", first, "--yes")
     equal(retained(east, "copies"), ["a"])
 
@@ -360,8 +360,8 @@ def replay_crosses_a_link_and_each_cluster_has_its_own_history_and_limits(stage,
     equal(east.images("again")[0]["origin"], "camera")
 
 
-def replay_over_a_link_does_not_wait_for_an_inbox_that_drops(stage, west, east):
-    [archive] = names(stage, "old")
+def replay_over_a_link_does_not_wait_for_an_inbox_that_drops(scenario, west, east):
+    [archive] = names(scenario, "old")
     west.run("register", archive)
     there = register_there(west, east, "preview", "--max-images=1", "--when-full=drop-oldest")
     send(east, "preview", "live")
@@ -370,8 +370,8 @@ def replay_over_a_link_does_not_wait_for_an_inbox_that_drops(stage, west, east):
     becomes(waiting, east, "preview", expected=["old"])
 
 
-def target_in_another_cluster_is_backfilled_once(stage, west, east):
-    archive, route = names(stage, "earlier", "backfilled")
+def target_in_another_cluster_is_backfilled_once(scenario, west, east):
+    archive, route = names(scenario, "earlier", "backfilled")
     west.run("register", archive)
     there = register_there(west, east, "late")
     west.run("route", "add", route, "--to", archive)
@@ -387,18 +387,18 @@ def target_in_another_cluster_is_backfilled_once(stage, west, east):
         west.run("route", "remove", route, "--all", "--yes")
 
 
-def pool_of_the_same_name_in_another_cluster_is_no_circle(stage, west, east):
-    there = register_there(west, east, stage.pool, "--pool", "--attempts=1")
+def pool_of_the_same_name_in_another_cluster_is_no_circle(scenario, west, east):
+    there = register_there(west, east, scenario.pool, "--pool", "--attempts=1")
     east.run("register", "crops")
-    stage.send("cat")
-    equal(work(west, stage.pool, "--outputs-to", there), [])
-    becomes(waiting, east, stage.pool, expected=["crop"])
-    equal(work(east, stage.pool, "--outputs-to", "crops"), [])
+    scenario.send("cat")
+    equal(work(west, scenario.pool, "--outputs-to", there), [])
+    becomes(waiting, east, scenario.pool, expected=["crop"])
+    equal(work(east, scenario.pool, "--outputs-to", "crops"), [])
     equal(waiting(east, "crops"), ["crop"])
 
 
-def outage_of_a_link_holds_no_lease_and_erased_images_do_not_cross_afterwards(stage, west, east):
-    [pool] = names(stage, "cut")
+def outage_of_a_link_holds_no_lease_and_erased_images_do_not_cross_afterwards(scenario, west, east):
+    [pool] = names(scenario, "cut")
     west.run("register", pool, "--pool")
     there = register_there(west, east, "later")
     east.kill()
@@ -425,17 +425,17 @@ LINK_PAIRS = [
 ]
 
 
-@scenario(["command"])
-def link_meets_every_other_feature(stage):
+@pytest.mark.workers(["command"])
+def test_link_meets_every_other_feature(scenario):
     """The parts share one linked cluster, since that costs more than they do. Each runs even if another has failed."""
-    west = stage.cluster
+    west = scenario.cluster
     failures = []
-    with Cluster(west.helio, stage.folder / "east", west.shape.pinned(nodes=1)) as east:
+    with Cluster(west.helio, scenario.folder / "east", west.shape.pinned(nodes=1)) as east:
         east.request("GET", "inboxes")
         link(west, "east", east)
         for part in LINK_PAIRS:
             try:
-                part(stage, west, east)
+                part(scenario, west, east)
             except AssertionError:
                 failures.append(traceback.format_exc())
     assert not failures, "\n".join(failures)

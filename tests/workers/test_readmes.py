@@ -4,111 +4,89 @@ A block without a language installs the module. Any other is a program: it gets 
 address, the key, and `helio` and `model` unless it defines them. A block whose language or effect is not known here fails the test.
 """
 
-import os
 import re
 import shutil
 import signal
-import subprocess
+
+import pytest
 
 from harness.checks import equal
-from scenarios import Scenario
+from workers.installation import blocks, readme
 
-#: What the examples import besides the module.
-PACKAGES = ("fastapi", "uvicorn")
 CONSTRUCTOR = re.compile(r"Heliograph\((?:[^()]|\([^()]*\))*\)")
 
 
-def readme(site, module):
-    return (site / "net" / module / "README.md").read_text()
-
-
-def blocks(site, module):
-    text = readme(site, module)
-    found = re.findall(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S)
-    equal(2 * len(found), len(re.findall("```|~~~", text)))
-    return found
-
-
-def install(site, module):
-    script = "".join(code for language, code in blocks(site, module) if not language)
-    environment = {**os.environ, "PIP_COMPILE": "false", "PATH": f"{site}/python/bin:{os.environ['PATH']}"}
-    ended = subprocess.run(["bash", "-ec", script], cwd=site, env=environment, capture_output=True, text=True)
-    assert ended.returncode == 0, f"{script}\n{ended.stdout}{ended.stderr}"
-
-
-def python_program(stage, imports, code, address, key):
+def python_program(scenario, imports, code, address, key):
     head = ["model = lambda picture: b'seen ' + picture", "helio = Heliograph()"]
     text = "\n".join([*imports, *head, code])
-    (stage.folder / "example.py").write_text(CONSTRUCTOR.sub(f'Heliograph("{address}", key_file="{key}")', text))
-    python = stage.folder.parent / "python/bin/python"
+    (scenario.folder / "example.py").write_text(CONSTRUCTOR.sub(f'Heliograph("{address}", key_file="{key}")', text))
+    python = scenario.folder.parent / "python/bin/python"
     if "FastAPI(" in code:
-        return [python, "-m", "uvicorn", "example:app", "--host", stage.cluster.hosts[0], "--port", "8000"]
+        return [python, "-m", "uvicorn", "example:app", "--host", scenario.cluster.hosts[0], "--port", "8000"]
     return [python, "example.py"]
 
 
-def typescript_program(stage, imports, code, address, key):
+def typescript_program(scenario, imports, code, address, key):
     head = ["globalThis.model = (picture) => Buffer.concat([Buffer.from('seen '), picture]);", "globalThis.helio = new Heliograph();"]
     text = "\n".join([*(line for line in imports if line not in code), *head, code])
-    (stage.folder / "example.mjs").write_text(CONSTRUCTOR.sub(f'Heliograph("{address}", {{ keyFile: "{key}" }})', text))
+    (scenario.folder / "example.mjs").write_text(CONSTRUCTOR.sub(f'Heliograph("{address}", {{ keyFile: "{key}" }})', text))
     return ["node", "example.mjs"]
 
 
 PROGRAMS = {"python": python_program, "py": python_program, "js": typescript_program, "ts": typescript_program}
 
 
-def arrivals(stage, name):
-    page = stage.cluster.page(name)
+def arrivals(scenario, name):
+    page = scenario.cluster.page(name)
     return page["received_upto"] + page["waiting"]
 
 
-def check_worker(stage, command, code, picture):
-    place = arrivals(stage, "review") + 1
-    process = stage.spawn(command)
-    stage.until("the pool", lambda: b'"detect"' in stage.cluster.request("GET", "inboxes"))
-    stage.send("cat.png", to="detect", picture=picture)
-    stage.until("the result", lambda: arrivals(stage, "review") == place + code.count("Output("))
-    assert stage.cluster.request("GET", f"inboxes/review/{place}") == b"seen " + picture
+def check_worker(scenario, command, code, picture):
+    place = arrivals(scenario, "review") + 1
+    process = scenario.spawn(command)
+    scenario.until("the pool", lambda: b'"detect"' in scenario.cluster.request("GET", "inboxes"))
+    scenario.send("cat.png", to="detect", picture=picture)
+    scenario.until("the result", lambda: arrivals(scenario, "review") == place + code.count("Output("))
+    assert scenario.cluster.request("GET", f"inboxes/review/{place}") == b"seen " + picture
     if "PassOn(" in code:
-        assert stage.cluster.request("GET", f"inboxes/review/{place + 1}") == picture
-        equal(stage.cluster.images("review")[-1]["labels"]["score"], "0.9")
+        assert scenario.cluster.request("GET", f"inboxes/review/{place + 1}") == picture
+        equal(scenario.cluster.images("review")[-1]["labels"]["score"], "0.9")
     process.send_signal(signal.SIGINT)
     assert process.exit_code() in (0, -signal.SIGINT)
 
 
-def check_client(stage, command, code, picture):
+def check_client(scenario, command, code, picture):
     sent = code.count(".send(") + code.count(".replay(")
     assert sent or ".receive(" in code, f"what should this example do?\n{code}"
-    shutil.rmtree(stage.folder / "pictures", ignore_errors=True)
-    before = arrivals(stage, "gallery")
-    process = stage.spawn(command)
+    shutil.rmtree(scenario.folder / "pictures", ignore_errors=True)
+    before = arrivals(scenario, "gallery")
+    process = scenario.spawn(command)
     equal(process.exit_code(), 0)
-    equal(arrivals(stage, "gallery"), before + sent)
+    equal(arrivals(scenario, "gallery"), before + sent)
     if ".waiting(" in code:
         process.says("trip/cat.png")
     if ".where(" in code:
         process.says("waiting")
     if ".receive(" in code:
-        equal(stage.cluster.images("gallery"), [])
-        assert {path.read_bytes() for path in stage.folder.glob("pictures/*cat.png")} == {picture}
+        equal(scenario.cluster.images("gallery"), [])
+        assert {path.read_bytes() for path in scenario.folder.glob("pictures/*cat.png")} == {picture}
 
 
-def readme_examples_run(stage):
-    site = stage.folder.parent
+# The READMEs prescribe keys, and the examples must work with exactly those rights.
+@pytest.mark.workers(("python", "typescript"), has_own_cluster=True, needs_keys=True)
+def test_readme_examples_run(scenario):
+    site = scenario.folder.parent
     picture = (site / "cat.png").read_bytes()
-    (stage.folder / "cat.png").write_bytes(picture)
-    stage.cluster.run("register", "gallery", "review")
-    for name, rights in re.findall(r"`helio keys client (\S+) (.*?)`", readme(site, stage.kind)):
-        stage.cluster.run("keys", "client", name, *rights.split(), "--more-rights", "--out", stage.folder / f"{name}.pem")
+    (scenario.folder / "cat.png").write_bytes(picture)
+    scenario.cluster.run("register", "gallery", "review")
+    for name, rights in re.findall(r"`helio keys client (\S+) (.*?)`", readme(site, scenario.kind)):
+        scenario.cluster.run("keys", "client", name, *rights.split(), "--more-rights", "--out", scenario.folder / f"{name}.pem")
     imports = {}
-    examples = [(language, code) for language, code in blocks(site, stage.kind) if language]
+    examples = [(language, code) for language, code in blocks(site, scenario.kind) if language]
     assert examples
     for language, code in examples:
         assert language in PROGRAMS, f"nothing runs this block of {language}:\n{code}"
         imports.update(dict.fromkeys(re.findall(r"^(?:import|from) .*", code, re.M)))
         key, check = ("gpu-1.pem", check_worker) if ".work(" in code else ("gallery.pem", check_client)
-        command = PROGRAMS[language](stage, imports, code, stage.cluster.urls[0], key)
-        check(stage, command, code, picture)
-
-
-# The READMEs prescribe keys, and the examples must work with exactly those rights.
-EXAMPLES = [Scenario(readme_examples_run, ("python", "typescript"), has_own_cluster=True, needs_keys=True)]
+        command = PROGRAMS[language](scenario, imports, code, scenario.cluster.urls[0], key)
+        check(scenario, command, code, picture)

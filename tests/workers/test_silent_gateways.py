@@ -6,9 +6,11 @@ import itertools
 import socket
 import threading
 
+import pytest
+
 from harness.checks import equal, pause
 from harness.relay import Relay
-from scenarios import MODULES, scenario
+from workers.scenario import MODULES
 
 LARGE = bytes(range(256)) * 1200
 #: No connection carries so much, unless it has a part of `LARGE`.
@@ -19,8 +21,8 @@ HELD_SECONDS = 5
 RECEIPTS_BYTES = 30_000
 
 
-def patient(stage):
-    folder = (stage.folder.parent / "programs/patient/sitecustomize.py").parent
+def patient(scenario):
+    folder = (scenario.folder.parent / "programs/patient/sitecustomize.py").parent
     return {"PYTHONPATH": str(folder), "NODE_OPTIONS": f"--import={folder / 'preload.mjs'}"}
 
 
@@ -82,156 +84,156 @@ def catching_up(host):
             server.shutdown()
 
 
-def works_through(stage, **limits):
-    url = stage.cluster.urls[0]
+def works_through(scenario, **limits):
+    url = scenario.cluster.urls[0]
     with Relay(url) as relay:
         relay.freeze_after(**limits)
-        stage.send("large", picture=LARGE)
-        worker = stage.start(addresses=f"{relay.url},{url}", prefetch=0, **patient(stage))
-        stage.done("large")
+        scenario.send("large", picture=LARGE)
+        worker = scenario.start(addresses=f"{relay.url},{url}", prefetch=0, **patient(scenario))
+        scenario.done("large")
         assert relay.is_silent
         relay.thaw()
-        stage.works("later")
+        scenario.works("later")
         worker.stop()
-    equal(stage.results(), ["large", "later"])
-    equal(stage.attempts("large"), [1])
+    equal(scenario.results(), ["large", "later"])
+    equal(scenario.attempts("large"), [1])
 
 
-def waits_for(stage, is_whole, delay_seconds):
-    with Relay(stage.cluster.urls[0]) as relay, bystander(stage.cluster, delay_seconds) as other:
+def waits_for(scenario, is_whole, delay_seconds):
+    with Relay(scenario.cluster.urls[0]) as relay, bystander(scenario.cluster, delay_seconds) as other:
         relay.freeze_after(up=PART_BYTES, is_whole=is_whole)
-        stage.send("large", picture=LARGE)
-        worker = stage.start(addresses=f"{relay.url},{other}", prefetch=0, **patient(stage))
-        stage.until("a part of the result", lambda: relay.is_silent)
+        scenario.send("large", picture=LARGE)
+        worker = scenario.start(addresses=f"{relay.url},{other}", prefetch=0, **patient(scenario))
+        scenario.until("a part of the result", lambda: relay.is_silent)
         pause(HELD_SECONDS)
         relay.thaw()
-        stage.done("large")
+        scenario.done("large")
         worker.kill()
 
 
-def start_stream(stage, addresses, **environment):
-    site = stage.folder.parent
-    python = [site / "python/bin/python", site / "programs/sending.py", stage.kind]
-    command = ["node", site / "programs/sending.mjs"] if stage.kind == "typescript" else python
-    return stage.spawn(command, ADDRESS=addresses, SENDER=stage.client, RESULTS=stage.receiver, **patient(stage), **environment)
+def start_stream(scenario, addresses, **environment):
+    site = scenario.folder.parent
+    python = [site / "python/bin/python", site / "programs/sending.py", scenario.kind]
+    command = ["node", site / "programs/sending.mjs"] if scenario.kind == "typescript" else python
+    return scenario.spawn(command, ADDRESS=addresses, SENDER=scenario.client, RESULTS=scenario.receiver, **patient(scenario), **environment)
 
 
-def end_stream(stage, sender):
-    stage.release("end")
+def end_stream(scenario, sender):
+    scenario.release("end")
     equal(sender.exit_code(), 0)
-    equal(stage.results(), [str(number) for number in range(int(sender.output()))])
+    equal(scenario.results(), [str(number) for number in range(int(sender.output()))])
 
 
-@scenario(MODULES)
-def silence_in_an_upload_is_left(stage):
-    works_through(stage, up=PART_BYTES)
+@pytest.mark.workers(MODULES)
+def test_silence_in_an_upload_is_left(scenario):
+    works_through(scenario, up=PART_BYTES)
 
 
-@scenario(MODULES)
-def silence_in_a_download_is_left(stage):
-    works_through(stage, down=PART_BYTES)
+@pytest.mark.workers(MODULES)
+def test_silence_in_a_download_is_left(scenario):
+    works_through(scenario, down=PART_BYTES)
 
 
-@scenario(MODULES, needs_keys=True)
-def silence_in_connecting_or_a_handshake_is_left(stage):
-    stage.allow("--receive", stage.receiver)
-    url = stage.cluster.urls[0]
-    with unreachable(stage.cluster.hosts[0]) as absent, Relay(url) as relay:
+@pytest.mark.workers(MODULES, needs_keys=True)
+def test_silence_in_connecting_or_a_handshake_is_left(scenario):
+    scenario.allow("--receive", scenario.receiver)
+    url = scenario.cluster.urls[0]
+    with unreachable(scenario.cluster.hosts[0]) as absent, Relay(url) as relay:
         relay.freeze_after(up=0)
         for name, addresses in ("connecting", [absent, relay.url, url]), ("handshake", [relay.url, absent, url]):
-            receiver = stage.start_receiver(addresses=",".join(addresses), **patient(stage))
-            stage.receives(name)
+            receiver = scenario.start_receiver(addresses=",".join(addresses), **patient(scenario))
+            scenario.receives(name)
             receiver.kill()
 
 
-@scenario(MODULES)
-def silence_in_a_claim_or_a_long_poll_is_left(stage):
-    stage.allow(*stage.rights, "--receive", stage.receiver)
-    url = stage.cluster.urls[0]
+@pytest.mark.workers(MODULES)
+def test_silence_in_a_claim_or_a_long_poll_is_left(scenario):
+    scenario.allow(*scenario.rights, "--receive", scenario.receiver)
+    url = scenario.cluster.urls[0]
     with Relay(url) as relay:
-        for start in stage.start, stage.start_receiver:
-            start(addresses=f"{relay.url},{url}", **patient(stage))
-        stage.send("before")
-        stage.until("the first result", lambda: stage.received() and not stage.results())
+        for start in scenario.start, scenario.start_receiver:
+            start(addresses=f"{relay.url},{url}", **patient(scenario))
+        scenario.send("before")
+        scenario.until("the first result", lambda: scenario.received() and not scenario.results())
         relay.freeze_after(up=0, down=0)
-        stage.send("during")
-        stage.until("the second result", lambda: len(stage.received()) > 1)
+        scenario.send("during")
+        scenario.until("the second result", lambda: len(scenario.received()) > 1)
         relay.thaw()
-        stage.receives("after")
-    equal(stage.received(), ["after", "seen before", "seen during"])
-    equal([call.tag for call in stage.calls()], ["before", "before", "during", "during", "after"])
+        scenario.receives("after")
+    equal(scenario.received(), ["after", "seen before", "seen during"])
+    equal([call.tag for call in scenario.calls()], ["before", "before", "during", "during", "after"])
 
 
-@scenario(MODULES)
-def silence_in_a_stream_repeats_no_image(stage):
-    url = stage.cluster.urls[0]
+@pytest.mark.workers(MODULES)
+def test_silence_in_a_stream_repeats_no_image(scenario):
+    url = scenario.cluster.urls[0]
     with Relay(url) as relay:
         # Images are accepted, and their receipts are lost.
         relay.freeze_after(down=5000)
-        sender = start_stream(stage, f"{relay.url},{url}")
-        stage.until("the silence", lambda: relay.is_silent)
-        end_stream(stage, sender)
+        sender = start_stream(scenario, f"{relay.url},{url}")
+        scenario.until("the silence", lambda: relay.is_silent)
+        end_stream(scenario, sender)
 
 
-@scenario(MODULES)
-def stream_returns_to_its_first_gateway_and_keeps_its_order(stage):
-    url = stage.cluster.urls[0]
+@pytest.mark.workers(MODULES)
+def test_stream_returns_to_its_first_gateway_and_keeps_its_order(scenario):
+    url = scenario.cluster.urls[0]
     with Relay(url) as relay:
         relay.freeze_after(up=0)
-        sender = start_stream(stage, f"{relay.url},{url}", PAUSE="0.05")
-        stage.until("images through the other address", stage.results)
+        sender = start_stream(scenario, f"{relay.url},{url}", PAUSE="0.05")
+        scenario.until("images through the other address", scenario.results)
         relay.thaw()
-        stage.until("receipts through the first address", lambda: relay.carried["down"] > RECEIPTS_BYTES)
-        end_stream(stage, sender)
+        scenario.until("receipts through the first address", lambda: relay.carried["down"] > RECEIPTS_BYTES)
+        end_stream(scenario, sender)
 
 
-@scenario(MODULES)
-def worker_returns_to_its_first_gateway(stage):
-    url = stage.cluster.urls[0]
+@pytest.mark.workers(MODULES)
+def test_worker_returns_to_its_first_gateway(scenario):
+    url = scenario.cluster.urls[0]
     names = (f"large-{number}" for number in itertools.count())
     with Relay(url) as relay:
         relay.freeze_after(up=0)
-        worker = stage.start(addresses=f"{relay.url},{url}", prefetch=0, **patient(stage))
-        stage.works("away")
+        worker = scenario.start(addresses=f"{relay.url},{url}", prefetch=0, **patient(scenario))
+        scenario.works("away")
         relay.thaw()
 
         def has_returned():
             name = next(names)
-            stage.send(name, picture=LARGE)
-            stage.done(name)
+            scenario.send(name, picture=LARGE)
+            scenario.done(name)
             pause(0.5)
             return relay.carried["down"] > PART_BYTES
 
-        stage.until("an image through the first address", has_returned)
+        scenario.until("an image through the first address", has_returned)
         worker.stop()
-    equal({call.attempt for call in stage.calls()}, {1})
+    equal({call.attempt for call in scenario.calls()}, {1})
 
 
-@scenario(MODULES)
-def worker_stays_away_from_a_gateway_that_is_catching_up(stage):
+@pytest.mark.workers(MODULES)
+def test_worker_stays_away_from_a_gateway_that_is_catching_up(scenario):
     names = (f"away-{number}" for number in itertools.count())
-    with catching_up(stage.cluster.hosts[0]) as (unfit, paths):
-        worker = stage.start(addresses=f"{unfit},{stage.cluster.urls[0]}", prefetch=0, **patient(stage))
-        stage.works(next(names))
+    with catching_up(scenario.cluster.hosts[0]) as (unfit, paths):
+        worker = scenario.start(addresses=f"{unfit},{scenario.cluster.urls[0]}", prefetch=0, **patient(scenario))
+        scenario.works(next(names))
         paths.clear()
 
         def has_probed_twice():
             name = next(names)
-            stage.send(name)
-            stage.done(name)
+            scenario.send(name)
+            scenario.done(name)
             pause(0.5)
             return sum(path.startswith("/readyz") for path in paths) >= 2
 
-        stage.until("two probes", has_probed_twice)
+        scenario.until("two probes", has_probed_twice)
         worker.stop()
     equal(set(paths) - {"/livez"}, {"/readyz?strict=true"})
 
 
-@scenario(MODULES)
-def silence_of_a_busy_node_is_waited_out(stage):
-    waits_for(stage, is_whole=False, delay_seconds=0.4)
+@pytest.mark.workers(MODULES)
+def test_silence_of_a_busy_node_is_waited_out(scenario):
+    waits_for(scenario, is_whole=False, delay_seconds=0.4)
 
 
-@scenario(MODULES)
-def silence_of_a_slow_network_is_waited_out(stage):
-    waits_for(stage, is_whole=True, delay_seconds=2)
+@pytest.mark.workers(MODULES)
+def test_silence_of_a_slow_network_is_waited_out(scenario):
+    waits_for(scenario, is_whole=True, delay_seconds=2)

@@ -1,19 +1,17 @@
-#!/usr/bin/env python3
-"""Holds the workers of Python and TypeScript to the file `traces`. Exit code 1 if one differs, 77 without npm."""
+"""Holds the workers of Python and TypeScript to the decisions in the file `traces`. It needs no cluster."""
 
 import json
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-NET = HERE.parents[1] / "net"
-sys.dont_write_bytecode = True
-sys.path[:0] = [str(NET / "python"), str(HERE.parent)]
+from harness.checks import ROOT, equal
+from harness.requirements import require_success
+from heliograph._worker.session import WorkerSession, renew_after, runs_of
 
-from harness.checks import check, equal, require_success, summary, workspace  # noqa: E402
-from heliograph._worker.session import WorkerSession, renew_after, runs_of  # noqa: E402
+HERE = Path(__file__).resolve().parent
+#: By line number.
+LINES = {number: line for number, line in enumerate((HERE / "traces").read_text().splitlines(), 1) if line and line[0] != "#"}
 
 Event = tuple[str, list[int]]
 Decisions = dict[str, object]
@@ -50,26 +48,28 @@ def python_decisions(events: list[Event]) -> Iterator[Decisions]:
         yield dict(decided, ask=session.ask(), ahead=session.ahead(), failures=session.failures, pause=round(1000 * session.pause(now)))
 
 
-def typescript_decisions(events: list[Event]) -> Iterator[Decisions]:
-    with workspace("traces") as site:
-        Path(site, "package.json").write_text('{"type": "module"}')
-        require_success("npm with its registry", "npm", "install", "--prefix", site, "--no-audit", "typescript@5.9")
-        subprocess.check_call([f"{site}/node_modules/.bin/tsc", "--project", NET / "typescript", "--noCheck", "--outDir", site])
-        printed = subprocess.check_output(["node", HERE / "traces.mjs", f"{site}/worker_session.js", json.dumps(events)])
+def typescript_decisions(events: list[Event], site: Path) -> Iterator[Decisions]:
+    (site / "package.json").write_text('{"type": "module"}')
+    require_success("npm with its registry", "npm", "install", "--prefix", site, "--no-audit", "typescript@5.9")
+    subprocess.check_call([f"{site}/node_modules/.bin/tsc", "--project", ROOT / "net/typescript", "--noCheck", "--outDir", site])
+    printed = subprocess.check_output(["node", HERE / "traces.mjs", f"{site}/worker_session.js", json.dumps(events)])
     return iter(json.loads(printed))
 
 
-def main() -> int:
-    lines = {number: line for number, line in enumerate((HERE / "traces").read_text().splitlines(), 1) if line and line[0] != "#"}
-    words = [line.partition("=>")[0].split() for line in lines.values()]
-    events = [(event, list(map(int, numbers))) for event, *numbers in words]
-    for language, decide in {"Python": python_decisions, "TypeScript": typescript_decisions}.items():
-        with check(f"{language} follows {len(events)} events"):
-            decisions = decide(events)
-            for number, line in lines.items():
-                decided = {f"{name}={value}" for name, value in next(decisions).items()}
-                assert decided.issuperset(line.partition("=>")[2].split()), f"{sorted(decided)} in line {number}: {line}"
-    return summary()
+def read_events() -> list[Event]:
+    words = [line.partition("=>")[0].split() for line in LINES.values()]
+    return [(event, list(map(int, numbers))) for event, *numbers in words]
 
 
-sys.exit(main())
+def check(decisions: Iterator[Decisions]) -> None:
+    for number, line in LINES.items():
+        decided = {f"{name}={value}" for name, value in next(decisions).items()}
+        assert decided.issuperset(line.partition("=>")[2].split()), f"{sorted(decided)} in line {number}: {line}"
+
+
+def test_python_follows_the_traces() -> None:
+    check(python_decisions(read_events()))
+
+
+def test_typescript_follows_the_traces(folder: Path) -> None:
+    check(typescript_decisions(read_events(), folder))

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The command for `helio work`. It does what the image's name says: see stage.py.
+# The command for `helio work`. It does what the image's name says: see scenario.py.
 tag=${HELIO_IMAGE_PATH%%.*}
 echo "$tag $HELIO_IMAGE_ATTEMPT $PPID" >>"$CALLS"
 IFS=.

@@ -1,4 +1,4 @@
-"""What the plain and the asyncio program share: the steps of an image, which stage.py explains, and their options."""
+"""What the plain and the asyncio program share: the steps of an image, which scenario.py explains, and their options."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-// The TypeScript module's worker and receiver. It does what the image's name says: see stage.py.
+// The TypeScript module's worker and receiver. It does what the image's name says: see scenario.py.
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Heliograph, Output, PassOn, RejectedError, Result } from "heliograph";

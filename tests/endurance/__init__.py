@@ -1,0 +1,1 @@
+"""Loads that take many minutes or an hour. The program in HELIO should be optimised."""

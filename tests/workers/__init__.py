@@ -1,0 +1,1 @@
+"""Plays one table of scenarios against `helio work` and the workers for Rust, Python, asyncio and TypeScript."""
