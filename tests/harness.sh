@@ -3,6 +3,8 @@
 TOP=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
 net=127.$((RANDOM % 250 + 2)).$((RANDOM % 250 + 2)) # Of this run alone, so no test looks for free ports. Node N is at $net.N.
 export HELIO_VOLATILE_DATA=1 # The folder of a run may lie on tmpfs or overlayfs.
+# Seconds. Only a failing test waits so long. Every wait derives from it, except a limit that the product promises.
+TIMEOUT=$(($(<"$TOP/tests/timeout") * ${HELIO_SLOWDOWN:-1}))
 pids=()
 
 cannot_run() { echo "not run: $1"; exit 77; }
@@ -64,7 +66,7 @@ start_node() { # start_node N: pids[N - 1] is its process
     pids[$1 - 1]=$!
 }
 
-await_node() { within 120 "$helio" status --nodes "$net.$1:7400"; } # await_node N: it answers, and the cluster has a leader
+await_node() { within $((2 * TIMEOUT)) "$helio" status --nodes "$net.$1:7400"; } # await_node N: it answers, and the cluster has a leader
 
 # With keys, it exports the administrator's as HELIO_KEY. CERTIFIED names hosts for the nodes' certificates.
 start_cluster() { # start_cluster 'PINNED WORDS OF THE SHAPE' FLAG...

@@ -10,6 +10,7 @@ from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from archive.plant import ADDRESS
+from harness.checks import TIMEOUT
 
 KINDS = ("put images", "put index", "put erased", "delete", "list", "read")
 STATUSES = (201, 202, 204, 206, 304, 400, 401, 403, 404, 405, 408, 409, 412, 413, 415, 416, 429, 500, 501, 502, 503, 504, 507)
@@ -67,7 +68,7 @@ class Liar(ThreadingHTTPServer):
     def settle(self):
         """Waits until the store has the requests that are passed on late."""
         with self._changed:
-            assert self._changed.wait_for(lambda: not self._under_way, 90)
+            assert self._changed.wait_for(lambda: not self._under_way, TIMEOUT)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -105,7 +106,7 @@ class Handler(BaseHTTPRequestHandler):
         return "list" if "list-type=" in self.path else "read"
 
     def pass_on(self):
-        with contextlib.closing(http.client.HTTPConnection(ADDRESS, timeout=60)) as store:
+        with contextlib.closing(http.client.HTTPConnection(ADDRESS, timeout=TIMEOUT)) as store:
             store.request(self.command, self.path, self.body, dict(self.headers))
             answer = store.getresponse()
             hidden = ("transfer-encoding", "connection", *(["x-amz-checksum"] if self.server.hides_checksums else []))

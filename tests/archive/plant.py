@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import sys
 
-from harness.checks import equal, until
+from harness.checks import TIMEOUT, equal, until
 from harness.cluster import Cluster
 from harness.process import Process
 from shape import chosen
@@ -15,7 +15,7 @@ from shape import chosen
 ARCHIVE = "s3://plant/images"
 #: The network namespace is ours alone.
 ADDRESS = "127.0.0.1:9000"
-COMMAND_SECONDS_MAX = 900
+COMMAND_TIMEOUT = 10 * TIMEOUT
 #: What an archive keeps of an image. A replay keeps the details.
 DETAILS = ("path", "modified", "content_type", "labels", "bytes", "checksum")
 FIELDS = (*DETAILS, "image", "from", "accepted_ms")
@@ -79,7 +79,7 @@ class Plant:
         until("the store", lambda: self.s3("GET", "", check=False))
 
     def s3(self, method, target, body="", flags=(), check=True):
-        command = ["curl", "--silent", "--fail", "--max-time", "60", "--request", method]
+        command = ["curl", "--silent", "--fail", "--max-time", str(TIMEOUT), "--request", method]
         command += [] if "--data-binary" in flags else ["--data-raw", body]
         command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{self.user}:{self.password}"]
         command += ["--header", "Content-Type: application/xml", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
@@ -103,7 +103,7 @@ class Plant:
 
     def execute(self, *command, code=0, **environment):
         options = {"cwd": self.folder, "env": {**self.environment, **environment}, "stdin": subprocess.DEVNULL}
-        ended = subprocess.run(command, **options, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX)
+        ended = subprocess.run(command, **options, capture_output=True, text=True, timeout=COMMAND_TIMEOUT)
         assert ended.returncode in (code if isinstance(code, tuple) else [code]), f"{command} ended with {ended.returncode}: {ended.stdout[-1000:]}{ended.stderr[-3000:]}"
         self.check_text(ended.stdout + ended.stderr)
         return ended

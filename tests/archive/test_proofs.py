@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 from archive.lying_proxy import KINDS, Liar
-from archive.plant import ARCHIVE, COMMAND_SECONDS_MAX
+from archive.plant import ARCHIVE, COMMAND_TIMEOUT
 from harness.checks import equal
 
 SEED = int(os.environ.get("HELIO_SEED") or random.randrange(1 << 32))
@@ -51,7 +51,7 @@ def make_merge_due(plant):
 def through(liar, plant, *arguments):
     """Repeats the command after a failure. Returns whether it has reported success."""
     environment = {**plant.environment, "AWS_ENDPOINT_URL": liar.url}
-    options = {"cwd": plant.folder, "env": environment, "stdin": subprocess.DEVNULL, "timeout": COMMAND_SECONDS_MAX}
+    options = {"cwd": plant.folder, "env": environment, "stdin": subprocess.DEVNULL, "timeout": COMMAND_TIMEOUT}
     for _ in range(RUNS_MAX):
         ended = subprocess.run([plant.helio, *arguments, "--timeout=3"], **options, capture_output=True, text=True)
         liar.settle()

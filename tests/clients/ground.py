@@ -14,7 +14,8 @@ from clients.proxy import Proxy
 from harness import checks
 from heliograph import Heliograph
 
-PATIENCE = 60
+#: The `patience=` of the clients, and the longest wait for one of them.
+PATIENCE = checks.TIMEOUT
 UPGRADE = "upgrade the cluster to 0.6.0 or newer"
 DETAILS = {
     "path": "写真/C:\\..\\x\n/a&b +%41.tif",

@@ -51,11 +51,11 @@ PROXY, DIRECT, KEYLESS = f"http://{NET}.4:9000", f"https://{NET}.1:9000", f"http
 NAMES = ["Größe + 100%.jpg", "東京/写真 1.jpg", "Москва/а&б=в?.jpg", "القاهرة/صورة.jpg", "दिल्ली/🐈 #1.jpg", "a'b\"<c>;~.jpg"]
 MEGABYTE = 1_000_000
 FLAGS = "--http=off --s3={host}:9000 --s3-secret=heliograph-keys/s3.secret --s3-domains=s3.test --upload-idle-seconds=15 --http-memory-bytes=32M"
-until = partial(checks.until, timeout=60, every=0.05)
+until = partial(checks.until, every=0.05)
 
 
 def run(*command, **more) -> str:
-    ended = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=300, **more)
+    ended = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=4 * checks.TIMEOUT, **more)
     assert ended.returncode == 0, f"{command}: {ended.returncode}\n{ended.stdout[-2000:]}{ended.stderr[-2000:]}"
     return ended.stdout
 
@@ -122,7 +122,7 @@ def refused(code: str, call, *arguments, **more) -> None:
 
 def plain(method: str, url: str, body=None, headers=None):
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.netloc, timeout=60)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=checks.TIMEOUT)
     connection.request(method, parts.path + "?" * bool(parts.query) + parts.query, body, headers or {})
     answer = connection.getresponse()
     answer.body = answer.read()
@@ -412,7 +412,7 @@ def cameras() -> None:
             passes += 1
             assert passes < 1000
             # A second attempt would overwrite what the first has moved.
-            move(user, "--retries", "1", f"door:{bucket}", f"{bucket}/out/{passes}", endpoint=DIRECT).wait(120)
+            move(user, "--retries", "1", f"door:{bucket}", f"{bucket}/out/{passes}", endpoint=DIRECT).wait(2 * checks.TIMEOUT)
         helio("inbox", bucket, "--out", f"{bucket}/out/rest")
         assert set(tree(bucket).values()) == set(written), bucket
         if bucket == "own-keys":

@@ -13,6 +13,10 @@ import requests
 from tusclient.client import TusClient
 from tusclient.exceptions import TusCommunicationError
 
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.checks import TIMEOUT  # noqa: E402
+
 address, image = sys.argv[1].rstrip("/"), sys.argv[2]
 headers = {"Authorization": f"Bearer {os.environ['TOKEN']}"} if os.environ.get("TOKEN") else {}
 receiver = f"tuspy-{uuid.uuid4().hex[:8]}"
@@ -20,7 +24,7 @@ content = Path(image).read_bytes()
 
 
 def ask(method, path):
-    answer = requests.request(method, address + path, headers=headers, timeout=60)
+    answer = requests.request(method, address + path, headers=headers, timeout=TIMEOUT)
     answer.raise_for_status()
     return answer
 

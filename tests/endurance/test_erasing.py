@@ -20,7 +20,7 @@ ERASE = ["erase", "--everywhere", "--label=customer=acme", "--derived", "--json"
 
 def finish(cluster, *arguments):
     """For commands that take long."""
-    return cluster.run(*arguments, timeout=3600)
+    return cluster.run(*arguments, timeout=40 * TIMEOUT)
 
 
 def fill(cluster, images):

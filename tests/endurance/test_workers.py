@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from harness.checks import equal, pause
+from harness.checks import TIMEOUT, equal, pause
 from harness.cluster import Cluster
 from shape import chosen
 from workers.installation import install
@@ -16,7 +16,7 @@ OUTAGE_SECONDS = 120
 #: Longer than an attempt may take.
 FULL_SECONDS = 45
 ATTEMPT_MS = 30_000
-PHASE_TIMEOUT = 900
+PHASE_TIMEOUT = 10 * TIMEOUT
 
 
 @pytest.fixture

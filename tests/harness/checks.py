@@ -20,8 +20,10 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 HELIO = Path(os.environ.get("HELIO") or TARGET / "debug/helio").resolve()
-#: Only a failing test waits so long.
-TIMEOUT = 90
+#: The factor for slow machines.
+SLOWDOWN = int(os.environ.get("HELIO_SLOWDOWN") or 1)
+#: Seconds. Only a failing test waits so long. Every wait derives from it, except a limit that the product promises.
+TIMEOUT = int((ROOT / "tests/timeout").read_text()) * SLOWDOWN
 #: Ends the waits of all threads.
 INTERRUPTED = threading.Event()
 

@@ -8,7 +8,7 @@ import signal
 from pathlib import Path
 
 import harness.cluster
-from processes import WAIT_SECONDS_MAX, Failure, Process, note, pause, wait_for
+from processes import WAIT_TIMEOUT, Failure, Process, note, pause, wait_for
 from shape import chosen
 
 SHAPE = chosen()
@@ -23,7 +23,7 @@ NOT_FREED_YET = re.compile(r"in use by|already in use|another process already li
 class Cluster(harness.cluster.Cluster):
     """Node N listens at 127.0.0.N. Clusters differ in their ports, as on a person's one machine."""
 
-    timeout = WAIT_SECONDS_MAX
+    timeout = WAIT_TIMEOUT
     transient = (OSError, http.client.HTTPException)
 
     def __init__(self, port, inboxes):

@@ -14,7 +14,7 @@ import harness.checks
 import harness.process
 
 # For what must happen. Only a failing seed waits this long.
-WAIT_SECONDS_MAX = 180
+WAIT_TIMEOUT = 2 * harness.checks.TIMEOUT
 TICK_SECONDS = 0.1
 # What the argument parsers of helio and rclone print, and interpreters for a broken script. A refused mistake reads otherwise.
 MISUSE = re.compile(r"^(Usage:|For more information, try|(Name|Import|Reference|Syntax)Error)", re.MULTILINE)
@@ -69,7 +69,7 @@ def check_command_lines():
 
 
 def wait_for(what, condition):
-    harness.checks.until(what, lambda: condition() or check_command_lines(), WAIT_SECONDS_MAX, TICK_SECONDS)
+    harness.checks.until(what, lambda: condition() or check_command_lines(), WAIT_TIMEOUT, TICK_SECONDS)
 
 
 def is_busy():

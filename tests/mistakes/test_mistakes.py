@@ -15,7 +15,7 @@ from random import Random
 
 import pytest
 
-from harness.checks import INTERRUPTED, ROOT, TIMEOUT, until
+from harness.checks import INTERRUPTED, ROOT, SLOWDOWN, TIMEOUT, until
 from harness.requirements import require_programs, require_success
 from shape import chosen, parse
 
@@ -67,7 +67,7 @@ def play(helio, work, seed, time_travel):
     logs.mkdir()
     command = [*ISOLATED, sys.executable, "-Bu", HERE / "seed.py", "travel" if travels else "plain", str(seed), helio, work, logs]
     # No key, proxy or credential of the caller reaches the programs.
-    environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "HELIO_SHAPE": str(shape)}
+    environment = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "HELIO_SHAPE": str(shape), "HELIO_SLOWDOWN": str(SLOWDOWN)}
     with open(logs / "steps", "a") as steps:
         print(f"seed {seed}{' with time travel' if travels else ''} ({shape})", file=steps, flush=True)
         with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=steps, stderr=steps) as process:

@@ -9,6 +9,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from folders import contents
+from harness.checks import TIMEOUT
 from pictures import SIZES
 from processes import Failure, Process, pause
 from programs import Inbox, JournalWatcher, Module, Uploader, Work
@@ -19,7 +20,7 @@ GATE = Path("gate")
 GATED_COMMAND = f"cat; while [ -e {GATE} ]; do sleep 0.2; done"
 # The files of `helio send --wait received`. They stay, and nothing sends them again if that command fails.
 PROOFS = Path("sources/proofs")
-DELIVERY_SECONDS_MAX = 45
+DELIVERY_TIMEOUT = TIMEOUT / 2
 
 
 class TravelWorld(World):
@@ -121,7 +122,7 @@ class TravelWorld(World):
         """Waits for delivery, too: a program that skips a picture for good may leave it whole at its source."""
         if not self.deliver(5):
             self.check()
-            self.deliver(DELIVERY_SECONDS_MAX)
+            self.deliver(DELIVERY_TIMEOUT)
         pause(1, until=lambda: all(process.has_ended() for process, _ in self.waiting_senders))
         self.check()
         for picture in self.undelivered():

@@ -16,7 +16,7 @@ says() { # says TEXT COMMAND...: it succeeds, and prints this text
     [[ $said == *"$1"* ]] || fail "${*:2}: no '$1' in: $said"
 }
 
-soon() { within 120 "$@" || exit 1; }
+soon() { within $((2 * TIMEOUT)) "$@" || exit 1; }
 
 has_the_images() { # has_the_images FOLDER: each of the sample images once, and nothing else
     sums() { find "$1" -type f \( -name '*.png' -o -name '*.jpg' \) -exec sha256sum {} + | cut -c 1-64 | sort; }

@@ -100,9 +100,9 @@ tell_emulator() { # tell_emulator COMMAND JSON
     done
 }
 
-# Runs a program, or any function of this shell, as root on the server. Variables do not get there.
+# Runs a program, or any function of this shell, as root on the server. Of the variables, only TIMEOUT gets there.
 inside() { # inside COMMAND...
-    printf '%s\n%s\0' "$(declare -f)" "${*@Q}" >&3
+    printf 'TIMEOUT=%d\n%s\n%s\0' "$TIMEOUT" "$(declare -f)" "${*@Q}" >&3
     await_answer 4 ''
     [ "${answer%% *}" = 0 ] || fail "$*: ${answer#* }"
     [ -z "${answer#* }" ] || echo "${answer#* }"
@@ -112,5 +112,5 @@ attach() { tell_emulator device_add "{\"driver\": \"scsi-hd\", \"drive\": \"$1\"
 
 unplug() { # unplug LABEL
     tell_emulator device_del "{\"id\": \"disk-$1\"}"
-    inside within 30 test ! -e "/dev/disk/by-label/$1"
+    inside within "$TIMEOUT" test ! -e "/dev/disk/by-label/$1"
 }

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.checks import ROOT, equal, pause, until
+from harness.checks import ROOT, TIMEOUT, equal, pause, until
 from replacement.client import picture
 from replacement.network import NAME, host
 from shape import chosen
@@ -222,7 +222,7 @@ def form_old_cluster(network, machines):
         machine.fetch_key()
         machine.configure(machine.own(own + block_with(blocks, "metrics_inboxes"), 1) + mark + members)
         machine.follow(block_with(blocks, "install -g") + "systemctl enable --now heliograph", 1)
-    network.run("HELIO_NODES=10.0.0.1:7400 HELIO_KEY=heliograph-keys/admin.pem helio keys client prometheus --timeout 90")
+    network.run(f"HELIO_NODES=10.0.0.1:7400 HELIO_KEY=heliograph-keys/admin.pem helio keys client prometheus --timeout {TIMEOUT}")
 
 
 @pytest.mark.usefixtures("typescript")

@@ -7,7 +7,7 @@ import re
 import shutil
 import socket
 
-from harness.checks import equal, pause, until
+from harness.checks import TIMEOUT, equal, pause, until
 from replacement.network import NAME, host
 
 STRAY = "10.0.0.1:7400"
@@ -22,7 +22,7 @@ def start_node(network, machine, data, number=1, flags=""):
     addresses = f"--client {host(machine)}:7400 --peer {host(machine)}:7500 --http off"
     command = f"helio node --id {number} --cores 2 --segment-bytes 4M --data {data} {addresses} {flags}"
     node = network.spawn(f"node-{data}", *command.split(), "--key", f"heliograph-keys/node-{number}.pem")
-    network.run(f"helio audit --nodes {host(machine)}:7400 --timeout 90")
+    network.run(f"helio audit --nodes {host(machine)}:7400 --timeout {TIMEOUT}")
     return node
 
 

@@ -27,7 +27,7 @@ import re
 import secrets
 from collections import namedtuple
 
-from harness.checks import equal, until
+from harness.checks import TIMEOUT, equal, until
 from harness.process import Process
 
 KINDS = ("command", "rust", "python", "asyncio", "typescript")
@@ -122,7 +122,7 @@ class Scenario:
             "sender": self.client,
             "jobs": 1,
             "always": "",
-            "patience": 60,
+            "patience": TIMEOUT,
             "calls": self.folder / "calls",
             "batches": self.folder / "batches",
             "addresses": ",".join(self.cluster.urls),

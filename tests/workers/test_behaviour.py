@@ -17,7 +17,7 @@ from workers.scenario import BATCHING, BLOCKING, MODULES, NATIVE, PYTHON, matche
 SHORT_MS = 6000
 LONGER_SECONDS = 9
 #: The timeout of ordinary calls, where an outage must last longer.
-PATIENCE = 3
+CALL_TIMEOUT = 3
 
 
 def make_suspects(scenario, *tags):
@@ -82,7 +82,7 @@ def test_crashing_image_costs_its_neighbour_one_attempt(scenario):
 @pytest.mark.workers(has_own_cluster=True)
 def test_outage_costs_no_attempt_and_no_result(scenario):
     scenario.send("kept.wait", "unread.lazy.wait", "bad.wait.fail")
-    worker = scenario.start(jobs=4, patience=PATIENCE)
+    worker = scenario.start(jobs=4, patience=CALL_TIMEOUT)
     scenario.begun("kept", "unread", "bad")
     scenario.cluster.kill()
     scenario.release("kept", "unread", "bad")
@@ -98,7 +98,7 @@ def test_outage_costs_no_attempt_and_no_result(scenario):
 @pytest.mark.workers(has_own_cluster=True)
 def test_worker_starts_and_stops_in_an_outage(scenario):
     scenario.cluster.kill()
-    worker = scenario.start(patience=PATIENCE)
+    worker = scenario.start(patience=CALL_TIMEOUT)
     pause(LONGER_SECONDS)
     worker.says(scenario.cluster.hosts[0])
     scenario.cluster.start()
@@ -109,7 +109,7 @@ def test_worker_starts_and_stops_in_an_outage(scenario):
 
 @pytest.mark.workers(has_own_cluster=True)
 def test_outage_and_its_end_are_logged(scenario):
-    worker = scenario.start(patience=PATIENCE)
+    worker = scenario.start(patience=CALL_TIMEOUT)
     scenario.works("good")
     before = len(worker.output())
     scenario.cluster.kill()
@@ -123,7 +123,7 @@ def test_outage_and_its_end_are_logged(scenario):
 def test_receiver_outlasts_outages_and_stops_in_one(scenario):
     scenario.allow("--receive", scenario.receiver)
     scenario.cluster.kill()
-    receiver = scenario.start_receiver(patience=PATIENCE)
+    receiver = scenario.start_receiver(patience=CALL_TIMEOUT)
     for name in ("first", "second"):
         pause(LONGER_SECONDS)
         scenario.cluster.start()
@@ -343,7 +343,7 @@ def test_system_exit_costs_an_attempt_and_ctrl_c_none(scenario):
 
 @pytest.mark.workers(needs_keys=True)
 def test_worker_takes_up_new_keys(scenario):
-    worker = scenario.start(jobs=3, patience=PATIENCE)
+    worker = scenario.start(jobs=3, patience=CALL_TIMEOUT)
     scenario.works("first")
     scenario.rotate_key()
     pause(2)
@@ -353,9 +353,9 @@ def test_worker_takes_up_new_keys(scenario):
     scenario.revoke_key()
     pause(2)
     scenario.release("kept", "unread")
-    pause(PATIENCE)
+    pause(CALL_TIMEOUT)
     scenario.key.unlink()
-    pause(PATIENCE)
+    pause(CALL_TIMEOUT)
     scenario.replace_key()
     scenario.done("kept", "unread")
     equal(scenario.attempts("kept"), [1])
@@ -365,15 +365,15 @@ def test_worker_takes_up_new_keys(scenario):
 @pytest.mark.workers(needs_keys=True)
 def test_receiver_takes_up_new_keys(scenario):
     scenario.allow("--receive", scenario.receiver)
-    receiver = scenario.start_receiver(patience=PATIENCE)
+    receiver = scenario.start_receiver(patience=CALL_TIMEOUT)
     scenario.receives("first")
     scenario.rotate_key()
     pause(2)
     scenario.receives("rotated")
     scenario.revoke_key()
-    pause(PATIENCE)
+    pause(CALL_TIMEOUT)
     scenario.key.unlink()
-    pause(PATIENCE)
+    pause(CALL_TIMEOUT)
     scenario.replace_key()
     scenario.receives("replaced")
     receiver.stop()

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { photographs } from "./files.mjs";
-import { adminKey, background, helio, inView, inspect, key, kill, program, send, signedIn, site, start, until, visit, work } from "./site.mjs";
+import { TIMEOUT_MS, adminKey, background, helio, inView, inspect, key, kill, program, send, signedIn, site, start, until, visit, work } from "./site.mjs";
 
 const heading = (page, text) => page.locator("h1").getByText(text, { exact: true }).waitFor();
 const summary = (page, text) => page.locator("#summary").getByText(text).first().waitFor();
@@ -147,7 +147,7 @@ export async function demo() {
   let said = "";
   running.stderr.on("data", (text) => (said += text));
   try {
-    const page = await visit(await until(() => /Open (\S+)/.exec(said)[1], 60_000));
+    const page = await visit(await until(() => /Open (\S+)/.exec(said)[1], TIMEOUT_MS));
     await page.getByText(/^[2-9]\d images/).waitFor();
     await inView(page);
     await page.click(".pictures a");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph, png } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, out, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
+import { TIMEOUT_MS, adminKey, helio, inView, inspect, key, out, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -49,7 +49,7 @@ export async function ranges() {
   await box(page, 139).click({ modifiers: ["Shift"] });
   await button(page, "Decide 137 selected").click();
   await page.keyboard.press("d");
-  await until(() => told(page, "Decided 137 images."), 120_000);
+  await until(() => told(page, "Decided 137 images."), 2 * TIMEOUT_MS);
   const names = Object.keys(numbered(138)).slice(1);
   assert.deepEqual((await lines("find", "long", "--state=received")).map(({ name }) => name).sort(), names);
 
@@ -166,7 +166,7 @@ export async function lostAnswers() {
   const loseNext = (lose = (route) => route.abort()) => page.route(DECISION, (route) => route.fetch().then(() => lose(route)), { times: 1 });
   const press = async (letter, text, number) => {
     await page.keyboard.press(letter);
-    await until(() => told(page, text), 30_000);
+    await until(() => told(page, text));
     await ready(page, number);
   };
   await ready(page, 1);
@@ -214,7 +214,7 @@ export async function sending() {
   await page.fill("input[name=to]", "narrow");
   await choose(22);
   await page.click("#to-inboxes");
-  await until(() => told(page, "Not sent: 2 files, such as"), 120_000);
+  await until(() => told(page, "Not sent: 2 files, such as"), 2 * TIMEOUT_MS);
   await page.getByRole("link", { name: "Send 2 not sent" }).click();
   await page.getByText("Accepted: 20 of 22 files. Not sent: 2.").waitFor();
   assert.match((await page.locator(".sent li").allInnerTexts()).slice(0, 3).join("\n"), /021.png.*narrow.*\n.*022.png.*narrow.*\n.*020.png.*accepted/);
@@ -307,7 +307,7 @@ export async function hanging() {
     processes[3].kill("SIGCONT");
   }
   for (const { figure } of tabs) await figure.waitFor();
-  await until(async () => assert.match(await helio("status"), /^healthy/m), 60_000);
+  await until(async () => assert.match(await helio("status"), /^healthy/m), TIMEOUT_MS);
   await helio("route", "remove", "stalling", "--all", "--yes");
   await leave(first, "stalled");
 }

@@ -22,6 +22,8 @@ export const processes = [];
 export const faults = [];
 
 const shape = join(images, "../../tests/shape.py");
+/** Only a failing test waits so long. By default a page gets a third of it. */
+export const TIMEOUT_MS = 1000 * Number(await readFile(join(images, "../../tests/timeout"), "utf8")) * Number(process.env.HELIO_SLOWDOWN || 1);
 const part = () => 2 + Math.floor(Math.random() * 250);
 const net = `127.${part()}.${part()}`;
 const env = { ...process.env, XDG_CONFIG_HOME: join(work, "config"), HELIO_NODES: [1, 2, 3].map((node) => `${net}.${node}:7400`).join(), HELIO_KEY: adminKey };
@@ -62,7 +64,7 @@ export async function finish() {
 }
 
 /** Waits until `check` stops failing. */
-export async function until(check, ms = 20_000) {
+export async function until(check, ms = TIMEOUT_MS / 3) {
   for (const end = Date.now() + ms; ; await sleep(50)) {
     try {
       return await check();
@@ -97,7 +99,7 @@ export async function written(files) {
 /** A page of a browser of its own. */
 export async function visit(address, options = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
-  context.setDefaultTimeout(20_000);
+  context.setDefaultTimeout(TIMEOUT_MS / 3);
   context.on("page", (page) => {
     page.on("pageerror", (error) => faults.push(error.stack));
     page.on("dialog", (dialog) => faults.push(`a dialog of the browser: ${dialog.message()}`));

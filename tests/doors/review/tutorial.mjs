@@ -8,7 +8,7 @@ import { mkdir, readFile, readdir, stat, symlink, writeFile } from "node:fs/prom
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph } from "./files.mjs";
-import { fact, images, program, rows, signedIn, site, told, until, viewing, work } from "./site.mjs";
+import { TIMEOUT_MS, fact, images, program, rows, signedIn, site, told, until, viewing, work } from "./site.mjs";
 
 const repository = resolve(images, "../..");
 const home = join(work, "home");
@@ -36,7 +36,7 @@ class Shell {
     for (const script of scripts) {
       const mark = `end of block ${this.ran.push(script)}.`;
       this.bash.stdin.write(`{\n${script}} </dev/null\necho ${mark}\n`);
-      await until(() => assert(this.said.includes(mark) || this.bash.signalCode, `this hangs: ${script}`), 60_000);
+      await until(() => assert(this.said.includes(mark) || this.bash.signalCode, `this hangs: ${script}`), TIMEOUT_MS);
       assert(this.said.includes(mark), `this failed: ${script}`);
     }
   }

@@ -9,6 +9,8 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.checks import TIMEOUT
+
 RULES = Path(__file__).resolve().parents[3] / "docs/alerts.yml"
 #: Names that end like this are times since 1970. The clock of promtool begins at 0.
 MOMENTS = ("_last_seconds", "_timestamp_seconds", "_mtime_seconds", "_expires_seconds")
@@ -71,7 +73,7 @@ class Timeline:
         with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
             json.dump({"rule_files": [str(RULES)], "tests": [test]}, file)
             file.flush()
-            ran = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True, timeout=300)
+            ran = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True, timeout=4 * TIMEOUT)
         assert ran.returncode == 0, ran.stdout + ran.stderr
 
     def never_fired(self) -> None:

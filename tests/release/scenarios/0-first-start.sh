@@ -19,7 +19,7 @@ inside systemctl enable --quiet --now --no-block heliograph
 inside waits heliograph '/mnt/c, /var/lib/heliograph: not mounted'
 inside clear_log
 attach data
-inside within 30 mountpoint /var/lib/heliograph
+inside within 30 mountpoint /var/lib/heliograph # The same promise as in `attach_and_await`.
 inside sleep 5
 inside check_mount_points
 attach_and_await c heliograph

@@ -6,7 +6,7 @@ send_in_background() {
     # shellcheck disable=SC2329 # `within` calls it.
     has_sent_some() { [ "$(find sent -type f | wc -l)" -ge $((before + 5)) ]; }
     while true; do send_image 300000; done &>/dev/null &
-    within 120 has_sent_some
+    within $((2 * TIMEOUT)) has_sent_some
 }
 # The sender has not heard whether the last one was accepted.
 send_the_rest() { for file in sending/*; do [ ! -e "$file" ] || send_file "$file"; done; }

@@ -37,7 +37,7 @@ unplug photos
 inside systemctl start --no-block "${units[@]}"
 for unit in "${units[@]}"; do inside waits "$unit" 'waiting for the disk of /mnt/photos'; done
 attach_and_await photos "${units[@]}"
-inside within 60 have_worked
+inside within "$TIMEOUT" have_worked
 
 # A receiver that loses its disk ends, and gets the image when the disk is back.
 inside sync --file-system /mnt/photos
@@ -47,7 +47,7 @@ inside helio send photo --name later.jpg --to saved >/dev/null
 inside waits heliograph-inbox@photos 'waiting for the disk of /mnt/photos'
 inside systemctl restart --no-block "${units[@]}"
 attach_and_await photos "${units[@]}"
-inside within 60 cmp photo /mnt/photos/saved/later.jpg
+inside within "$TIMEOUT" cmp photo /mnt/photos/saved/later.jpg
 inside systemctl stop "${units[@]}"
 inside helio unregister saved records detect --yes >/dev/null
 unplug photos
