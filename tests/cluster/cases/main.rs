@@ -10,9 +10,8 @@
 
 mod addresses;
 mod ageing;
-#[path = "../archive/mod.rs"]
 mod archive;
-mod archives;
+mod layouts;
 mod async_client;
 mod auto_join;
 mod capacity;
@@ -31,7 +30,6 @@ mod frames;
 mod garbage;
 mod handlers;
 mod history;
-#[path = "../http/mod.rs"]
 mod http;
 mod inspector;
 mod key_files;
@@ -67,7 +65,7 @@ mod slow;
 mod snapshots;
 mod stalls;
 mod storage;
-mod target_site;
+mod receiver_fixture;
 mod targets;
 mod trees;
 mod user_input;

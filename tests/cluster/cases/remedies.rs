@@ -5,7 +5,7 @@ use std::fs;
 use cluster::{Cluster, Problem};
 use serde_json::Value;
 
-use crate::salvage::site::{Fixture, files, flip, shell, text};
+use crate::salvage::fixture::{Fixture, files, flip, shell, text};
 use crate::setup::TIMEOUT;
 
 pub fn wait_status(fixture: &mut Fixture, is_so: impl Fn(&Value) -> bool) {

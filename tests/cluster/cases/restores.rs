@@ -11,7 +11,7 @@ use heliograph::{Outcome, Routing, Worker};
 use serde_json::Value;
 
 use crate::remedies::wait_status;
-use crate::salvage::site::{Fixture, files, shell, text};
+use crate::salvage::fixture::{Fixture, files, shell, text};
 use crate::setup::TIMEOUT;
 
 pub const BACK_UP: &str = "tar --create --sparse --file backup.tar node1";

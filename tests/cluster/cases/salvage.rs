@@ -3,7 +3,7 @@
 mod damages;
 mod history;
 mod routes;
-pub mod site;
+pub mod fixture;
 mod undos;
 
 use std::fs;
@@ -14,7 +14,7 @@ use cluster::json_lines;
 use heliograph::Routing;
 use serde_json::Value;
 
-use self::site::{Fixture, MODIFIED_NS, files, flip, overwrite, salvage, send_as, shell, text};
+use self::fixture::{Fixture, MODIFIED_NS, files, flip, overwrite, salvage, send_as, shell, text};
 use crate::setup::{HELIO, TIMEOUT, helio_words, link_words};
 
 const COMPAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");

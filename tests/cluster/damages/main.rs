@@ -19,7 +19,7 @@
 //! wrongly is kept, and `--again DIR` tries it alone.
 
 mod damage;
-mod ground;
+mod storage;
 mod replaced;
 mod rounds;
 mod table;
@@ -40,7 +40,7 @@ use cluster::runner::{Completion, Runner, trial};
 use cluster::{Problem, ensure, problem};
 
 use crate::damage::Damage;
-use crate::ground::Fixture;
+use crate::storage::Storage;
 use crate::table::Table;
 use crate::template::Template;
 use crate::trial::TrialFolder;
@@ -85,7 +85,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if let Some(code) = arguments.device.then(ground::run_inside).flatten() {
+    if let Some(code) = arguments.device.then(storage::run_inside).flatten() {
         return code;
     }
     let runner = arguments.runner.clone();
@@ -109,12 +109,12 @@ fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion
     let rounds = arguments.rounds.unwrap_or(rounds);
     ensure(count > 0 || rounds > 0, || "nothing to run: raise --count or --rounds".to_owned())?;
     let flags = format!("--seed {seed} --count {count} --rounds {rounds} --sector-bytes {sector_bytes}");
-    let mut fixture = Fixture::new()?;
-    println!("{flags}, in {}", fixture.path().display());
+    let mut storage = Storage::new()?;
+    println!("{flags}, in {}", storage.path().display());
     if arguments.device {
-        fixture.mount(sector_bytes);
+        storage.mount(sector_bytes);
     }
-    let folder = &fixture.path();
+    let folder = &storage.path();
     // The rounds mostly wait for elections, so the trials run meanwhile.
     let (of_trials, of_rounds) = std::thread::scope(|scope| {
         let mut random = Random::new(seed, "rounds");
@@ -202,7 +202,7 @@ fn try_one(
 
 /// Tries a kept directory.
 fn again(directory: &Path, arguments: &Arguments) -> Result<Completion, Problem> {
-    let folder = Fixture::new()?;
+    let folder = Storage::new()?;
     let view = disk::DataDirView::open(directory).map_err(problem("cannot read the directory"))?;
     let bench = TrialFolder::new(folder.path().join("trial"))?;
     let who = (view.node().0, arguments.nodes);

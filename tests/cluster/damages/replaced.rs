@@ -10,7 +10,7 @@ use cluster::{Cluster, Problem, Setup, ensure, probes, problem};
 use heliograph::Routing;
 
 use crate::HELIO;
-use crate::ground::Fixture;
+use crate::storage::Storage;
 use crate::template::{FileKind, TIMEOUT, Template};
 use crate::trial::{TrialFolder, repair, verify};
 
@@ -18,9 +18,9 @@ use crate::trial::{TrialFolder, repair, verify};
 const WHO: (u64, u64) = (3, 3);
 
 pub fn run(seed: u64) -> Result<Completion, Problem> {
-    let fixture = Fixture::new()?;
-    let before = lagging_node_with_snapshot(&fixture.path())?;
-    let bench = TrialFolder::new(fixture.path().join("trial"))?;
+    let storage = Storage::new()?;
+    let before = lagging_node_with_snapshot(&storage.path())?;
+    let bench = TrialFolder::new(storage.path().join("trial"))?;
     let (data, ring_path) = (bench.data(), bench.data().join("log/rounds"));
     let read_ring = || fs::read(&ring_path).map_err(problem("cannot read the ring"));
     before.lay_out(&data)?;

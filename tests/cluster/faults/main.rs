@@ -20,7 +20,7 @@ mod corruption;
 mod drives;
 mod filesystems;
 mod full;
-mod ground;
+mod namespaces;
 mod half_broken;
 mod health;
 mod kills;
@@ -144,7 +144,7 @@ fn main() -> ExitCode {
 
 /// Makes the folder, and runs the inner half.
 fn outer(arguments: Arguments) -> Result<ExitCode, Problem> {
-    let (rights, reason) = ground::rights();
+    let (rights, reason) = namespaces::rights();
     let folder = tempfile::Builder::new().prefix("heliograph-faults-").tempdir().map_err(problem("no folder"))?;
     if rights < Rights::Root {
         println!("not everything can run here: {reason}");
@@ -152,7 +152,7 @@ fn outer(arguments: Arguments) -> Result<ExitCode, Problem> {
     let mut inner: Vec<String> = std::env::args().skip(1).collect();
     inner.push(format!("--rights={rights:?}").to_lowercase());
     inner.push(format!("--inside={}", folder.path().display()));
-    let status = ground::run_inside(rights, &inner)?;
+    let status = namespaces::run_inside(rights, &inner)?;
     if arguments.keep {
         println!("files are in {}", folder.keep().display());
     } else {
@@ -175,7 +175,7 @@ fn inner(arguments: Arguments) -> Result<ExitCode, Problem> {
     let shape = Shape::from_environment()?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     println!("faults --seed {seed}: {cpus} CPUs, rights {rights:?}, {shape}");
-    let interrupt = ground::arrive(rights)?;
+    let interrupt = namespaces::arrive(rights)?;
     if let Some(kind) = filesystem::chosen() {
         ensure(rights == Rights::Root && !keep, || "HELIO_FILESYSTEM needs root, and keeps no files".to_owned())?;
         Resizable::mount(kind, &folder, 32 << 30)?;

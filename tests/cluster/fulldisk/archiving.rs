@@ -8,7 +8,7 @@ use cluster::NodeProcess;
 use cluster::drive::Volume;
 
 use crate::setup::TIMEOUT;
-use crate::target_site::Fixture;
+use crate::receiver_fixture::Fixture;
 use crate::until;
 
 /// The journal of each XFS in it takes 64 MiB.

@@ -21,8 +21,8 @@ mod scattered;
 #[path = "../cases/setup.rs"]
 mod setup;
 mod small;
-#[path = "../cases/target_site.rs"]
-mod target_site;
+#[path = "../cases/receiver_fixture.rs"]
+mod receiver_fixture;
 mod volatile;
 mod watching;
 

@@ -7,7 +7,7 @@ use cluster::NodeProcess;
 use cluster::drive::Volume;
 
 use crate::setup::TIMEOUT;
-use crate::target_site::{Fixture, RECEIVERS};
+use crate::receiver_fixture::{Fixture, RECEIVERS};
 
 /// The journal of each XFS in it takes 64 MiB.
 pub const FILESYSTEM_BYTES: u64 = 1 << 30;

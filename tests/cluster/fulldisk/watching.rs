@@ -7,7 +7,7 @@ use std::path::Path;
 use cluster::NodeProcess;
 
 use crate::setup::TIMEOUT;
-use crate::target_site::Fixture;
+use crate::receiver_fixture::Fixture;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;
 

@@ -19,7 +19,7 @@ use proto::peer::{Lane, PeerHello, PeerWelcome};
 use proto::tls::node_name;
 use ring::digest::{SHA256, digest};
 
-use crate::ground::{Fixture, TIMEOUT, Wire, dated_key, ensure, folder, helio, text};
+use crate::fixture::{Fixture, TIMEOUT, Wire, dated_key, ensure, folder, helio, text};
 
 /// A refusal must come within this time, and an open connection end after a revocation.
 const SOON: Duration = Duration::from_secs(1);

@@ -22,7 +22,7 @@ use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, RequestId, Sequence,
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::tls::ANY_NODE;
 
-use crate::ground::{Fixture, TIMEOUT, Wire, ensure};
+use crate::fixture::{Fixture, TIMEOUT, Wire, ensure};
 
 /// How long the victim is watched, before and during an attack.
 const WATCH: Duration = Duration::from_secs(4);

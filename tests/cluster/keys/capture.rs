@@ -10,7 +10,7 @@ use heliograph::{Client, Image, Inbox, Options, Routing, Sender};
 use seal::Keys;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::ground::{Fixture, HELIO, TIMEOUT, ensure};
+use crate::fixture::{Fixture, HELIO, TIMEOUT, ensure};
 
 /// All protocols, in the byte order of the network.
 const EVERYTHING: i32 = 0x0300;

@@ -8,7 +8,7 @@ use std::process::Command;
 use cluster::{NodeProcess, Problem, problem};
 use serde_json::Value;
 
-use crate::ground::{Fixture, HELIO, await_success, ensure, helio, text};
+use crate::fixture::{Fixture, HELIO, await_success, ensure, helio, text};
 
 const SCRIPT: &str = include_str!("confined.sh");
 

@@ -7,7 +7,7 @@ use cluster::{Problem, http, problem};
 use heliograph::Query;
 use serde_json::Value;
 
-use crate::ground::{Fixture, ensure, ensure_refused};
+use crate::fixture::{Fixture, ensure, ensure_refused};
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let fixture = Fixture::make(&[])?;

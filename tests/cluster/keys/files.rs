@@ -10,7 +10,7 @@ use cluster::{Cluster, Problem, problem};
 use heliograph::{Credentials, DirectoryInbox, Image, PendingImage, Sender, report_of};
 use proto::ids::ClusterId;
 
-use crate::ground::{Fixture, HELIO, TIMEOUT, dated_key, ensure, helio, text};
+use crate::fixture::{Fixture, HELIO, TIMEOUT, dated_key, ensure, helio, text};
 
 const WARNING: &str = "everybody on this machine can read the private key";
 const UNUSABLE: &str = "the former key stays in use";
@@ -136,7 +136,7 @@ fn public(fixture: &mut Fixture) -> Result<(), Problem> {
 fn not_valid_at_the_start(fixture: &mut Fixture) -> Result<(), Problem> {
     let (path, authority) = (fixture.file("node-3.pem"), fixture.file("authority.pem"));
     let valid = fs::read_to_string(&path).map_err(problem("read"))?;
-    let foreign_keys = crate::ground::folder()?;
+    let foreign_keys = crate::fixture::folder()?;
     helio(&["keys", "init", "--nodes", "3", "--dir", text(foreign_keys.path())])?;
     let foreign = fs::read_to_string(foreign_keys.path().join("node-3.pem")).map_err(problem("read"))?;
     let trust = |text: &str| text.rfind("-----BEGIN").unwrap_or_default();

@@ -4,7 +4,7 @@ use std::fs;
 
 use cluster::{Problem, problem};
 
-use crate::ground::{Fixture, HELIO, ensure, ensure_refused, eventually};
+use crate::fixture::{Fixture, HELIO, ensure, ensure_refused, eventually};
 
 const NARROW: &str = "--receive gallery --no-manage --days 30";
 

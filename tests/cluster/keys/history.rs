@@ -6,7 +6,7 @@ use cluster::{Problem, problem};
 use heliograph::{Client, ErasureScope, Forward, Query};
 use proto::ids::InboxSeq;
 
-use crate::ground::{Fixture, ensure, ensure_refused};
+use crate::fixture::{Fixture, ensure, ensure_refused};
 
 const REFUSAL: &str = "may not";
 

@@ -6,7 +6,7 @@ use cluster::{Problem, problem};
 use heliograph::{Client, KeySource, Options, find_link};
 use proto::refusal::Refusal;
 
-use crate::ground::{Fixture, TIMEOUT, ensure};
+use crate::fixture::{Fixture, TIMEOUT, ensure};
 
 /// Makes keys that one node misses.
 pub fn run(_: bool) -> Result<String, Problem> {
@@ -19,7 +19,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
         let name = format!("new-{round}");
         let file = fixture.file(&format!("{name}.pem"));
         let address = fixture.cluster.address(leader).client.clone();
-        fixture.helio(&["keys", "client", &name, "--out", crate::ground::text(&file), "--nodes", &address])?;
+        fixture.helio(&["keys", "client", &name, "--out", crate::fixture::text(&file), "--nodes", &address])?;
         fixture.cluster.process(late).resume().map_err(problem("resume"))?;
         let found = fixture.refusal(late, &file)?;
         ensure(found.is_none_or(Refusal::is_transient), || format!("a key made a moment ago: {found:?}"))?;

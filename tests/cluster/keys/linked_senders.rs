@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster::{Cluster, Problem, Setup, problem, run as run_command};
 use heliograph::{Client, Query};
 
-use crate::ground::{Fixture, HELIO, ensure, ensure_refused, eventually, text};
+use crate::fixture::{Fixture, HELIO, ensure, ensure_refused, eventually, text};
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let fixture = Fixture::make(&[])?;

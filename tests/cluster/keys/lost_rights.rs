@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use self::key_owner::KeyOwner;
 use self::request::{Open, Request};
 use self::table::{Need, Route};
-use crate::ground::{Fixture, TIMEOUT, ensure, helio, text};
+use crate::fixture::{Fixture, TIMEOUT, ensure, helio, text};
 
 const OPERATIONS: &str = include_str!("../../../net/gateway/src/s3/operation.rs");
 /// After so long, `SECURITY.md` lets a key do nothing more.

@@ -14,7 +14,7 @@ mod confined;
 mod deleting;
 mod files;
 mod former_keys;
-mod ground;
+mod fixture;
 mod history;
 mod lagging;
 mod linked_senders;

@@ -4,7 +4,7 @@ use std::fs;
 
 use cluster::{Problem, problem};
 
-use crate::ground::{Fixture, await_success, ensure, ensure_refused};
+use crate::fixture::{Fixture, await_success, ensure, ensure_refused};
 
 const RECEIVERS: [&str; 2] = ["gallery", "detect"];
 const MAKE_KEY: &str = "keys client site --receive * --send-to * --no-manage";

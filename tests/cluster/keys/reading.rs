@@ -5,7 +5,7 @@ use std::fs;
 use cluster::{Problem, http, problem};
 use heliograph::{Client, SignInKey};
 
-use crate::ground::{Fixture, ensure, ensure_refused};
+use crate::fixture::{Fixture, ensure, ensure_refused};
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let fixture = Fixture::make(&[])?;
@@ -64,7 +64,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     fs::write(fixture.file("new.toml"), exported.replace(rights, &format!("{rights}\naudit = true")))
         .map_err(problem("write"))?;
     fixture.run("admin", "definitions apply new.toml --yes")?;
-    crate::ground::eventually(|| fixture.run("auditor", "audit"))?;
+    crate::fixture::eventually(|| fixture.run("auditor", "audit"))?;
     ensure_refused(fixture.run("auditor", "drop gallery 2 --yes"), "may only read")?;
     Ok("a key for reading reads, and changes nothing".to_owned())
 }

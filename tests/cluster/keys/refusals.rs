@@ -10,7 +10,7 @@ use proto::inboxes::InboxStatus;
 use proto::pools::PoolPlace;
 use proto::timelines::ImageProof;
 
-use crate::ground::{Fixture, ensure};
+use crate::fixture::{Fixture, ensure};
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let fixture = Fixture::make(&[])?;

@@ -8,7 +8,7 @@ use heliograph::{Client, Rules, SignInKey};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 
-use crate::ground::{Fixture, ensure, ensure_refused};
+use crate::fixture::{Fixture, ensure, ensure_refused};
 
 const REFUSAL: &str = "--no-manage";
 

@@ -9,14 +9,14 @@ use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::refusal::Refusal;
 
-use crate::ground::{Fixture, TIMEOUT, ensure, text};
+use crate::fixture::{Fixture, TIMEOUT, ensure, text};
 
 /// Revokes a certificate and a token, and tries to undo that.
 pub fn run(_: bool) -> Result<String, Problem> {
     let mut fixture = Fixture::make(&[])?;
     let lost = fixture.file("lost");
     fs::copy(fixture.file("admin.pem"), &lost).map_err(problem("copy"))?;
-    crate::ground::helio(&["keys", "renew", "--dir", text(&fixture.file(""))])?;
+    crate::fixture::helio(&["keys", "renew", "--dir", text(&fixture.file(""))])?;
     fixture.client("camera", &[])?;
     let mut administrator = fixture.administrator()?;
     administrator.register("camera").map_err(problem("register"))?;
@@ -73,7 +73,7 @@ fn wait_refused(fixture: &mut Fixture, keys: &[PathBuf]) -> Result<(), Problem> 
 /// The revocation is the last record, so the log on disk does not show that it is committed.
 fn after_a_crash(fixture: &mut Fixture) -> Result<(), Problem> {
     let lost = fixture.file("node-9.pem");
-    crate::ground::helio(&["keys", "node", "9", "--dir", text(&fixture.file(""))])?;
+    crate::fixture::helio(&["keys", "node", "9", "--dir", text(&fixture.file(""))])?;
     fixture.client("last", &[])?;
     fixture.helio(&["keys", "revoke", "--file", text(&lost), "--file", text(&fixture.file("last.pem"))])?;
     let keys = [lost, fixture.file("last.pem")];

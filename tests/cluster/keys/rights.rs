@@ -10,7 +10,7 @@ use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::pools::PoolPlace;
 use proto::refusal::Refusal;
 
-use crate::ground::{Fixture, ensure};
+use crate::fixture::{Fixture, ensure};
 
 /// Each has one image, from `scanner`.
 const INBOXES: [&str; 4] = ["cam", "camera-1", "camera-2", "secret"];
@@ -42,7 +42,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     }
     for number in fixture.cluster.numbers() {
         // Lists may lag; this question does not.
-        let client = Client::new(fixture.cluster.options_of(number, crate::ground::TIMEOUT));
+        let client = Client::new(fixture.cluster.options_of(number, crate::fixture::TIMEOUT));
         client.and_then(|mut client| client.waiting("secret", InboxSeq(0), true)).map_err(problem("catch up"))?;
     }
     let count = native(&keys, records[1])? + http(&fixture)?;

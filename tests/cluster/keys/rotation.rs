@@ -11,7 +11,7 @@ use cluster::{Ledger, Problem, problem};
 use heliograph::{Image, MemorySource, Sender};
 use proto::grants::Grant;
 
-use crate::ground::{Fixture, TIMEOUT, ensure, text};
+use crate::fixture::{Fixture, TIMEOUT, ensure, text};
 
 /// Nodes use a new file within a second.
 const UNTIL_USED: Duration = Duration::from_millis(1500);

@@ -4,7 +4,7 @@ use std::fs;
 
 use cluster::{Problem, problem};
 
-use crate::ground::{Fixture, ensure, ensure_refused};
+use crate::fixture::{Fixture, ensure, ensure_refused};
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let fixture = Fixture::make(&[])?;

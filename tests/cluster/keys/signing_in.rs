@@ -10,7 +10,7 @@ use proto::key_restrictions::DERIVED_MAX;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::ground::{Fixture, TIMEOUT, await_success, ensure, ensure_refused, eventually};
+use crate::fixture::{Fixture, TIMEOUT, await_success, ensure, ensure_refused, eventually};
 
 const REDEEM: &str = "POST /v1/sign-in/link";
 const RIGHTS: &str = "GET /v1/rights";

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use cluster::{Problem, http, problem};
 use serde_json::Value;
 
-use crate::ground::{Fixture, TIMEOUT, ensure};
+use crate::fixture::{Fixture, TIMEOUT, ensure};
 
 const PAGES: [&str; 2] = [include_str!("../../../docs/cluster.md"), include_str!("../../../docs/console.md")];
 

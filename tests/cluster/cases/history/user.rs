@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use cluster::Setup;
 
 use crate::setup::{Ran, shaped, start};
-use crate::target_site::Fixture;
+use crate::receiver_fixture::Fixture;
 
 pub struct User {
     pub fixture: Fixture,

@@ -13,7 +13,7 @@ use proto::limits::LANE_CREDIT_BYTES;
 use proto::peer::PeerWelcome;
 
 use super::{Web, refused_start, wait_until, with_drive};
-use crate::salvage::site::{Fixture, shell};
+use crate::salvage::fixture::{Fixture, shell};
 use crate::setup::{TIMEOUT, shaped, start};
 
 const BACK_UP: &str = "rm -rf backup; cp -a --sparse=always node1 backup";

@@ -12,7 +12,7 @@ use cluster::random::Random;
 use logic::group::log::{SegmentReader, used_bytes};
 use memchr::memmem;
 
-use super::site::{Fixture, Names, files, overwrite, text};
+use super::fixture::{Fixture, Names, files, overwrite, text};
 
 const SECTOR: usize = 512;
 const CHUNK: usize = 1 << 20;

@@ -8,7 +8,7 @@ use logic::group::log::SegmentReader;
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
-use super::site::{Fixture, Pictures, Saved, flip, overwrite, shell, text};
+use super::fixture::{Fixture, Pictures, Saved, flip, overwrite, shell, text};
 use crate::setup::TIMEOUT;
 
 fn pictures(receiver: &str, numbers: &[u8]) -> Pictures {

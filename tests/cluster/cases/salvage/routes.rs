@@ -9,7 +9,7 @@ use proto::pools::PoolPlace;
 use serde_json::{Value, json};
 
 use super::history::story;
-use super::site::{Fixture, Saved, overwrite, shell, text};
+use super::fixture::{Fixture, Saved, overwrite, shell, text};
 
 /// Passes an image of a pool on, with the label `by`. Returns its new id.
 pub fn pass(fixture: &Fixture, pool: &str, path: &str, receiver: &str) -> String {

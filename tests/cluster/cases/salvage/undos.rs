@@ -10,7 +10,7 @@ use proto::timelines::ImageProof;
 
 use super::history::story;
 use super::routes::pass;
-use super::site::{Fixture, overwrite, shell};
+use super::fixture::{Fixture, overwrite, shell};
 
 const PATH: &str = "day/0.png";
 

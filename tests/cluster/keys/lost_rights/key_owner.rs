@@ -14,7 +14,7 @@ use super::Site;
 use super::request::Request;
 use super::signing::Signer;
 use super::table::{FORM, Route, TUS_BEGIN};
-use crate::ground::ensure;
+use crate::fixture::ensure;
 
 /// In the inbox, the first half is retained. In the pool, each is leased by the lease with the number of its place.
 const IMAGES: u64 = 10;

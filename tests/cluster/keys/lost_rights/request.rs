@@ -8,7 +8,7 @@ use cluster::http::Answer;
 use cluster::{Problem, problem};
 use socket2::{Domain, Socket, Type};
 
-use crate::ground::{TIMEOUT, ensure};
+use crate::fixture::{TIMEOUT, ensure};
 
 /// So the kernel takes little of a stream that nobody reads.
 const RECEIVE_BUFFER_BYTES: usize = 128 << 10;

@@ -1,0 +1,13 @@
+//! The server under all routes: HTTPS, silent and slow clients, crowds, probes and pages of other sites.
+
+mod alerts;
+mod basic;
+mod crowds;
+mod https;
+mod load;
+mod pages;
+mod probes;
+mod reasons;
+mod fixture;
+mod waits;
+mod workers;
