@@ -1,9 +1,9 @@
 //! `helio salvage` gets the pictures out of what is left of real nodes.
 
 mod damages;
+pub mod fixture;
 mod history;
 mod routes;
-pub mod fixture;
 mod undos;
 
 use std::fs;

@@ -1,7 +1,7 @@
 //! `helio inbox` acknowledges only what is in the folder that its user means. Mounts are tested in `fulldisk/mounts.rs`.
 
-use crate::setup::run;
 use crate::receiver_fixture::{Fixture, RECEIVERS};
+use crate::setup::run;
 
 #[test]
 fn link_that_leads_elsewhere_is_refused_until_the_user_accepts_it() {

@@ -19,9 +19,9 @@
 //! wrongly is kept, and `--again DIR` tries it alone.
 
 mod damage;
-mod storage;
 mod replaced;
 mod rounds;
+mod storage;
 mod table;
 mod template;
 mod trial;

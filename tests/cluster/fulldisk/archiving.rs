@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use cluster::NodeProcess;
 use cluster::drive::Volume;
 
-use crate::setup::TIMEOUT;
 use crate::receiver_fixture::Fixture;
+use crate::setup::TIMEOUT;
 use crate::until;
 
 /// The journal of each XFS in it takes 64 MiB.

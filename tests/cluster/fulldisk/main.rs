@@ -15,14 +15,14 @@ mod history;
 mod mounts;
 mod nodes;
 mod process_one;
+#[path = "../cases/receiver_fixture.rs"]
+mod receiver_fixture;
 mod remedies;
 mod scattered;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;
 mod small;
-#[path = "../cases/receiver_fixture.rs"]
-mod receiver_fixture;
 mod volatile;
 mod watching;
 

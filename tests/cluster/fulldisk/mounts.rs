@@ -6,8 +6,8 @@ use std::path::Path;
 use cluster::NodeProcess;
 use cluster::drive::Volume;
 
-use crate::setup::TIMEOUT;
 use crate::receiver_fixture::{Fixture, RECEIVERS};
+use crate::setup::TIMEOUT;
 
 /// The journal of each XFS in it takes 64 MiB.
 pub const FILESYSTEM_BYTES: u64 = 1 << 30;

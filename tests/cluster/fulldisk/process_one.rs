@@ -7,8 +7,8 @@ use cluster::nodes::NodeLocation;
 use cluster::{Cluster, NodeProcess, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::setup::{TIMEOUT, shaped};
 use crate::receiver_fixture::Fixture;
+use crate::setup::{TIMEOUT, shaped};
 use crate::until;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use cluster::NodeProcess;
 
-use crate::setup::TIMEOUT;
 use crate::receiver_fixture::Fixture;
+use crate::setup::TIMEOUT;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;
 

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::archive::fixture::Site;
+use crate::archive::fixture::Fixture;
 use crate::archive::store::Kind;
 
 /// Seven images, with a forward, a result and one that was passed on.
@@ -33,8 +33,8 @@ const BORDERLINE: &str = "--sender lef|--origin again|--label n=7.5|--label n=7.
     --image s999.1|--newest";
 
 /// Without what only one of the two sources knows.
-fn found(site: &Site, words: &str) -> Vec<Value> {
-    let mut images = site.json(&format!("helio find {words}"));
+fn found(fixture: &Fixture, words: &str) -> Vec<Value> {
+    let mut images = fixture.json(&format!("helio find {words}"));
     for field in ["object", "state", "index", "since_ms", "attempts", "worker"] {
         images.iter_mut().for_each(|image| image[field] = Value::Null);
     }
@@ -43,11 +43,11 @@ fn found(site: &Site, words: &str) -> Vec<Value> {
 
 #[test]
 fn filters_layouts_and_sidecars_mean_what_they_mean_in_the_cluster() {
-    let mut site = Site::new(Kind::Any);
-    site.ok(IMAGES);
+    let mut fixture = Fixture::new(Kind::Any);
+    fixture.ok(IMAGES);
     let compare = |filter: &str| {
-        let expected = found(&site, &format!("records {filter}"));
-        assert_eq!(found(&site, &format!("--archive $A {filter}")), expected, "{filter}");
+        let expected = found(&fixture, &format!("records {filter}"));
+        assert_eq!(found(&fixture, &format!("--archive $A {filter}")), expected, "{filter}");
         expected
     };
     let all = compare("");
@@ -67,53 +67,53 @@ fn filters_layouts_and_sidecars_mean_what_they_mean_in_the_cluster() {
         "--layout {sender}/{label.who}/{date}/{year}{month}{day}{hour}/{accepted.date}/{accepted}-{place}-{stem}.{ext}",
     ] {
         let save = format!("helio find --archive $A --out archived {flags}");
-        site.ok(&format!("rm -rf live archived; helio find records --out live {flags}; {save}; {save}"));
-        site.ok("diff -r live archived");
-        let old_files = |folder| site.ok(&format!("find {folder} -mtime +9 -printf '%P %T@\\n' | sort"));
+        fixture.ok(&format!("rm -rf live archived; helio find records --out live {flags}; {save}; {save}"));
+        fixture.ok("diff -r live archived");
+        let old_files = |folder| fixture.ok(&format!("find {folder} -mtime +9 -printf '%P %T@\\n' | sort"));
         assert_eq!(old_files("archived"), old_files("live"));
     }
-    site.cluster.kill(1).unwrap();
-    assert_eq!(found(&site, "--archive $A"), all);
-    site.says("helio find --archive $A --state failed", 2, "about inboxes");
+    fixture.cluster.kill(1).unwrap();
+    assert_eq!(found(&fixture, "--archive $A"), all);
+    fixture.says("helio find --archive $A --state failed", 2, "about inboxes");
 }
 
 #[test]
 fn expired_and_damaged_images_are_named_and_never_delivered() {
-    let site = Site::new(Kind::Any);
-    site.ok("send 'a b c' --to records; archive");
-    let objects = site.store.names("images");
-    site.store.remove(&objects[0]);
-    site.store.write(&objects[1], b"x\n");
-    assert_eq!(site.column("--archive $A", "state"), "missing archived archived");
-    site.says("helio find --archive $A --out found", 16, &format!("{} is damaged", objects[1]));
-    assert_eq!(site.ok("cat found/*"), "c\n");
-    site.says("helio archive --verify $A", 16, "damaged images: 1; missing images: 1");
-    site.says("helio replay --archive $A --to gallery", 16, "the same command continues");
-    site.store.write(&objects[1], b"b\n");
-    site.says("helio replay --archive $A --to gallery", 16, "1 image missing");
-    assert_eq!(site.finds("gallery"), "c b");
-    site.ok("helio erase --archive-only --archive $A --path a --yes");
-    site.verify(2);
+    let fixture = Fixture::new(Kind::Any);
+    fixture.ok("send 'a b c' --to records; archive");
+    let objects = fixture.store.names("images");
+    fixture.store.remove(&objects[0]);
+    fixture.store.write(&objects[1], b"x\n");
+    assert_eq!(fixture.column("--archive $A", "state"), "missing archived archived");
+    fixture.says("helio find --archive $A --out found", 16, &format!("{} is damaged", objects[1]));
+    assert_eq!(fixture.ok("cat found/*"), "c\n");
+    fixture.says("helio archive --verify $A", 16, "damaged images: 1; missing images: 1");
+    fixture.says("helio replay --archive $A --to gallery", 16, "the same command continues");
+    fixture.store.write(&objects[1], b"b\n");
+    fixture.says("helio replay --archive $A --to gallery", 16, "1 image missing");
+    assert_eq!(fixture.finds("gallery"), "c b");
+    fixture.ok("helio erase --archive-only --archive $A --path a --yes");
+    fixture.verify(2);
 }
 
 #[test]
 fn damaged_index_file_is_named_by_every_command_and_kept() {
-    let site = Site::new(Kind::Any);
-    site.ok("send a --to records; archive");
-    let file = &site.store.names("index")[0];
-    let intact = site.store.remove(file);
-    site.store.write(file, &intact[..intact.len() / 2]);
-    site.ok("send b --to records; archive");
+    let fixture = Fixture::new(Kind::Any);
+    fixture.ok("send a --to records; archive");
+    let file = &fixture.store.names("index")[0];
+    let intact = fixture.store.remove(file);
+    fixture.store.write(file, &intact[..intact.len() / 2]);
+    fixture.ok("send b --to records; archive");
     let erase = "helio erase --archive-only --archive $A --sender helio --yes";
     let replay = "helio replay --archive $A --to gallery";
     for command in ["helio find --archive $A --out found", "helio archive --verify $A", replay, erase] {
-        site.says(command, 16, file);
+        fixture.says(command, 16, file);
     }
-    assert_eq!(site.ok("cat found/*"), "b\n");
-    assert_eq!(site.store.names("index"), [file.as_str()]);
-    site.store.write(file, &intact);
-    site.ok(replay);
-    assert_eq!(site.finds("gallery"), "b a");
-    site.ok(erase);
-    site.verify(0);
+    assert_eq!(fixture.ok("cat found/*"), "b\n");
+    assert_eq!(fixture.store.names("index"), [file.as_str()]);
+    fixture.store.write(file, &intact);
+    fixture.ok(replay);
+    assert_eq!(fixture.finds("gallery"), "b a");
+    fixture.ok(erase);
+    fixture.verify(0);
 }

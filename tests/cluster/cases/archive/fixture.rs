@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::Command;
 
 use cluster::wait::soon;
-use cluster::{Cluster, Process, Setup, json_lines};
+use cluster::{Cluster, NodeProcess, Setup, json_lines};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::archive::store::{Kind, Store};
-use crate::setup::{HELIO, TIMEOUT, Ran, run, shaped, start, wait_enabled};
+use crate::setup::{HELIO, Ran, TIMEOUT, run, shaped, start, wait_enabled};
 
 /// `send 'a b' FLAGS` sends files that contain their names. `archive FLAGS` drains the pool.
 const PRELUDE: &str = r#"PATH=$0:$PATH
@@ -20,7 +20,7 @@ archive() { helio archive records --to $A "$@"; }
 pub const REGISTER: &str = "helio register records --pool --attempts 1; helio register gallery";
 pub const FOLLOW: &str = "helio archive records --to $A --follow --metrics-file metrics";
 
-pub struct Site {
+pub struct Fixture {
     pub cluster: Cluster,
     pub store: Store,
     home: TempDir,
@@ -31,23 +31,23 @@ pub fn single() -> Setup {
     Setup { nodes: 1, has_history: true, ..shaped() }
 }
 
-impl Site {
-    pub fn new(kind: Kind) -> Site {
-        Site::with(kind, single())
+impl Fixture {
+    pub fn new(kind: Kind) -> Fixture {
+        Fixture::with(kind, single())
     }
 
-    pub fn with(kind: Kind, setup: Setup) -> Site {
-        let site = Site::without_archive(kind, setup);
-        site.ok("helio archive --create $A");
-        site
+    pub fn with(kind: Kind, setup: Setup) -> Fixture {
+        let fixture = Fixture::without_archive(kind, setup);
+        fixture.ok("helio archive --create $A");
+        fixture
     }
 
     /// `$A` is empty.
-    pub fn without_archive(kind: Kind, setup: Setup) -> Site {
+    pub fn without_archive(kind: Kind, setup: Setup) -> Fixture {
         let home = tempfile::tempdir().unwrap();
-        let site = Site { cluster: start(setup, &[]), store: Store::new(kind, home.path()), home };
-        site.ok(REGISTER);
-        site
+        let fixture = Fixture { cluster: start(setup, &[]), store: Store::new(kind, home.path()), home };
+        fixture.ok(REGISTER);
+        fixture
     }
 
     pub fn shell(&self, script: &str) -> Ran {
@@ -91,12 +91,12 @@ impl Site {
     }
 
     /// Its output goes to the file `log`.
-    pub fn spawn(&self, command: &str) -> Process {
-        Process::start(&mut self.command(&format!("exec {command}")), &self.home.path().join("log")).unwrap()
+    pub fn spawn(&self, command: &str) -> NodeProcess {
+        NodeProcess::start(&mut self.command(&format!("exec {command}")), &self.home.path().join("log")).unwrap()
     }
 
     #[track_caller]
-    pub fn join(&self, mut process: Process) {
+    pub fn join(&self, mut process: NodeProcess) {
         assert!(process.wait(TIMEOUT).unwrap().is_some_and(|status| status.success()), "{}", self.read("log"));
     }
 

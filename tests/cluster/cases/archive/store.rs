@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::{env, fs};
 
-use archive::{Intent, Location, Object};
+use archive::{ArchiveLocation, NewObject, OpenMode};
 
 use crate::archive::mock_bucket::{self, ACCESS_KEY, MockBucket};
 use crate::archive::proxy::Proxy;
@@ -30,7 +30,7 @@ pub struct Store {
 enum Backend {
     Folder,
     Mock(Arc<Mutex<MockBucket>>),
-    Server(Box<dyn archive::Store>),
+    Server(Box<dyn archive::ArchiveStore>),
 }
 
 impl Store {
@@ -59,7 +59,7 @@ impl Store {
         let endpoint = env::var("AWS_ENDPOINT_URL").unwrap();
         let proxy = Some(Proxy::to(endpoint.trim_start_matches("http://").parse().unwrap()));
         let address = format!("s3://{bucket}/commands-{:016x}", getrandom::u64().unwrap());
-        let server = Location::parse(address.as_ref()).unwrap().connect(Intent::Open, TIMEOUT).unwrap();
+        let server = ArchiveLocation::parse(address.as_ref()).unwrap().connect(OpenMode::Open, TIMEOUT).unwrap();
         Store { address, backend: Backend::Server(server), proxy }
     }
 
@@ -101,7 +101,7 @@ impl Store {
         match &self.backend {
             Backend::Folder => fs::write(Path::new(&self.address).join(name), bytes).unwrap(),
             Backend::Mock(_) => _ = self.mock().objects.insert(format!("plant/{name}"), bytes),
-            Backend::Server(server) => server.put(&[Object { name: name.to_owned(), bytes: bytes.into() }]).unwrap(),
+            Backend::Server(server) => server.put(&[NewObject { name: name.to_owned(), bytes: bytes.into() }]).unwrap(),
         }
     }
 

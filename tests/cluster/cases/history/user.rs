@@ -7,8 +7,8 @@ use tempfile::TempDir;
 
 use cluster::Setup;
 
-use crate::setup::{Ran, shaped, start};
 use crate::receiver_fixture::Fixture;
+use crate::setup::{Ran, shaped, start};
 
 pub struct User {
     pub fixture: Fixture,

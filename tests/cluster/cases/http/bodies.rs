@@ -9,7 +9,7 @@ use cluster::http::{Answer, authorization};
 use cluster::{Cluster, Setup};
 use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
-use gateway::Running;
+use gateway::RunningGateway;
 use ring::digest::{SHA256, SHA512, digest};
 use serde_json::json;
 
@@ -21,7 +21,7 @@ pub const LIMIT: usize = 3 << 20;
 
 /// One node with the receiver `gallery`, and a gateway. The tests read at once what they wrote, and a follower might lag.
 pub struct Gallery {
-    pub door: Running,
+    pub endpoint: RunningGateway,
     pub cluster: Cluster,
 }
 
@@ -31,23 +31,23 @@ impl Gallery {
     }
 
     pub fn with(settings: &[&str]) -> Gallery {
-        Gallery::of(shaped(), settings)
+        Gallery::from_setup(shaped(), settings)
     }
 
     /// For tests that find or read what was received.
     pub fn retaining() -> Gallery {
-        Gallery::of(Setup { has_history: true, ..shaped() }, &[&format!("image_bytes_max = {LIMIT}")])
+        Gallery::from_setup(Setup { has_history: true, ..shaped() }, &[&format!("image_bytes_max = {LIMIT}")])
     }
 
-    pub fn of(setup: Setup, settings: &[&str]) -> Gallery {
+    pub fn from_setup(setup: Setup, settings: &[&str]) -> Gallery {
         let cluster = start(Setup { nodes: 1, ..setup }, settings);
-        let door = gateway(&cluster, 1);
-        assert_eq!(ask(&door, "PUT /v1/inboxes/gallery", &[], b"").status, 200);
-        Gallery { door, cluster }
+        let endpoint = gateway(&cluster, 1);
+        assert_eq!(ask(&endpoint, "PUT /v1/inboxes/gallery", &[], b"").status, 200);
+        Gallery { endpoint, cluster }
     }
 
     pub fn ask(&self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        ask(&self.door, line, headers, body)
+        ask(&self.endpoint, line, headers, body)
     }
 
     /// Checks that exactly these images wait, and acknowledges them.
@@ -61,14 +61,14 @@ impl Gallery {
             let found = self.ask(&format!("GET {}", image["href"].as_str().unwrap()), &[], b"").body;
             assert!(found == *bytes, "{name}: {} bytes for {}", found.len(), bytes.len());
         }
-        acknowledge(&self.door, u64::MAX);
+        acknowledge(&self.endpoint, u64::MAX);
     }
 
     /// Sends the start of a request. Each line of `headers` ends with a line break.
     pub fn begin(&self, line: &str, headers: &str, body: &[u8]) -> TcpStream {
-        let mut stream = TcpStream::connect(self.door.address()).unwrap();
+        let mut stream = TcpStream::connect(self.endpoint.address()).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let token = authorization(self.door.address());
+        let token = authorization(self.endpoint.address());
         let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{token}{headers}\r\n");
         stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
         stream

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use gateway::Running;
+use gateway::RunningGateway;
 use heliograph::connecting::actions::SessionFailure;
 use heliograph::{ClientError, Inbox, Routing};
 use serde_json::Value;
@@ -17,11 +17,11 @@ struct Claim(BufReader<TcpStream>);
 
 impl Claim {
     /// Returns once it is held.
-    fn new(door: &Running) -> Claim {
-        let mut stream = TcpStream::connect(door.address()).unwrap();
+    fn new(endpoint: &RunningGateway) -> Claim {
+        let mut stream = TcpStream::connect(endpoint.address()).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         // As nginx asks. The answer has no chunks then.
-        let token = cluster::http::authorization(door.address());
+        let token = cluster::http::authorization(endpoint.address());
         let head =
             format!("POST /v1/inboxes/gallery/claim HTTP/1.0\r\nHost: localhost\r\n{token}Content-Length: 0\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
@@ -59,30 +59,30 @@ impl Claim {
     }
 }
 
-fn send(door: &Running) {
-    assert_eq!(ask(door, "POST /v1/images?from=camera&to=gallery", &[], b"picture").status, 201);
+fn send(endpoint: &RunningGateway) {
+    assert_eq!(ask(endpoint, "POST /v1/images?from=camera&to=gallery", &[], b"picture").status, 201);
 }
 
 #[test]
 fn newest_receiver_ends_the_one_before_it_at_any_gateway_or_node() {
     let cluster = cluster();
     register(&cluster, &["gallery"]);
-    let doors = [1, 2].map(|number| gateway(&cluster, number));
+    let endpoints = [1, 2].map(|number| gateway(&cluster, number));
     let mut native = Inbox::open(cluster.options(Routing::Home, TIMEOUT), "gallery").unwrap();
-    let first = Claim::new(&doors[0]);
+    let first = Claim::new(&endpoints[0]);
     let error = native.receive(TIMEOUT).unwrap_err();
     assert!(matches!(error, ClientError::Session(SessionFailure::Superseded { .. })), "{error}");
-    let mut second = Claim::new(&doors[1]);
+    let mut second = Claim::new(&endpoints[1]);
     assert_eq!(first.end(), "superseded");
 
     // Neither refused claims nor the plain routes end it, and it takes no image.
-    ask(&doors[0], "POST /v1/inboxes/gallery/claim?inbox=another", &[], b"").fails(409, "another inbox");
-    ask(&doors[0], "POST /v1/inboxes/nobody/claim", &[], b"").fails(404, "regist");
-    send(&doors[0]);
+    ask(&endpoints[0], "POST /v1/inboxes/gallery/claim?inbox=another", &[], b"").fails(409, "another inbox");
+    ask(&endpoints[0], "POST /v1/inboxes/nobody/claim", &[], b"").fails(404, "regist");
+    send(&endpoints[0]);
     while second.held()["last"] != 1 {}
-    assert_eq!(ask(&doors[0], "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
-    assert_eq!(acknowledge(&doors[0], 1)["received_upto"], 1);
-    send(&doors[0]);
+    assert_eq!(ask(&endpoints[0], "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
+    assert_eq!(acknowledge(&endpoints[0], 1)["received_upto"], 1);
+    send(&endpoints[0]);
     while second.held()["last"] != 2 {}
 
     let mut native = Inbox::open(cluster.options(Routing::Home, TIMEOUT), "gallery").unwrap();
@@ -95,14 +95,14 @@ fn claim_is_lost_with_its_home_or_its_inbox_and_never_returns_by_itself() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let home = cluster.status(1).unwrap().ring.home("gallery").unwrap().node.0;
-    let door = gateway(&cluster, home % 3 + 1);
-    let claim = Claim::new(&door);
+    let endpoint = gateway(&cluster, home % 3 + 1);
+    let claim = Claim::new(&endpoint);
     cluster.kill(home).unwrap();
     assert_eq!(claim.end(), "lost");
     let mut native = Inbox::open(cluster.options(Routing::Home, TIMEOUT), "gallery").unwrap();
     assert_eq!(native.receive(Duration::from_secs(1)).unwrap(), None);
 
-    let claim = Claim::new(&door);
+    let claim = Claim::new(&endpoint);
     helio(&cluster.address(home % 3 + 1).client, &["unregister", "gallery", "--yes"]).ok();
     assert_eq!(claim.end(), "lost");
 }

@@ -4,22 +4,23 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use cluster::{Cluster, Setup};
-use gateway::{Decoder, Gateway, Running, Settings, serve_with};
+use gateway::{GatewayConfig, GatewaySettings, RunningGateway, ThumbnailDecoder, serve_with};
 use heliograph::Routing;
 use serde_json::{Value, json};
 
 use crate::http::gateways::{Judge, acknowledge, ask, gateway, header};
 use crate::setup::{TIMEOUT, cluster, shaped, start};
 
-const CAT: &[u8] = include_bytes!("../../../tools/images/chelsea.png");
+const CAT: &[u8] = include_bytes!("../../../../tools/images/chelsea.png");
 
 /// A gateway whose thumbnails this command makes.
-fn decoding_with(cluster: &Cluster, program: &str, arguments: &[&str]) -> Running {
+fn decoding_with(cluster: &Cluster, program: &str, arguments: &[&str]) -> RunningGateway {
     let (options, spool) = (cluster.options(Routing::Any, TIMEOUT), cluster.folder().to_owned());
-    let (mut settings, arguments) = (Settings::of(&options), arguments.iter().map(|word| (*word).to_owned()).collect());
-    settings.decoder = Some(Decoder { program: program.into(), arguments, environment: Vec::new() });
+    let (mut settings, arguments) =
+        (GatewaySettings::new(&options), arguments.iter().map(|word| (*word).to_owned()).collect());
+    settings.decoder = Some(ThumbnailDecoder { program: program.into(), arguments, environment: Vec::new() });
     let gateway =
-        Gateway { options, spool, names: Vec::new(), report: Arc::new(|| json!({})), node: None, metrics: None };
+        GatewayConfig { options, spool, names: Vec::new(), report: Arc::new(|| json!({})), node: None, metrics: None };
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     cluster.authorize(listener.local_addr().unwrap()).unwrap();
     serve_with(listener, gateway, settings).unwrap()
@@ -35,7 +36,7 @@ fn thumbnail_is_made_by_a_process_whose_fate_the_gateway_survives() {
     for file in [CAT, &CAT[..9000], &vec![7; 3 << 20]] {
         assert_eq!(ask(&real, "POST /v1/images?from=camera&to=gallery&name=a.png", &[], file).status, 201);
     }
-    let get = |gateway: &Running, path: &str| ask(gateway, &format!("GET /v1/inboxes/gallery/{path}"), &[], b"");
+    let get = |gateway: &RunningGateway, path: &str| ask(gateway, &format!("GET /v1/inboxes/gallery/{path}"), &[], b"");
     let side =
         |path| image::load_from_memory(&get(&real, path).body).map(|small| (small.width(), small.height())).unwrap();
     assert_eq!([side("1/thumbnail"), side("1/thumbnail?size=large")], [(320, 213), (451, 300)]);

@@ -9,7 +9,7 @@ use crate::http::gateways::{Judge, acknowledge, header};
 const LIST: &str = "GET /v1/inboxes/gallery";
 
 /// The name and the details of an image in a list.
-pub fn told(image: &Value) -> Value {
+pub fn details_of(image: &Value) -> Value {
     json!(["name", "path", "modified", "content_type", "labels"].map(|key| image.get(key).unwrap()))
 }
 
@@ -18,8 +18,8 @@ pub fn told(image: &Value) -> Value {
 fn sent(gallery: &Gallery, line: &str, headers: &[(&str, &str)], body: &[u8]) -> (String, Value) {
     let answer = gallery.ask(line, headers, body);
     assert_eq!(answer.status, 201, "{}", answer.json());
-    let images = gallery.ask(LIST, &[], b"").json()["images"].as_array().unwrap().iter().map(told).collect();
-    acknowledge(&gallery.door, u64::MAX);
+    let images = gallery.ask(LIST, &[], b"").json()["images"].as_array().unwrap().iter().map(details_of).collect();
+    acknowledge(&gallery.endpoint, u64::MAX);
     (header(&answer, "heliograph-note"), images)
 }
 
@@ -41,7 +41,7 @@ fn details_in_the_query_are_shown_by_list_image_and_events() {
     assert!(receipt["name"] == "<b>&.tif" && receipt.get("notes").is_none(), "{receipt}");
     let (time, labels) = ("2026-03-01T10:30:00.123456789Z", json!({ "empty": "", "line": "3", "text": text }));
     let expected = json!(["<b>&.tif", path, time, "image/tiff", labels]);
-    assert_eq!(told(&gallery.ask(LIST, &[], b"").json()["images"][0]), expected);
+    assert_eq!(details_of(&gallery.ask(LIST, &[], b"").json()["images"][0]), expected);
 
     let image = gallery.ask(&format!("{LIST}/1"), &[], b"");
     for (name, value) in [
@@ -64,7 +64,7 @@ fn details_in_the_query_are_shown_by_list_image_and_events() {
     gallery.ask(&format!("{SEND}&label=line=3"), &[], b"abc");
     let heard = gallery.hear(&format!("{LIST}/events?label=line=3"), "", "id: 4\n");
     let first = heard.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
-    assert_eq!(told(&first.parse().unwrap()), expected);
+    assert_eq!(details_of(&first.parse().unwrap()), expected);
     assert!(!heard.contains("id: 2\n") && !heard.contains("heliograph-note"), "{heard}");
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster::Cluster;
 use cluster::http::Answer;
-use gateway::{Gateway, Running, serve};
+use gateway::{GatewayConfig, RunningGateway, serve};
 use heliograph::{Options, Routing};
 use serde_json::{Value, json};
 
@@ -37,12 +37,12 @@ pub fn header(answer: &Answer, name: &str) -> String {
     answer.head.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).collect::<Vec<_>>().join(", ")
 }
 
-pub fn ask(gateway: &Running, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+pub fn ask(gateway: &RunningGateway, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     cluster::http::ask(gateway.address(), line, headers, body).unwrap()
 }
 
 /// Lists `gallery` page by page, and acknowledges its images up to this place.
-pub fn acknowledge(gateway: &Running, upto: u64) -> Value {
+pub fn acknowledge(gateway: &RunningGateway, upto: u64) -> Value {
     loop {
         let list = ask(gateway, "GET /v1/inboxes/gallery", &[], b"").json();
         let last = list["images"].as_array().unwrap().iter().rfind(|image| image["place"].as_u64().unwrap() <= upto);
@@ -62,12 +62,12 @@ pub fn options_at(cluster: &Cluster, number: u64) -> Options {
 }
 
 /// A gateway that begins there. Requests to it have an administrator's token, if the cluster has keys.
-pub fn gateway(cluster: &Cluster, number: u64) -> Running {
+pub fn gateway(cluster: &Cluster, number: u64) -> RunningGateway {
     let options = options_at(cluster, number);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (spool, names, report) = (cluster.folder().to_owned(), Vec::new(), Arc::new(|| json!({})));
     cluster.authorize(listener.local_addr().unwrap()).unwrap();
-    serve(listener, Gateway { options, spool, names, report, node: None, metrics: None }).unwrap()
+    serve(listener, GatewayConfig { options, spool, names, report, node: None, metrics: None }).unwrap()
 }
 
 /// Runs `body`, which is the test of that name, in a process of its own. All gateways of a process share their

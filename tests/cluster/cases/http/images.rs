@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use gateway::Running;
+use gateway::RunningGateway;
 use serde_json::{Value, json};
 
 use crate::http::bodies::Gallery;
@@ -13,25 +13,25 @@ use crate::setup::{TIMEOUT, cluster, helio};
 #[test]
 fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
     let cluster = cluster();
-    let doors: Vec<Running> = (1..=3).map(|number| gateway(&cluster, number)).collect();
-    assert_eq!(ask(&doors[0], "PUT /v1/inboxes/gallery", &[], b"").status, 200);
+    let endpoints: Vec<RunningGateway> = (1..=3).map(|number| gateway(&cluster, number)).collect();
+    assert_eq!(ask(&endpoints[0], "PUT /v1/inboxes/gallery", &[], b"").status, 200);
     let picture: Vec<u8> = [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 2_500_000]].concat();
     let to = "POST /v1/images?from=camera&to=gallery&name=B%C3%A4ume%20im%20Herbst.png";
     // Repeated at another node under the same key: the same receipt, and one delivery.
     let key = [("Idempotency-Key", "first")];
-    let receipts: Vec<Value> = doors[..2]
+    let receipts: Vec<Value> = endpoints[..2]
         .iter()
-        .map(|door| {
-            let answer = ask(door, to, &key, &picture);
+        .map(|endpoint| {
+            let answer = ask(endpoint, to, &key, &picture);
             assert_eq!(answer.status, 201, "{answer:?}");
             answer.json()
         })
         .collect();
     assert_eq!(receipts[0], receipts[1]);
-    ask(&doors[2], to, &key, b"another picture").fails(422, "new one");
-    assert_eq!(ask(&doors[2], to, &[], b"<svg onload='alert(1)'>").status, 201);
+    ask(&endpoints[2], to, &key, b"another picture").fails(422, "new one");
+    assert_eq!(ask(&endpoints[2], to, &[], b"<svg onload='alert(1)'>").status, 201);
 
-    let list = ask(&doors[1], "GET /v1/inboxes/gallery?limit=1", &[], b"").json();
+    let list = ask(&endpoints[1], "GET /v1/inboxes/gallery?limit=1", &[], b"").json();
     let shown = ["waiting", "next_after", "received_upto"].map(|key| list[key].as_u64());
     assert_eq!(shown, [Some(2), Some(1), Some(0)], "{list}");
     assert_eq!(
@@ -39,22 +39,22 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
         (&json!("Bäume im Herbst.png"), &json!("camera"))
     );
     let href = format!("GET {}", list["images"][0]["href"].as_str().unwrap());
-    let whole = ask(&doors[2], &href, &[], b"");
+    let whole = ask(&endpoints[2], &href, &[], b"");
     assert!(whole.status == 200 && whole.body == picture, "{}", whole.head);
     assert!(whole.head.contains("image/png") && whole.head.contains("inline"), "{}", whole.head);
-    let part = ask(&doors[0], &href, &[("Range", "bytes=1048570-1048579")], b"");
+    let part = ask(&endpoints[0], &href, &[("Range", "bytes=1048570-1048579")], b"");
     assert!(part.status == 206 && part.body == picture[1_048_570..1_048_580], "{}", part.head);
     let tag = whole.head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
-    assert_eq!(ask(&doors[0], &href, &[("If-None-Match", tag)], b"").status, 304);
-    assert_eq!(ask(&doors[0], &href, &[("Range", "bytes=9999999-")], b"").status, 416);
-    let program = ask(&doors[0], "GET /v1/inboxes/gallery/2", &[], b"").head;
+    assert_eq!(ask(&endpoints[0], &href, &[("If-None-Match", tag)], b"").status, 304);
+    assert_eq!(ask(&endpoints[0], &href, &[("Range", "bytes=9999999-")], b"").status, 416);
+    let program = ask(&endpoints[0], "GET /v1/inboxes/gallery/2", &[], b"").head;
     assert!(program.contains("application/octet-stream") && program.contains("attachment"), "{program}");
 
-    let left = acknowledge(&doors[2], 1);
+    let left = acknowledge(&endpoints[2], 1);
     assert_eq!(left, json!({ "received_upto": 1, "waiting": 1 }));
     // A list waits until its node has applied the acknowledgement.
-    assert_eq!(ask(&doors[0], "GET /v1/inboxes/gallery", &[], b"").json()["received_upto"], 1);
-    ask(&doors[0], &href, &[], b"").fails(404, "/v1/inboxes/gallery");
+    assert_eq!(ask(&endpoints[0], "GET /v1/inboxes/gallery", &[], b"").json()["received_upto"], 1);
+    ask(&endpoints[0], &href, &[], b"").fails(404, "/v1/inboxes/gallery");
     // The command line receives what is left.
     let out = cluster.folder().join("out");
     helio(&cluster.address(1).client, &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
@@ -95,58 +95,59 @@ fn overlapping_requests_with_one_idempotency_key_all_get_the_receipt() {
 #[test]
 fn places_of_a_former_inbox_do_not_touch_the_new_one() {
     let cluster = cluster();
-    let door = gateway(&cluster, 1);
+    let endpoint = gateway(&cluster, 1);
     let fill = || {
-        ask(&door, "PUT /v1/inboxes/gallery", &[], b"");
-        ask(&door, "POST /v1/images?from=camera&to=gallery", &[], b"picture");
-        ask(&door, "GET /v1/inboxes/gallery", &[], b"").json()["inbox"].as_str().unwrap().to_owned()
+        ask(&endpoint, "PUT /v1/inboxes/gallery", &[], b"");
+        ask(&endpoint, "POST /v1/images?from=camera&to=gallery", &[], b"picture");
+        ask(&endpoint, "GET /v1/inboxes/gallery", &[], b"").json()["inbox"].as_str().unwrap().to_owned()
     };
     let former = fill();
     helio(&cluster.address(1).client, &["unregister", "gallery", "--yes"]).ok();
     let present = fill();
     for path in ["", "/1", "/events"] {
-        ask(&door, &format!("GET /v1/inboxes/gallery{path}?inbox={former}"), &[], b"").fails(409, "registered anew");
+        ask(&endpoint, &format!("GET /v1/inboxes/gallery{path}?inbox={former}"), &[], b"")
+            .fails(409, "registered anew");
     }
-    let list = ask(&door, "GET /v1/inboxes/gallery", &[], b"").json();
+    let list = ask(&endpoint, "GET /v1/inboxes/gallery", &[], b"").json();
     let proof = list["images"][0]["proof"].as_str().unwrap();
     let acknowledge =
-        |inbox| ask(&door, &format!("POST /v1/inboxes/gallery/ack?inbox={inbox}&proof={proof}"), &[], b"");
+        |inbox| ask(&endpoint, &format!("POST /v1/inboxes/gallery/ack?inbox={inbox}&proof={proof}"), &[], b"");
     acknowledge(&former).fails(409, "registered anew");
-    assert_eq!(ask(&door, "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
+    assert_eq!(ask(&endpoint, "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
     assert_eq!(acknowledge(&present).json()["waiting"], 0);
 }
 
 #[test]
 fn http_mistakes_get_a_status_and_a_remedy() {
     let cluster = cluster();
-    let door = gateway(&cluster, 1);
-    ask(&door, "GET /v1/inboxes/nobody", &[], b"").fails(404, "register it first");
-    ask(&door, "POST /v1/images?from=camera&to=nobody", &[], b"picture").fails(404, "register it first");
-    ask(&door, "POST /v1/images?from=camera&to=nobody", &[], b"").fails(400, "at least one byte");
-    ask(&door, "PUT /v1/inboxes/no%20name", &[], b"").fails(400, "not allowed");
-    ask(&door, "POST /v1/inboxes/gallery/ack", &[], b"{}").fails(400, "upto");
-    ask(&door, "GET /nothing", &[], b"").fails(404, "docs/http.md");
-    ask(&door, "DELETE /v1/images", &[], b"").fails(405, "method");
-    ask(&door, "GET /v1/inboxes", &[("Host", "evil.example")], b"").fails(403, "--http-names");
-    ask(&door, "GET /v1/inboxes", &[("Origin", "https://evil.example")], b"").fails(403, "--http-names");
-    assert_eq!(ask(&door, "GET /livez", &[], b"").status, 200);
+    let endpoint = gateway(&cluster, 1);
+    ask(&endpoint, "GET /v1/inboxes/nobody", &[], b"").fails(404, "register it first");
+    ask(&endpoint, "POST /v1/images?from=camera&to=nobody", &[], b"picture").fails(404, "register it first");
+    ask(&endpoint, "POST /v1/images?from=camera&to=nobody", &[], b"").fails(400, "at least one byte");
+    ask(&endpoint, "PUT /v1/inboxes/no%20name", &[], b"").fails(400, "not allowed");
+    ask(&endpoint, "POST /v1/inboxes/gallery/ack", &[], b"{}").fails(400, "upto");
+    ask(&endpoint, "GET /nothing", &[], b"").fails(404, "docs/http.md");
+    ask(&endpoint, "DELETE /v1/images", &[], b"").fails(405, "method");
+    ask(&endpoint, "GET /v1/inboxes", &[("Host", "evil.example")], b"").fails(403, "--http-names");
+    ask(&endpoint, "GET /v1/inboxes", &[("Origin", "https://evil.example")], b"").fails(403, "--http-names");
+    assert_eq!(ask(&endpoint, "GET /livez", &[], b"").status, 200);
 }
 
 /// The first event comes at once, the second when the image does.
 #[test]
 fn new_images_are_told_to_whoever_watches() {
     let cluster = cluster();
-    let door = gateway(&cluster, 1);
-    ask(&door, "PUT /v1/inboxes/gallery", &[], b"");
+    let endpoint = gateway(&cluster, 1);
+    ask(&endpoint, "PUT /v1/inboxes/gallery", &[], b"");
     let send = |name: &str| {
         let line = format!("POST /v1/images?from=camera&to=gallery&name={name}");
-        assert_eq!(ask(&door, &line, &[], b"picture").status, 201);
+        assert_eq!(ask(&endpoint, &line, &[], b"picture").status, 201);
     };
     send("old.png");
-    let mut stream = TcpStream::connect(door.address()).unwrap();
+    let mut stream = TcpStream::connect(endpoint.address()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let token = cluster::http::authorization(door.address());
-    let request = format!("GET /v1/inboxes/gallery/events HTTP/1.1\r\nHost: {}\r\n{token}\r\n", door.address());
+    let token = cluster::http::authorization(endpoint.address());
+    let request = format!("GET /v1/inboxes/gallery/events HTTP/1.1\r\nHost: {}\r\n{token}\r\n", endpoint.address());
     stream.write_all(request.as_bytes()).unwrap();
     let mut heard = String::new();
     let mut wait_for = |part: &str| {

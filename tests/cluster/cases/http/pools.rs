@@ -195,7 +195,7 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
     let mut answer = String::new();
     worker.read_to_string(&mut answer).unwrap();
     assert!(answer.contains(r#""image":null"#), "{answer}");
-    assert_eq!(client.inbox("detect").unwrap().pool.unwrap().out(), 0);
+    assert_eq!(client.inbox("detect").unwrap().pool.unwrap().attempted(), 0);
 }
 
 /// Each item gets the length and checksum of its bytes, if it has any.

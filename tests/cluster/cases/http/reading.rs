@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use heliograph::Inbox;
 use heliograph::connecting::connection::Connection;
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, InboxSeq, RequestId};
 use proto::refusal::Refusal;
 
@@ -96,7 +96,7 @@ fn readers_that_stall_do_not_stop_others() {
 fn connect(gallery: &Gallery) -> Connection {
     let address = &gallery.cluster.address(1).client;
     let key = gallery.cluster.administrator();
-    Connection::open(address, key.as_ref(), Target::Any, ClusterId::UNKNOWN, TIMEOUT).unwrap().0
+    Connection::open(address, key.as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, TIMEOUT).unwrap().0
 }
 
 /// A client may ask 500 questions a second, and 1,000 at once. A node answers more with "busy", which a gateway would hide by

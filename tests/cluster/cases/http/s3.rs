@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::http::{Answer, ask};
 use cluster::{Cluster, Setup};
-use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
+use gateway::{GatewayConfig, GatewaySettings, RunningGateway, S3Endpoint, serve_s3};
 use heliograph::{Fate, Query};
 
 use crate::http::bodies::Gallery;
@@ -24,13 +24,13 @@ fn without_keys() -> Setup {
     Setup { makes_keys: false, ..shaped() }
 }
 
-fn door(cluster: &Cluster, number: u64) -> Running {
+fn endpoint(cluster: &Cluster, number: u64) -> RunningGateway {
     let options = options_at(cluster, number);
-    let (listener, mut settings) = (TcpListener::bind("127.0.0.1:0").unwrap(), Settings::of(&options));
-    settings.s3 = Some(S3Door { listener, secret: None, upload_idle: Duration::from_secs(60) });
+    let (listener, mut settings) = (TcpListener::bind("127.0.0.1:0").unwrap(), GatewaySettings::new(&options));
+    settings.s3 = Some(S3Endpoint { listener, secret: None, upload_idle: Duration::from_secs(60) });
     settings.s3_domains = vec!["s3.example".to_owned()];
     let (spool, report) = (cluster.folder().to_owned(), Arc::new(serde_json::Value::default));
-    serve_s3(Gateway { options, spool, names: Vec::new(), report, node: None, metrics: None }, settings).unwrap()
+    serve_s3(GatewayConfig { options, spool, names: Vec::new(), report, node: None, metrics: None }, settings).unwrap()
 }
 
 fn s3(address: SocketAddr, line: &str, body: &str) -> Answer {
@@ -39,16 +39,16 @@ fn s3(address: SocketAddr, line: &str, body: &str) -> Answer {
 
 /// A door, and the pool `pool`.
 struct Pool {
-    door: Running,
+    endpoint: RunningGateway,
     cluster: Cluster,
 }
 
 impl Pool {
     fn new() -> Pool {
         let cluster = start(without_keys(), &[]);
-        let door = door(&cluster, 1);
-        assert_eq!(s3(door.address(), "PUT /pool", "").status, 200);
-        Pool { door, cluster }
+        let endpoint = endpoint(&cluster, 1);
+        assert_eq!(s3(endpoint.address(), "PUT /pool", "").status, 200);
+        Pool { endpoint, cluster }
     }
 
     /// Plays steps like `camera PUT cat 200` under one key, each perhaps followed by a header as `name:value`. The third word is the
@@ -56,7 +56,7 @@ impl Pool {
     fn check(&mut self, key: &str, steps: &str) {
         for (number, step) in steps.split(';').map(str::trim).enumerate() {
             if step == "restart" {
-                self.door = door(&self.cluster, 2);
+                self.endpoint = endpoint(&self.cluster, 2);
                 continue;
             }
             let words: Vec<&str> = step.split(' ').collect();
@@ -64,7 +64,7 @@ impl Pool {
             let headers: Vec<_> = words[4..].iter().map(|word| word.split_once(':').unwrap()).collect();
             let line = format!("{method} /pool/{key}?AWSAccessKeyId={client}");
             let sent = if method == "PUT" && body != "-" { body } else { "" };
-            let answer = ask(self.door.address(), &line, &headers, sent.as_bytes()).unwrap();
+            let answer = ask(self.endpoint.address(), &line, &headers, sent.as_bytes()).unwrap();
             let context = format!("{key}, step {number}: {step}: {}", String::from_utf8_lossy(&answer.body));
             assert_eq!(answer.status.to_string(), status, "{context}");
             match method {
@@ -80,7 +80,7 @@ impl Pool {
     /// Plays the steps, and then takes what waits under the key, newest first.
     fn left_after(&mut self, key: &str, steps: &str) -> String {
         self.check(key, steps);
-        let ask = |method| s3(self.door.address(), &format!("{method} /pool/{key}?AWSAccessKeyId=last"), "");
+        let ask = |method| s3(self.endpoint.address(), &format!("{method} /pool/{key}?AWSAccessKeyId=last"), "");
         let take = || Some(ask("GET")).filter(|answer| answer.status == 200 && ask("DELETE").status == 204);
         let bodies = std::iter::from_fn(take).take(9).map(|answer| String::from_utf8(answer.body).unwrap());
         bodies.collect::<Vec<_>>().join(" ")
@@ -96,8 +96,8 @@ fn all(answer: &Answer, name: &str) -> Vec<String> {
 #[test]
 fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
     let cluster = start(without_keys(), &[]);
-    let (doors, nodes) = ([1, 2].map(|number| door(&cluster, number)), cluster.client_addresses().join(","));
-    let [one, other] = doors.each_ref().map(Running::address);
+    let (endpoints, nodes) = ([1, 2].map(|number| endpoint(&cluster, number)), cluster.client_addresses().join(","));
+    let [one, other] = endpoints.each_ref().map(RunningGateway::address);
     assert_eq!(all(&s3(one, "PUT /pool/a/b.jpg", "cat"), "Code"), ["NoSuchBucket"]);
     assert_eq!(s3(one, "PUT /pool", "").status, 200);
     std::thread::scope(|scope| {
@@ -119,8 +119,8 @@ fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
 #[test]
 fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
     let cluster = start(without_keys(), &[]);
-    let (door, nodes) = (door(&cluster, 1), cluster.client_addresses().join(","));
-    let s3 = |line: &str, body: &str| s3(door.address(), line, body);
+    let (endpoint, nodes) = (endpoint(&cluster, 1), cluster.client_addresses().join(","));
+    let s3 = |line: &str, body: &str| s3(endpoint.address(), line, body);
     s3("PUT /pool", "");
     for (key, body) in [("a", "old"), ("a", "read"), ("%20b%26", "b")] {
         assert_eq!(s3(&format!("PUT /pool/{key}"), body).status, 200);
@@ -145,8 +145,8 @@ fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
 #[test]
 fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
     let cluster = start(without_keys(), &[]);
-    let doors = [1, 2].map(|number| door(&cluster, number));
-    let [one, other] = doors.each_ref().map(Running::address);
+    let endpoints = [1, 2].map(|number| endpoint(&cluster, number));
+    let [one, other] = endpoints.each_ref().map(RunningGateway::address);
     s3(one, "PUT /pool", "");
     for (number, key) in
         ["a", "a", "a.b", "a/1", "a/2/x", "a/%F4%8F%BF%BFz", "a0", "b/1", "gone"].into_iter().enumerate()
@@ -175,8 +175,8 @@ fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
 #[test]
 fn what_is_not_offered_or_not_allowed_says_so_and_stores_nothing() {
     let cluster = start(without_keys(), &[]);
-    let door = door(&cluster, 1);
-    s3(door.address(), "PUT /pool", "");
+    let endpoint = endpoint(&cluster, 1);
+    s3(endpoint.address(), "PUT /pool", "");
     for (line, headers, body, code) in [
         ("PUT /pool/a", &[("x-amz-copy-source", "pool/b")][..], "cat", "NotImplemented"),
         ("PUT /pool/a?tagging", &[], "<Tagging/>", "NotImplemented"),
@@ -192,9 +192,9 @@ fn what_is_not_offered_or_not_allowed_says_so_and_stores_nothing() {
         ("PUT /pool/a?Signature=x&Expires=1000", &[], "cat", "AccessDenied"),
         ("PUT /pool/a?uploadId=0-00&partNumber=1", &[], "cat", "NoSuchUpload"),
     ] {
-        assert_eq!(all(&ask(door.address(), line, headers, body.as_bytes()).unwrap(), "Code"), [code], "{line}");
+        assert_eq!(all(&ask(endpoint.address(), line, headers, body.as_bytes()).unwrap(), "Code"), [code], "{line}");
     }
-    assert_eq!(all(&s3(door.address(), "GET /pool", ""), "Key"), [""; 0]);
+    assert_eq!(all(&s3(endpoint.address(), "GET /pool", ""), "Key"), [""; 0]);
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn consumer_deletes_nothing_but_the_image_that_it_downloaded() {
     let both =
         "<Delete><Object><Key>many</Key></Object><Object><Key>one</Key><VersionId>7</VersionId></Object></Delete>";
     assert_eq!(
-        all(&s3(pool.door.address(), "POST /pool?delete", both), "Code"),
+        all(&s3(pool.endpoint.address(), "POST /pool?delete", both), "Code"),
         ["OperationAborted", "NotImplemented"]
     );
     assert_eq!(pool.left_after("many", "c HEAD bird 200"), "bird cat");
@@ -238,7 +238,7 @@ fn delete_after_a_list_takes_only_the_image_that_was_listed() {
     let mut pool = Pool::new();
     pool.check("kept", "a PUT cat 200");
     pool.check("replaced", "a PUT cat 200");
-    assert_eq!(all(&s3(pool.door.address(), "GET /pool?AWSAccessKeyId=c", ""), "Key"), ["kept", "replaced"]);
+    assert_eq!(all(&s3(pool.endpoint.address(), "GET /pool?AWSAccessKeyId=c", ""), "Key"), ["kept", "replaced"]);
     assert_eq!(pool.left_after("kept", "c DELETE - 204"), "");
     assert_eq!(pool.left_after("replaced", "d GET cat 200; d DELETE - 204; a PUT bird 200; c DELETE - 204"), "bird");
 }
@@ -246,13 +246,13 @@ fn delete_after_a_list_takes_only_the_image_that_was_listed() {
 #[test]
 fn delete_after_a_restore_leaves_the_new_image_at_that_place() {
     let cluster = start(Setup { nodes: 1, drives: 1, ..without_keys() }, &[]);
-    let mut pool = Pool { door: door(&cluster, 1), cluster };
+    let mut pool = Pool { endpoint: endpoint(&cluster, 1), cluster };
     let restart_after = |pool: &mut Pool, script| {
         pool.cluster.stop(1).unwrap();
         shell(pool.cluster.folder(), script);
         pool.cluster.bring_up(1, &[]);
     };
-    s3(pool.door.address(), "PUT /pool", "");
+    s3(pool.endpoint.address(), "PUT /pool", "");
     restart_after(&mut pool, BACK_UP);
     pool.check("k", "a PUT cat 200; c GET cat 200");
     restart_after(&mut pool, ROLL_BACK);
@@ -284,7 +284,7 @@ fn sender_finds_and_deletes_only_its_own_image() {
 #[test]
 fn rclone_cannot_take_a_new_file_for_delivered() {
     let mut pool = Pool::new();
-    let address = pool.door.address();
+    let address = pool.endpoint.address();
     let head = |agent, name| {
         header(&ask(address, "HEAD /pool/k?AWSAccessKeyId=a", &[("user-agent", agent)], b"").unwrap(), name)
     };
@@ -302,7 +302,7 @@ fn rclone_cannot_take_a_new_file_for_delivered() {
 #[test]
 fn picture_gets_success_only_if_it_is_accepted() {
     let pool = Pool::new();
-    let address = pool.door.address();
+    let address = pool.endpoint.address();
     for line in [
         "PUT /pool",
         "PUT /pool/",
@@ -368,22 +368,22 @@ fn form_is_confirmed_only_if_its_one_file_is_accepted() {
     ] {
         let kind = [("content-type", "multipart/form-data; boundary=b")];
         assert_eq!(
-            ask(pool.door.address(), "POST /pool", &kind, parts.concat().as_bytes()).unwrap().status,
+            ask(pool.endpoint.address(), "POST /pool", &kind, parts.concat().as_bytes()).unwrap().status,
             status,
             "{parts:?}"
         );
     }
     pool.check("in/", "a HEAD - 404; a PUT - 200; a HEAD - 200; b GET - 404; a DELETE - 204; a HEAD - 404");
     assert_eq!(pool.left_after("in/a.jpg", "a HEAD cat 200"), "cat");
-    assert_eq!(all(&s3(pool.door.address(), "GET /pool", ""), "Key"), [""; 0]);
+    assert_eq!(all(&s3(pool.endpoint.address(), "GET /pool", ""), "Key"), [""; 0]);
 }
 
 #[test]
 fn erased_place_is_not_listed_and_deleted_image_is_retained() {
-    let site = Gallery::of(Setup { has_history: true, ..without_keys() }, &[]);
-    let doors = [(); 2].map(|()| door(&site.cluster, 1));
-    let [early, late] = doors.each_ref().map(Running::address);
-    let mut client = site.cluster.client();
+    let fixture = Gallery::from_setup(Setup { has_history: true, ..without_keys() }, &[]);
+    let endpoints = [(); 2].map(|()| endpoint(&fixture.cluster, 1));
+    let [early, late] = endpoints.each_ref().map(RunningGateway::address);
+    let mut client = fixture.cluster.client();
     s3(early, "PUT /pool", "");
     for key in ["gallery/a", "gallery/b", "gallery/c", "pool/read", "pool/unread"] {
         assert_eq!(s3(early, &format!("PUT /{key}"), "cat").status, 200);
@@ -391,11 +391,12 @@ fn erased_place_is_not_listed_and_deleted_image_is_retained() {
     assert_eq!(all(&s3(early, "GET /gallery", ""), "Key"), ["a", "b", "c"]);
     let images = client.find_first(&Query::of("gallery"), 9).unwrap();
     client.erase(&images[1]).unwrap();
-    for door in [early, late] {
-        assert_eq!(all(&s3(door, "GET /gallery", ""), "Key"), ["a", "c"]);
+    for endpoint in [early, late] {
+        assert_eq!(all(&s3(endpoint, "GET /gallery", ""), "Key"), ["a", "c"]);
         // Its sender can still check its upload.
         assert_eq!(
-            ["HEAD", "GET"].map(|method| s3(door, &format!("{method} /gallery/b?AWSAccessKeyId=reader"), "").status),
+            ["HEAD", "GET"]
+                .map(|method| s3(endpoint, &format!("{method} /gallery/b?AWSAccessKeyId=reader"), "").status),
             [404; 2]
         );
     }
@@ -411,10 +412,10 @@ fn erased_place_is_not_listed_and_deleted_image_is_retained() {
 
 #[test]
 fn route_is_a_bucket_that_takes_uploads_and_shows_only_their_slips() {
-    let site = Gallery::of(without_keys(), &[]);
-    add_rule(&site.cluster, "pool", "gallery");
-    let mut route = Pool { door: door(&site.cluster, 1), cluster: site.cluster };
-    let address = route.door.address();
+    let fixture = Gallery::from_setup(without_keys(), &[]);
+    add_rule(&fixture.cluster, "pool", "gallery");
+    let mut route = Pool { endpoint: endpoint(&fixture.cluster, 1), cluster: fixture.cluster };
+    let address = route.endpoint.address();
     route.check("a", "camera PUT cat 400; camera HEAD - 404; camera PUT cat 200 x-amz-meta-to:gallery");
     route.check(
         "a",
@@ -429,15 +430,15 @@ fn route_is_a_bucket_that_takes_uploads_and_shows_only_their_slips() {
         assert_eq!(all(&answer, "Code"), ["InvalidRequest"]);
         assert!(all(&answer, "Message")[0].contains(reason), "{answer:?}");
     }
-    assert_eq!(s3(site.door.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 1);
+    assert_eq!(s3(fixture.endpoint.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 1);
 }
 
 #[test]
 fn upload_that_a_route_sent_elsewhere_is_not_mistaken_for_an_image_in_the_inbox_of_that_name() {
-    let site = Gallery::of(without_keys(), &[]);
-    site.ask("PUT /v1/pools/pool", &[], b"");
-    site.ask("POST /v1/images?from=camera&to=pool&name=by-http", &[], b"older");
-    let mut pool = Pool { door: door(&site.cluster, 1), cluster: site.cluster };
+    let fixture = Gallery::from_setup(without_keys(), &[]);
+    fixture.ask("PUT /v1/pools/pool", &[], b"");
+    fixture.ask("POST /v1/images?from=camera&to=pool&name=by-http", &[], b"older");
+    let mut pool = Pool { endpoint: endpoint(&fixture.cluster, 1), cluster: fixture.cluster };
     pool.check("own", "camera PUT older 200");
     add_rule(&pool.cluster, "pool", "gallery");
     pool.check("own", "camera PUT older 200"); // A repetition, also after the takeover.
@@ -447,5 +448,5 @@ fn upload_that_a_route_sent_elsewhere_is_not_mistaken_for_an_image_in_the_inbox_
         assert_eq!(pool.left_after(key, &steps), "older");
     }
     assert_eq!(pool.left_after("here", "other PUT older 200; camera PUT new 200; camera DELETE - 204"), "older");
-    assert_eq!(s3(site.door.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 3);
+    assert_eq!(s3(fixture.endpoint.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 3);
 }

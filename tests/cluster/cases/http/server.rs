@@ -3,11 +3,11 @@
 mod alerts;
 mod basic;
 mod crowds;
+mod fixture;
 mod https;
 mod load;
 mod pages;
 mod probes;
 mod reasons;
-mod fixture;
 mod waits;
 mod workers;

@@ -1,6 +1,6 @@
 //! Resumable uploads: what tus 1.0 demands, interruptions, and uploads that continue at another node.
 
-use std::io::{NodeErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use base64::Engine;
@@ -9,11 +9,11 @@ use cluster::http::Answer;
 use cluster::keyring::token_in;
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup};
-use gateway::Running;
+use gateway::RunningGateway;
 use proto::checksum::crc64;
 use serde_json::{Value, json};
 
-use crate::http::details::told;
+use crate::http::details::details_of;
 use crate::http::gateways::{Judge, gateway, header};
 use crate::setup::{HELIO, TIMEOUT, register, shaped, start, wait_enabled};
 
@@ -95,7 +95,7 @@ impl Tus {
 
     fn newest(self) -> Value {
         let list = cluster::http::ask(self.0, "GET /v1/inboxes/gallery", &[], b"").unwrap().json();
-        told(list["images"].as_array().unwrap().last().unwrap())
+        details_of(list["images"].as_array().unwrap().last().unwrap())
     }
 
     fn assert_only(self, bytes: &[u8]) {
@@ -125,22 +125,22 @@ fn rest_of(mut stream: TcpStream) -> String {
 }
 
 /// A cluster with the receiver `gallery`, and a gateway without a node.
-fn lone() -> (Cluster, Running, Tus) {
+fn lone() -> (Cluster, RunningGateway, Tus) {
     lone_in(shaped())
 }
 
-fn lone_in(setup: Setup) -> (Cluster, Running, Tus) {
+fn lone_in(setup: Setup) -> (Cluster, RunningGateway, Tus) {
     let cluster = start(setup, &[]);
     register(&cluster, &["gallery"]);
-    let door = gateway(&cluster, 1);
-    let tus = Tus(door.address());
-    (cluster, door, tus)
+    let endpoint = gateway(&cluster, 1);
+    let tus = Tus(endpoint.address());
+    (cluster, endpoint, tus)
 }
 
 /// Three nodes with the receiver `gallery`. The first two serve HTTP, at another address than clients.
 fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
     let mut cluster = Cluster::prepare(Setup { nodes: 3, ..setup }).unwrap();
-    let doors = [1, 2].map(|number| {
+    let endpoints = [1, 2].map(|number| {
         cluster.start_node_with(number, &["--http", "127.0.0.1:0"]).unwrap();
         let address = cluster.wait_for("HTTP is served", TIMEOUT, |cluster| {
             let log = cluster.log_tail(number, 100);
@@ -151,8 +151,8 @@ fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
     });
     cluster.bring_up(3, &[]);
     register(&cluster, &["gallery"]);
-    doors.iter().for_each(|tus| cluster.authorize(tus.0).unwrap());
-    (cluster, doors)
+    endpoints.iter().for_each(|tus| cluster.authorize(tus.0).unwrap());
+    (cluster, endpoints)
 }
 
 #[test]
@@ -386,8 +386,8 @@ fn new_request_takes_an_upload_over() {
 #[test]
 fn upload_continues_at_another_node_and_at_a_lone_gateway() {
     let (cluster, [first, second]) = members(shaped());
-    let door = gateway(&cluster, 3);
-    let lone = Tus(door.address());
+    let endpoint = gateway(&cluster, 3);
+    let lone = Tus(endpoint.address());
     let bytes = bytes_of(2, 32 << 20);
     let place = first.create(bytes.len(), &ROUTE);
     // The refusal comes while the body is still being passed on.
@@ -409,7 +409,7 @@ fn relay_reaches_only_gateways_of_members_and_gives_up_on_a_silent_one() {
     for (node, why) in [(1, "has ended"), (3, "serves no HTTP"), (9, "not a member")] {
         second.patch(&format!("/v1/uploads/{node}.{port}.00"), 0, &[], b"a").fails(409, why);
     }
-    assert_eq!(bystander.accept().unwrap_err().kind(), NodeErrorKind::WouldBlock);
+    assert_eq!(bystander.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 
     let place = first.create(3, &ROUTE);
     let mut under_way = second.begin(&place, "Content-Length: 3");

@@ -8,8 +8,8 @@ use logic::group::log::SegmentReader;
 use proto::pools::PoolPlace;
 use serde_json::{Value, json};
 
-use super::history::story;
 use super::fixture::{Fixture, Saved, overwrite, shell, text};
+use super::history::story;
 
 /// Passes an image of a pool on, with the label `by`. Returns its new id.
 pub fn pass(fixture: &Fixture, pool: &str, path: &str, receiver: &str) -> String {

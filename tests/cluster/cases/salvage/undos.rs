@@ -8,9 +8,9 @@ use proto::ids::InboxSeq;
 use proto::pools::InboxAction;
 use proto::timelines::ImageProof;
 
+use super::fixture::{Fixture, overwrite, shell};
 use super::history::story;
 use super::routes::pass;
-use super::fixture::{Fixture, overwrite, shell};
 
 const PATH: &str = "day/0.png";
 

@@ -67,12 +67,12 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
     operator.restart(1, &FULL_DISK);
     operator.healthy();
     let out = operator.cluster.folder().join("out");
-    let room = |cluster: &Cluster| cluster.status(1).unwrap().cores[0].room_bytes;
+    let free_bytes = |cluster: &Cluster| cluster.status(1).unwrap().cores[0].free_bytes;
     // On a full disk the room lies in the files of the cores, and an image must fit those of one.
     let parts = 2 * usize::from(operator.cluster.cores(1)).max(2);
     for remedy in ["drop gallery 1 --yes", &format!("inbox gallery --out {}", out.display())] {
-        while let room @ 1_048_576.. = room(&operator.cluster) {
-            operator.send(1, (room as usize / parts).min(16 << 20));
+        while let free_bytes @ 1_048_576.. = free_bytes(&operator.cluster) {
+            operator.send(1, (free_bytes as usize / parts).min(16 << 20));
         }
         assert_eq!(operator.sees("full", "receive or drop")["state"], "stopped");
         operator.helio(remedy).ok();

@@ -127,7 +127,8 @@ fn late_scrub_gets_more_time() {
 #[test]
 fn other_cluster_is_told_apart() {
     // No key is admitted by two clusters.
-    let [mut west, mut east] = [(); 2].map(|()| Operator::of(Setup { nodes: 1, makes_keys: false, ..shaped() }));
+    let [mut west, mut east] =
+        [(); 2].map(|()| Operator::from_setup(Setup { nodes: 1, makes_keys: false, ..shaped() }));
     west.form();
     east.form();
     let there = east.cluster.address(1).client.clone();

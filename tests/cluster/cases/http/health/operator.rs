@@ -4,7 +4,7 @@ use cluster::{Cluster, Ledger, Problem, Setup};
 use heliograph::Routing;
 use serde_json::Value;
 
-use crate::setup::{TIMEOUT, Ran, helio, receive_and_check, register, send, shaped, wait_enabled};
+use crate::setup::{Ran, TIMEOUT, helio, receive_and_check, register, send, shaped, wait_enabled};
 
 pub struct Operator {
     pub cluster: Cluster,
@@ -14,11 +14,11 @@ pub struct Operator {
 impl Operator {
     /// Starts no node.
     pub fn prepare(nodes: u64) -> Operator {
-        Operator::of(Setup { nodes, ..shaped() })
+        Operator::from_setup(Setup { nodes, ..shaped() })
     }
 
     /// Starts no node.
-    pub fn of(setup: Setup) -> Operator {
+    pub fn from_setup(setup: Setup) -> Operator {
         let cluster = Cluster::prepare(Setup { spare: 1, ..setup }).unwrap();
         Operator { cluster, ledger: Ledger::new() }
     }
@@ -88,7 +88,7 @@ impl Operator {
     /// The same, but does something before each look.
     #[track_caller]
     pub fn sees_after(&mut self, kind: &str, remedy: &str, cause: impl Fn(&mut Cluster)) -> Value {
-        let is_it = |trouble: &Value| trouble["kind"] == kind && trouble["remedy"].as_str().unwrap().contains(remedy);
+        let is_it = |issue: &Value| issue["kind"] == kind && issue["remedy"].as_str().unwrap().contains(remedy);
         self.wait(kind, cause, |health| health["troubles"].as_array().unwrap().iter().any(is_it))
     }
 

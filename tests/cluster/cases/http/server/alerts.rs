@@ -5,18 +5,18 @@ use std::fs;
 use cluster::keyring::token_in;
 use serde_json::Value;
 
-use super::fixture::{Site, until};
+use super::fixture::{Fixture, until};
 
-const RULES: &str = include_str!("../../../../docs/alerts.yml");
+const RULES: &str = include_str!("../../../../../docs/alerts.yml");
 
 /// Makes that key, and returns how to get a page of node 1 with it.
-fn prometheus(site: &Site) -> impl Fn(&str) -> String + use<> {
-    let file = site.file("prometheus.pem");
-    site.helio(&["keys", "client", "prometheus", "--receive", "prometheus", "--out", &file]).ok();
+fn prometheus(fixture: &Fixture) -> impl Fn(&str) -> String + use<> {
+    let file = fixture.file("prometheus.pem");
+    fixture.helio(&["keys", "client", "prometheus", "--receive", "prometheus", "--out", &file]).ok();
     let bearer = format!("Bearer {}", token_in(file).unwrap());
-    let door = site.doors[0];
+    let endpoint = fixture.endpoints[0];
     move |path| {
-        let answer = cluster::http::ask(door, &format!("GET {path}"), &[("Authorization", &bearer)], b"").unwrap();
+        let answer = cluster::http::ask(endpoint, &format!("GET {path}"), &[("Authorization", &bearer)], b"").unwrap();
         String::from_utf8(answer.body).unwrap()
     }
 }
@@ -24,16 +24,16 @@ fn prometheus(site: &Site) -> impl Fn(&str) -> String + use<> {
 #[test]
 fn every_metric_of_the_alert_rules_is_served() {
     for has_inboxes in [false, true] {
-        let site = Site::start(1, |site| {
-            site.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
+        let fixture = Fixture::start(1, |fixture| {
+            fixture.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
             Vec::from_iter(has_inboxes.then(|| "--metrics-inboxes=100".to_owned()))
         });
-        let picture = site.file("cat.png");
+        let picture = fixture.file("cat.png");
         fs::write(&picture, "cat").unwrap();
-        site.helio(&["route", "add", "line", "--to", "gallery"]).ok();
-        site.helio(&["send", &picture, "--to", "line"]).ok();
-        site.helio(&["inbox", "gallery", "--out", &site.file("out")]).ok();
-        let get = prometheus(&site);
+        fixture.helio(&["route", "add", "line", "--to", "gallery"]).ok();
+        fixture.helio(&["send", &picture, "--to", "line"]).ok();
+        fixture.helio(&["inbox", "gallery", "--out", &fixture.file("out")]).ok();
+        let get = prometheus(&fixture);
         until("the node has told its memory", || get("/metrics").contains("heliograph_memory_"));
         let page = get("/metrics");
         assert_eq!(page.contains("heliograph_inbox_retained_images{inbox=\"gallery\"} 1\n"), has_inboxes, "{page}");
@@ -54,19 +54,21 @@ fn every_metric_of_the_alert_rules_is_served() {
 
 #[test]
 fn command_http_and_metrics_show_an_expiring_key_until_it_is_renewed() {
-    let site = Site::start(3, |site| {
-        site.keys(&["node", "3", "--days", "9"]).ok();
+    let fixture = Fixture::start(3, |fixture| {
+        fixture.keys(&["node", "3", "--days", "9"]).ok();
         Vec::new()
     });
-    let get = prometheus(&site);
+    let get = prometheus(&fixture);
     let health = |json: &str| serde_json::from_str::<Value>(json).unwrap()["health"].take();
     let all_show = |state: &str, line: &str| {
-        let told = health(&site.helio(&["status", "--json"]).stdout);
+        let reported = health(&fixture.helio(&["status", "--json"]).stdout);
         let page = get("/metrics");
         let lines = [&format!("heliograph_health{{state=\"{state}\"}} 1\n"), line];
-        told["state"] == state && told == health(&get("/v1/cluster")) && lines.iter().all(|line| page.contains(line))
+        reported["state"] == state
+            && reported == health(&get("/v1/cluster"))
+            && lines.iter().all(|line| page.contains(line))
     };
     until("the key expires", || all_show("degraded", "heliograph_troubles{kind=\"key_expires\"} 1\n"));
-    site.keys(&["renew"]).ok();
+    fixture.keys(&["renew"]).ok();
     until("it is renewed", || all_show("healthy", "heliograph_survives_nodes 1\n"));
 }

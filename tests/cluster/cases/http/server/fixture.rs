@@ -11,64 +11,65 @@ use cluster::http::Answer;
 use cluster::keyring::token_in;
 use cluster::nodes::READY_TIMEOUT;
 pub use cluster::wait::until;
-use cluster::{Cluster, Process, Setup};
+use cluster::{Cluster, NodeProcess, Setup};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 use tempfile::TempDir;
 
-use crate::setup::{HELIO, TIMEOUT, Ran, helio, shaped};
+use crate::setup::{HELIO, Ran, TIMEOUT, helio, shaped};
 
 pub type Tls = StreamOwned<ClientConnection, TcpStream>;
 
 /// A cluster with keys, the receiver `gallery`, and the client `camera`, whose key is `camera.pem`.
-pub struct Site {
+pub struct Fixture {
     pub cluster: Cluster,
-    pub doors: Vec<SocketAddr>,
+    pub endpoints: Vec<SocketAddr>,
     keys: TempDir,
 }
 
-impl Site {
+impl Fixture {
     /// `prepare` may change the keys, and returns further arguments for the nodes.
-    pub fn start(nodes: u64, prepare: impl FnOnce(&Site) -> Vec<String>) -> Site {
+    pub fn start(nodes: u64, prepare: impl FnOnce(&Fixture) -> Vec<String>) -> Fixture {
         let keys = tempfile::tempdir().unwrap();
         let cluster = Cluster::prepare(Setup { nodes, keys: Some(keys.path().to_owned()), ..shaped() }).unwrap();
-        let mut site = Site { cluster, doors: Vec::new(), keys };
+        let mut fixture = Fixture { cluster, endpoints: Vec::new(), keys };
         for _ in 0..nodes {
-            site.doors.push(site.free_address());
+            fixture.endpoints.push(fixture.free_address());
         }
-        site.keys(&["init", "--nodes", &nodes.to_string()]).ok();
-        let more = prepare(&site);
-        (1..=nodes).for_each(|number| site.start_node(number, &more));
-        site.cluster.wait_ready(READY_TIMEOUT).unwrap();
-        site.helio(&["register", "gallery"]).ok();
-        site.helio(&[
-            "keys",
-            "client",
-            "camera",
-            "--send-as",
-            "*",
-            "--receive",
-            "*",
-            "--out",
-            &site.file("camera.pem"),
-        ])
-        .ok();
-        site
+        fixture.keys(&["init", "--nodes", &nodes.to_string()]).ok();
+        let more = prepare(&fixture);
+        (1..=nodes).for_each(|number| fixture.start_node(number, &more));
+        fixture.cluster.wait_ready(READY_TIMEOUT).unwrap();
+        fixture.helio(&["register", "gallery"]).ok();
+        fixture
+            .helio(&[
+                "keys",
+                "client",
+                "camera",
+                "--send-as",
+                "*",
+                "--receive",
+                "*",
+                "--out",
+                &fixture.file("camera.pem"),
+            ])
+            .ok();
+        fixture
     }
 
     pub fn start_node(&mut self, number: u64, more: &[String]) {
-        let door = self.doors[number as usize - 1].to_string();
-        let arguments: Vec<&str> = ["--http", &door].into_iter().chain(more.iter().map(String::as_str)).collect();
+        let endpoint = self.endpoints[number as usize - 1].to_string();
+        let arguments: Vec<&str> = ["--http", &endpoint].into_iter().chain(more.iter().map(String::as_str)).collect();
         self.cluster.start_node_with(number, &arguments).unwrap();
     }
 
     /// Runs `helio gateway` with the key of `camera`, and waits until it listens.
-    pub fn gateway(&self, more: &[&str]) -> (Process, SocketAddr) {
+    pub fn gateway(&self, more: &[&str]) -> (NodeProcess, SocketAddr) {
         let (address, nodes) = (self.free_address(), self.cluster.client_addresses().join(","));
         let mut command = cluster::command(HELIO);
         command.args(["gateway", "--nodes", &nodes, "--key", &self.file("camera.pem"), "--http", &address.to_string()]);
-        let process = Process::start(command.args(more), &self.cluster.folder().join("gateway.log")).unwrap();
+        let process = NodeProcess::start(command.args(more), &self.cluster.folder().join("gateway.log")).unwrap();
         until("the gateway listens", || TcpStream::connect(address).is_ok());
         (process, address)
     }
@@ -103,7 +104,7 @@ impl Site {
         let parse = |address: &String| address.parse::<SocketAddr>().unwrap();
         let of_nodes = self.cluster.numbers().into_iter().map(|number| self.cluster.address(number));
         let mut taken: Vec<SocketAddr> = of_nodes.flat_map(|both| [parse(&both.client), parse(&both.peer)]).collect();
-        taken.extend(&self.doors);
+        taken.extend(&self.endpoints);
         let ip = taken[0].ip();
         let free = free_ports(ip, taken.len() + 1).unwrap().into_iter().map(|port| SocketAddr::new(ip, port));
         free.into_iter().find(|address| !taken.contains(address)).unwrap()
@@ -171,7 +172,7 @@ pub fn head(stream: &mut impl Read) -> Answer {
 pub fn bytes_until_closed(stream: &mut impl Read) -> usize {
     let mut bytes = Vec::new();
     let outcome = stream.read_to_end(&mut bytes).map_err(|error| error.kind());
-    assert_ne!(outcome, Err(std::io::NodeErrorKind::WouldBlock), "the connection is still open");
+    assert_ne!(outcome, Err(std::io::ErrorKind::WouldBlock), "the connection is still open");
     bytes.len()
 }
 

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use rcgen::{CertificateParams, TlsConfigs, date_time_ymd};
+use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
-use super::fixture::{Site, connect, connect_tls, connect_version, exchange, until};
+use super::fixture::{Fixture, connect, connect_tls, connect_version, exchange, until};
 use crate::http::gateways::Judge;
 use crate::setup::helio;
 
@@ -14,97 +14,98 @@ fn words(words: &[&str]) -> Vec<String> {
 
 /// A certificate that signs itself, and its private key.
 fn own_certificate(host: &str, last_year: i32) -> (String, String) {
-    let (mut params, pair) = (CertificateParams::new([host.to_owned()]).unwrap(), TlsConfigs::generate().unwrap());
+    let (mut params, pair) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
     params.not_after = date_time_ymd(last_year, 1, 1);
     (params.self_signed(&pair).unwrap().pem(), pair.serialize_pem())
 }
 
 #[test]
 fn node_serves_https_to_whoever_has_a_key_file() {
-    let site = Site::start(1, |site| {
-        site.keys(&["node", "1", "--hosts", &format!("Pictures.Example,{}", site.doors[0].ip())]).ok();
+    let fixture = Fixture::start(1, |fixture| {
+        fixture.keys(&["node", "1", "--hosts", &format!("Pictures.Example,{}", fixture.endpoints[0].ip())]).ok();
         words(&["--https-only"])
     });
-    let (door, key) = (site.doors[0], site.file("camera.pem"));
-    for host in ["pictures.example", &door.ip().to_string(), "localhost", "node.heliograph", "node-1.heliograph"] {
+    let (endpoint, key) = (fixture.endpoints[0], fixture.file("camera.pem"));
+    for host in ["pictures.example", &endpoint.ip().to_string(), "localhost", "node.heliograph", "node-1.heliograph"] {
         for version in rustls::ALL_VERSIONS {
-            let mut stream = connect_version(door, host, &key, version).unwrap();
-            let sent = exchange(&mut stream, site.post(&format!("{host}:{}", door.port()), 7, "") + "picture");
+            let mut stream = connect_version(endpoint, host, &key, version).unwrap();
+            let sent = exchange(&mut stream, fixture.post(&format!("{host}:{}", endpoint.port()), 7, "") + "picture");
             assert_eq!(sent.status, 201, "{host} {version:?} {sent:?}");
         }
     }
-    assert!(connect_tls(door, "other.example", &key).is_err());
-    let mut stream = connect_tls(door, "localhost", &key).unwrap();
+    assert!(connect_tls(endpoint, "other.example", &key).is_err());
+    let mut stream = connect_tls(endpoint, "localhost", &key).unwrap();
     exchange(&mut stream, "GET /v1/inboxes HTTP/1.1\r\nHost: localhost\r\n\r\n").fails(401, "Bearer");
-    exchange(&mut stream, site.post("other.example", 0, "")).fails(403, "--http-names");
+    exchange(&mut stream, fixture.post("other.example", 0, "")).fails(403, "--http-names");
     // More than all buffers on the way hold, in both directions.
     let picture = cluster::ledger::bytes_of(1, 3_000_000);
     assert_eq!(
-        exchange(&mut stream, [site.post("localhost", picture.len(), "").as_bytes(), &picture].concat()).status,
+        exchange(&mut stream, [fixture.post("localhost", picture.len(), "").as_bytes(), &picture].concat()).status,
         201
     );
-    let read = format!("GET /v1/inboxes/gallery/11 HTTP/1.1\r\nHost: localhost\r\n{}\r\n", site.bearer());
+    let read = format!("GET /v1/inboxes/gallery/11 HTTP/1.1\r\nHost: localhost\r\n{}\r\n", fixture.bearer());
     assert!(exchange(&mut stream, read).body == *picture);
 
-    exchange(&mut connect(door), site.post("localhost", 7, "") + "picture").fails(400, "https://");
-    assert_eq!(exchange(&mut connect(door), "GET /livez HTTP/1.0\r\n\r\n").status, 200);
+    exchange(&mut connect(endpoint), fixture.post("localhost", 7, "") + "picture").fails(400, "https://");
+    assert_eq!(exchange(&mut connect(endpoint), "GET /livez HTTP/1.0\r\n\r\n").status, 200);
 
     // New keys keep their hosts, and are used without a restart.
-    let shown = || connect_tls(door, "pictures.example", &key).unwrap().conn.peer_certificates().unwrap()[0].clone();
+    let shown =
+        || connect_tls(endpoint, "pictures.example", &key).unwrap().conn.peer_certificates().unwrap()[0].clone();
     let former = shown();
-    site.keys(&["renew"]).ok();
+    fixture.keys(&["renew"]).ok();
     until("the renewed key is used", || shown() != former);
 }
 
 #[test]
 fn own_certificate_is_replaced_while_the_node_runs() {
     let (first, second) = (own_certificate("first.example", 2999), own_certificate("second.example", 2999));
-    let site = Site::start(1, |site| {
+    let fixture = Fixture::start(1, |fixture| {
         for (name, text) in [("chain", &first.0), ("private", &first.1), ("first", &first.0), ("second", &second.0)] {
-            fs::write(site.file(name), text).unwrap();
+            fs::write(fixture.file(name), text).unwrap();
         }
-        words(&["--https-cert", &site.file("chain"), "--https-key", &site.file("private")])
+        words(&["--https-cert", &fixture.file("chain"), "--https-key", &fixture.file("private")])
     });
-    let door = site.doors[0];
-    let dial = |name: &str| connect_tls(door, &format!("{name}.example"), &site.file(name));
-    let has_logged = |text: &str| fs::read_to_string(site.cluster.log_path(1)).unwrap().contains(text);
+    let endpoint = fixture.endpoints[0];
+    let dial = |name: &str| connect_tls(endpoint, &format!("{name}.example"), &fixture.file(name));
+    let has_logged = |text: &str| fs::read_to_string(fixture.cluster.log_path(1)).unwrap().contains(text);
     let mut open = dial("first").unwrap();
-    assert_eq!(exchange(&mut open, site.post("first.example", 7, "") + "picture").status, 201);
-    connect_tls(door, "node-1.heliograph", &site.file("camera.pem")).unwrap();
-    assert_eq!(exchange(&mut connect(door), site.post("localhost", 7, "") + "picture").status, 201);
+    assert_eq!(exchange(&mut open, fixture.post("first.example", 7, "") + "picture").status, 201);
+    connect_tls(endpoint, "node-1.heliograph", &fixture.file("camera.pem")).unwrap();
+    assert_eq!(exchange(&mut connect(endpoint), fixture.post("localhost", 7, "") + "picture").status, 201);
 
     let expired = own_certificate("second.example", 2001);
-    fs::write(site.file("chain"), &expired.0).unwrap();
+    fs::write(fixture.file("chain"), &expired.0).unwrap();
     until("half a change is reported", || has_logged("does not belong to the private key"));
     dial("first").unwrap();
-    fs::write(site.file("private"), &expired.1).unwrap();
+    fs::write(fixture.file("private"), &expired.1).unwrap();
     until("an expired certificate is reported", || has_logged("it expired on"));
     dial("first").unwrap();
 
-    fs::write(site.file("chain"), &second.0).unwrap();
-    fs::write(site.file("private"), &second.1).unwrap();
+    fs::write(fixture.file("chain"), &second.0).unwrap();
+    fs::write(fixture.file("private"), &second.1).unwrap();
     until("the new certificate is used", || dial("second").is_ok());
-    assert_eq!(exchange(&mut dial("second").unwrap(), site.post("second.example", 7, "") + "picture").status, 201);
-    assert_eq!(exchange(&mut open, site.post("localhost", 7, "") + "picture").status, 201);
+    assert_eq!(exchange(&mut dial("second").unwrap(), fixture.post("second.example", 7, "") + "picture").status, 201);
+    assert_eq!(exchange(&mut open, fixture.post("localhost", 7, "") + "picture").status, 201);
 }
 
 #[test]
 fn certificate_of_a_gateway_serves_https_and_opens_nothing() {
-    let site = Site::start(1, |_| Vec::new());
-    site.keys(&["gateway", "door.example"]).ok();
-    site.keys(&["renew"]).ok();
-    let (certificate, key) = (site.file("gateway-door.example.pem"), site.file("camera.pem"));
-    let (_gateway, door) = site.gateway(&["--https-cert", &certificate]);
-    let mut stream = connect_tls(door, "door.example", &key).unwrap();
-    assert_eq!(exchange(&mut stream, site.post("door.example", 7, "") + "picture").status, 201);
+    let fixture = Fixture::start(1, |_| Vec::new());
+    fixture.keys(&["gateway", "door.example"]).ok();
+    fixture.keys(&["renew"]).ok();
+    let (certificate, key) = (fixture.file("gateway-door.example.pem"), fixture.file("camera.pem"));
+    let (_gateway, endpoint) = fixture.gateway(&["--https-cert", &certificate]);
+    let mut stream = connect_tls(endpoint, "door.example", &key).unwrap();
+    assert_eq!(exchange(&mut stream, fixture.post("door.example", 7, "") + "picture").status, 201);
     assert_eq!(exchange(&mut stream, "GET /readyz HTTP/1.1\r\n\r\n").status, 200);
-    assert!(connect_tls(door, "node.heliograph", &key).is_err());
-    assert_ne!(helio(&site.cluster.address(1).client, &["status", "--key", &certificate]).code, 0);
+    assert!(connect_tls(endpoint, "node.heliograph", &key).is_err());
+    assert_ne!(helio(&fixture.cluster.address(1).client, &["status", "--key", &certificate]).code, 0);
 
-    fs::copy(&key, site.file("gateway-taken.pem")).unwrap();
-    site.keys(&["gateway", "taken"]).fails(10, "another key");
+    fs::copy(&key, fixture.file("gateway-taken.pem")).unwrap();
+    fixture.keys(&["gateway", "taken"]).fails(10, "another key");
     for (host, part) in [("admin.heliograph", "reserved"), ("*.Heliograph.", "reserved"), ("a.example:443", "port")] {
-        let refused = site.keys(&["gateway", host]);
+        let refused = fixture.keys(&["gateway", host]);
         assert!(refused.code == 2 && refused.stderr.contains(part), "{refused:?}");
     }
 }
@@ -135,7 +136,7 @@ fn other_machines_are_served_only_with_keys_and_a_certificate() {
     for (certificate, part) in [(&own, "warning: "), (&chain, "NO: ")] {
         fs::write(file("node.toml"), format!("node = 1\ndata = {:?}\nhttps_cert = {certificate:?}\n", file("data")))
             .unwrap();
-        let told = helio("", &["doctor", "--config", &file("node.toml")]).stdout;
-        assert!(told.contains(&format!("{part}{certificate}: it ")), "{told}");
+        let reported = helio("", &["doctor", "--config", &file("node.toml")]).stdout;
+        assert!(reported.contains(&format!("{part}{certificate}: it ")), "{reported}");
     }
 }

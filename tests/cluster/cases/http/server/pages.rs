@@ -1,18 +1,18 @@
 //! Which hosts and pages may use a gateway, and what their browsers are told.
 
-use super::fixture::{Site, connect, exchange};
+use super::fixture::{Fixture, connect, exchange};
 use crate::http::gateways::Judge;
 
 #[test]
 fn page_of_a_named_site_may_read_answers_and_others_are_refused() {
-    let site = Site::start(1, |_| vec!["--http-names=Photos.Example".to_owned()]);
+    let fixture = Fixture::start(1, |_| vec!["--http-names=Photos.Example".to_owned()]);
     let ask = |line: &str, origin: &str, more: &str| {
         exchange(
-            &mut connect(site.doors[0]),
+            &mut connect(fixture.endpoints[0]),
             format!("{line} HTTP/1.1\r\nHost: LOCALHOST\r\nOrigin: {origin}\r\n{more}\r\n"),
         )
     };
-    let (friend, bearer) = ("https://photos.example", site.bearer().replace("Bearer", "bEARER"));
+    let (friend, bearer) = ("https://photos.example", fixture.bearer().replace("Bearer", "bEARER"));
     let preflight = "Access-Control-Request-Method: PATCH\r\nAccess-Control-Request-Headers: upload-offset\r\n";
     let expected = [
         (ask("OPTIONS /v1/uploads/any", friend, preflight), 204, "access-control-allow-headers: upload-offset"),

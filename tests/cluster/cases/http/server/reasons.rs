@@ -4,7 +4,7 @@ use cluster::http::Answer;
 use cluster::keyring::token_in;
 use serde_json::{Value, json};
 
-use super::fixture::Site;
+use super::fixture::Fixture;
 use crate::http::gateways::Judge;
 
 #[track_caller]
@@ -22,11 +22,11 @@ fn check_start(problem: &Value, status: u16, reason: &str, phrase: &str) {
 
 #[test]
 fn each_code_comes_with_its_phrase() {
-    let site = Site::start(1, |_| Vec::new());
-    site.helio(&["route", "add", "line", "--label", "verdict=fail", "--to", "gallery"]).ok();
-    let bearer = format!("Bearer {}", token_in(site.file("camera.pem")).unwrap());
+    let fixture = Fixture::start(1, |_| Vec::new());
+    fixture.helio(&["route", "add", "line", "--label", "verdict=fail", "--to", "gallery"]).ok();
+    let bearer = format!("Bearer {}", token_in(fixture.file("camera.pem")).unwrap());
     let ask_with = |line: &str, headers: &[(&str, &str)], body: &[u8]| -> Answer {
-        cluster::http::ask(site.doors[0], line, headers, body).unwrap()
+        cluster::http::ask(fixture.endpoints[0], line, headers, body).unwrap()
     };
     let ask =
         |line: &str, body: &[u8]| ask_with(line, &[("Authorization", &bearer), ("Idempotency-Key", line)], body).json();
@@ -40,10 +40,10 @@ fn each_code_comes_with_its_phrase() {
     check_start(&ask("PUT /v1/images", b""), 405, "no_such_route", "this resource does not know");
 
     let list = |headers: &[(&str, &str)]| ask_with("GET /v1/inboxes/gallery", headers, b"").json();
-    let stranger = format!("Bearer {}", "a".repeat(64));
+    let unknown_token = format!("Bearer {}", "a".repeat(64));
     check(&list(&[]), 401, "unknown_key", "Authorization: Bearer");
     check(&list(&[("Authorization", "Bearer abc")]), 401, "unknown_key", "64 hex digits");
-    check(&list(&[("Authorization", &stranger)]), 403, "unknown_key", "this cluster does not know the key");
+    check(&list(&[("Authorization", &unknown_token)]), 403, "unknown_key", "this cluster does not know the key");
     check_start(&list(&[("Host", "other.example")]), 403, "unknown_host", "requests for the host");
 
     let batch = |mut item: Value| {

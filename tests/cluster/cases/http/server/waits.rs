@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use gateway::{Gateway, Running, Settings, serve_with};
+use gateway::{GatewayConfig, GatewaySettings, RunningGateway, serve_with};
 use heliograph::{KeySource, Routing};
 use serde_json::json;
 use socket2::{Domain, SockFilter, SockRef, Socket, Type};
 
-use super::fixture::{Site, answer, bytes_until_closed, connect, connect_tls, exchange, head, is_held, until};
+use super::fixture::{Fixture, answer, bytes_until_closed, connect, connect_tls, exchange, head, is_held, until};
 use crate::http::gateways::Judge;
 use crate::setup::TIMEOUT;
 
@@ -23,27 +23,27 @@ const STEPS: usize = 40;
 const PICTURE_BYTES: usize = 4_000_000;
 
 /// A gateway in this process with the key of node 1.
-pub fn gateway(site: &Site, change: impl FnOnce(&mut Settings)) -> Running {
-    let mut options = site.cluster.options(Routing::Any, TIMEOUT);
-    options.key = Some(KeySource::File(site.file("node-1.pem").into()));
-    let mut settings = Settings::of(&options);
+pub fn gateway(fixture: &Fixture, change: impl FnOnce(&mut GatewaySettings)) -> RunningGateway {
+    let mut options = fixture.cluster.options(Routing::Any, TIMEOUT);
+    options.key = Some(KeySource::File(fixture.file("node-1.pem").into()));
+    let mut settings = GatewaySettings::new(&options);
     change(&mut settings);
-    let (spool, report) = (site.cluster.folder().to_owned(), Arc::new(|| json!({})));
-    let gateway = Gateway { options, spool, names: Vec::new(), report, node: None, metrics: None };
+    let (spool, report) = (fixture.cluster.folder().to_owned(), Arc::new(|| json!({})));
+    let gateway = GatewayConfig { options, spool, names: Vec::new(), report, node: None, metrics: None };
     serve_with(TcpListener::bind("127.0.0.1:0").unwrap(), gateway, settings).unwrap()
 }
 
 /// A site with a picture at place 1, and a gateway that has little patience.
-fn impatient() -> (Site, Running) {
-    let site = Site::start(1, |_| Vec::new());
-    let request = [site.post("localhost", PICTURE_BYTES, "").into_bytes(), vec![7; PICTURE_BYTES]].concat();
-    assert_eq!(exchange(&mut connect(site.doors[0]), request).status, 201);
-    let running = gateway(&site, |settings| settings.silence = SILENCE);
-    (site, running)
+fn impatient() -> (Fixture, RunningGateway) {
+    let fixture = Fixture::start(1, |_| Vec::new());
+    let request = [fixture.post("localhost", PICTURE_BYTES, "").into_bytes(), vec![7; PICTURE_BYTES]].concat();
+    assert_eq!(exchange(&mut connect(fixture.endpoints[0]), request).status, 201);
+    let running = gateway(&fixture, |settings| settings.idle_timeout = SILENCE);
+    (fixture, running)
 }
 
-fn get(site: &Site, path: &str) -> String {
-    format!("GET /v1/inboxes/{path} HTTP/1.1\r\nHost: localhost\r\n{}\r\n", site.bearer())
+fn get(fixture: &Fixture, path: &str) -> String {
+    format!("GET /v1/inboxes/{path} HTTP/1.1\r\nHost: localhost\r\n{}\r\n", fixture.bearer())
 }
 
 /// A connection whose kernel takes little of an answer that is not read.
@@ -57,19 +57,19 @@ pub fn narrow(address: SocketAddr) -> TcpStream {
 
 #[test]
 fn silent_client_loses_its_connection_at_every_stage() {
-    let (site, running) = impatient();
-    let door = running.address();
+    let (fixture, running) = impatient();
+    let endpoint = running.address();
     let begin = |bytes: &[u8]| {
-        let mut stream = narrow(door);
+        let mut stream = narrow(endpoint);
         stream.write_all(bytes).unwrap();
         stream
     };
-    let half_a_body = site.post("localhost", 100, "") + "half";
+    let half_a_body = fixture.post("localhost", 100, "") + "half";
     let mut in_body = begin(half_a_body.as_bytes());
-    let mut encrypted = connect_tls(door, "localhost", &site.file("camera.pem")).unwrap();
+    let mut encrypted = connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap();
     encrypted.write_all(half_a_body.as_bytes()).unwrap();
     let mut idle = begin(b"GET /livez HTTP/1.1\r\n\r\n");
-    let mut unread = begin(get(&site, "gallery/1").as_bytes());
+    let mut unread = begin(get(&fixture, "gallery/1").as_bytes());
     for mut stream in [begin(b""), begin(b"\x16\x03\x01\x02\x00\x01"), begin(b"GET /livez HTTP/1.1\r\nHo")] {
         bytes_until_closed(&mut stream);
     }
@@ -80,13 +80,13 @@ fn silent_client_loses_its_connection_at_every_stage() {
     assert_eq!(head(&mut unread).status, 200);
     until("the unread answer is given up", || !is_held(&unread));
     assert!(bytes_until_closed(&mut unread) < PICTURE_BYTES);
-    assert_eq!(exchange(&mut connect(door), get(&site, "gallery")).json()["waiting"], 1);
+    assert_eq!(exchange(&mut connect(endpoint), get(&fixture, "gallery")).json()["waiting"], 1);
 }
 
 #[test]
 fn slow_client_is_waited_for() {
-    let (site, running) = impatient();
-    let door = running.address();
+    let (fixture, running) = impatient();
+    let endpoint = running.address();
     let trickle = |stream: &mut TcpStream, bytes: &[u8]| {
         for step in 0..STEPS {
             stream.write_all(&bytes[bytes.len() * step / STEPS..bytes.len() * (step + 1) / STEPS]).unwrap();
@@ -95,23 +95,23 @@ fn slow_client_is_waited_for() {
     };
     thread::scope(|scope| {
         scope.spawn(|| {
-            let mut stream = connect(door);
-            trickle(&mut stream, site.post("localhost", STEPS, "").as_bytes());
+            let mut stream = connect(endpoint);
+            trickle(&mut stream, fixture.post("localhost", STEPS, "").as_bytes());
             trickle(&mut stream, &[1; STEPS]);
             assert_eq!(answer(&mut stream).status, 201);
         });
         // The whole request is one record of TLS, so nothing can be decrypted until its end.
         scope.spawn(|| {
             let (mut stream, mut record) =
-                (connect_tls(door, "localhost", &site.file("camera.pem")).unwrap(), Vec::new());
-            stream.conn.writer().write_all((site.post("localhost", 7, "") + "picture").as_bytes()).unwrap();
+                (connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap(), Vec::new());
+            stream.conn.writer().write_all((fixture.post("localhost", 7, "") + "picture").as_bytes()).unwrap();
             stream.conn.write_tls(&mut record).unwrap();
             trickle(&mut stream.sock, &record);
             assert_eq!(answer(&mut stream).status, 201);
         });
         scope.spawn(|| {
-            let (mut stream, mut picture) = (narrow(door), vec![0; PICTURE_BYTES]);
-            stream.write_all(get(&site, "gallery/1").as_bytes()).unwrap();
+            let (mut stream, mut picture) = (narrow(endpoint), vec![0; PICTURE_BYTES]);
+            stream.write_all(get(&fixture, "gallery/1").as_bytes()).unwrap();
             assert_eq!(head(&mut stream).status, 200);
             let (early, late) = picture.split_at_mut(STEPS * 8000);
             for piece in early.chunks_mut(8000) {
@@ -126,10 +126,10 @@ fn slow_client_is_waited_for() {
 
 #[test]
 fn events_outlast_silence_and_end_with_their_client() {
-    let (site, running) = impatient();
-    let (door, events) = (running.address(), get(&site, "gallery/events?after=1"));
-    let (mut quiet, mut vanished) = (connect(door), connect(door));
-    let mut closed = connect_tls(door, "localhost", &site.file("camera.pem")).unwrap();
+    let (fixture, running) = impatient();
+    let (endpoint, events) = (running.address(), get(&fixture, "gallery/events?after=1"));
+    let (mut quiet, mut vanished) = (connect(endpoint), connect(endpoint));
+    let mut closed = connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap();
     let statuses = [exchange(&mut quiet, &events), exchange(&mut vanished, &events), exchange(&mut closed, &events)];
     assert_eq!(statuses.map(|answer| answer.status), [200; 3]);
     closed.conn.send_close_notify();
@@ -139,12 +139,13 @@ fn events_outlast_silence_and_end_with_their_client() {
 
     // This filter, "return 0", drops every packet: the client acknowledges nothing any more.
     SockRef::from(&vanished).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).unwrap();
-    let send = || assert_eq!(exchange(&mut connect(door), site.post("localhost", 7, "") + "picture").status, 201);
+    let send =
+        || assert_eq!(exchange(&mut connect(endpoint), fixture.post("localhost", 7, "") + "picture").status, 201);
     until("the stream is seen to be open", || is_held(&vanished));
     send();
     until("the vanished client is given up", || !is_held(&vanished));
     // This takes as long as a client may be silent.
-    bytes_until_closed(&mut connect(door));
+    bytes_until_closed(&mut connect(endpoint));
     send();
     let (mut heard, mut piece) = (String::new(), [0; 1000]);
     while !heard.contains("id: 3") {
@@ -156,16 +157,16 @@ fn events_outlast_silence_and_end_with_their_client() {
 
 #[test]
 fn answer_reaches_a_client_that_writes_everything_first() {
-    let site = Site::start(1, |_| Vec::new());
+    let fixture = Fixture::start(1, |_| Vec::new());
     let head = "POST /v1/images?from=camera&to=gallery HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30000000\r\n\r\n";
     let request = [head.as_bytes(), &vec![7; 30_000_000]].concat();
-    let mut encrypted = connect_tls(site.doors[0], "localhost", &site.file("camera.pem")).unwrap();
-    for early in [exchange(&mut connect(site.doors[0]), &request), exchange(&mut encrypted, &request)] {
+    let mut encrypted = connect_tls(fixture.endpoints[0], "localhost", &fixture.file("camera.pem")).unwrap();
+    for early in [exchange(&mut connect(fixture.endpoints[0]), &request), exchange(&mut encrypted, &request)] {
         assert!(early.head.contains("connection: close"), "{early:?}");
         early.fails(401, "Bearer");
     }
-    let mut stream = connect(site.doors[0]);
-    stream.write_all((site.post("localhost", 7, "") + "picture").as_bytes()).unwrap();
+    let mut stream = connect(fixture.endpoints[0]);
+    stream.write_all((fixture.post("localhost", 7, "") + "picture").as_bytes()).unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(answer(&mut stream).status, 201);
 }

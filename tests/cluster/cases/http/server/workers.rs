@@ -4,44 +4,46 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use cluster::Process;
+use cluster::NodeProcess;
 use cluster::keyring::token_in;
 use heliograph::{Client, Image, Options, Routing, Sender};
 use serde_json::{Value, json};
 
-use super::fixture::{Site, until};
+use super::fixture::{Fixture, until};
 use crate::setup::{HELIO, TIMEOUT};
 
 /// Three nodes with keys, and the pool `detect`.
-fn site() -> Site {
-    let site = Site::start(3, |_| vec!["--metrics-inboxes=100".to_owned()]);
-    site.helio(&["register", "detect", "--pool", "--attempts=100", "--retry-after=10ms"]).ok();
-    site
+fn fixture() -> Fixture {
+    let fixture = Fixture::start(3, |_| vec!["--metrics-inboxes=100".to_owned()]);
+    fixture.helio(&["register", "detect", "--pool", "--attempts=100", "--retry-after=10ms"]).ok();
+    fixture
 }
 
-fn options(site: &Site) -> Options {
-    site.cluster.options(Routing::Any, TIMEOUT)
+fn options(fixture: &Fixture) -> Options {
+    fixture.cluster.options(Routing::Any, TIMEOUT)
 }
 
-fn start(site: &Site, log: &str, words: &[&str]) -> Process {
-    let mut command = site.cluster.client_command(HELIO);
-    Process::start(command.args(words).current_dir(site.cluster.folder()), &site.cluster.folder().join(log)).unwrap()
+fn start(fixture: &Fixture, log: &str, words: &[&str]) -> NodeProcess {
+    let mut command = fixture.cluster.client_command(HELIO);
+    NodeProcess::start(command.args(words).current_dir(fixture.cluster.folder()), &fixture.cluster.folder().join(log))
+        .unwrap()
 }
 
-fn send(site: &Site, images: usize) {
-    let sender = Sender::connect(options(site), "camera").unwrap();
+fn send(fixture: &Fixture, images: usize) {
+    let sender = Sender::connect(options(fixture), "camera").unwrap();
     (0..images).for_each(|_| _ = sender.send(Image::from_bytes(b"cat".to_vec(), "cat.png").to(["detect"])).unwrap());
 }
 
 /// The status and the body, at a node and with a client's key.
-fn ask(site: &Site, number: u64, key: &str, line: &str) -> (u16, String) {
-    let bearer = format!("Bearer {}", token_in(site.file(&format!("{key}.pem"))).unwrap());
-    let answer = cluster::http::ask(site.doors[number as usize - 1], line, &[("Authorization", &bearer)], b"").unwrap();
+fn ask(fixture: &Fixture, number: u64, key: &str, line: &str) -> (u16, String) {
+    let bearer = format!("Bearer {}", token_in(fixture.file(&format!("{key}.pem"))).unwrap());
+    let answer =
+        cluster::http::ask(fixture.endpoints[number as usize - 1], line, &[("Authorization", &bearer)], b"").unwrap();
     (answer.status, String::from_utf8(answer.body).unwrap())
 }
 
-fn listed(site: &Site) -> Value {
-    serde_json::from_str(&site.helio(&["workers", "detect", "--json"]).ok().stdout).unwrap()
+fn listed(fixture: &Fixture) -> Value {
+    serde_json::from_str(&fixture.helio(&["workers", "detect", "--json"]).ok().stdout).unwrap()
 }
 
 /// A figure of a worker; 0 if it has none.
@@ -51,13 +53,14 @@ fn figure(pool: &Value, name: &str, field: &str) -> f64 {
 }
 
 /// Its values at the nodes that report it.
-fn metric(site: &Site, name: &str) -> Vec<f64> {
+fn metric(fixture: &Fixture, name: &str) -> Vec<f64> {
     let head = format!("heliograph_pool_{name}{{inbox=\"detect\"}} ");
     let value = |page: String| page.lines().find_map(|line| line.strip_prefix(&head)?.parse().ok());
-    site.cluster
+    fixture
+        .cluster
         .running()
         .into_iter()
-        .filter_map(|number| value(ask(site, number, "camera", "GET /metrics").1))
+        .filter_map(|number| value(ask(fixture, number, "camera", "GET /metrics").1))
         .collect()
 }
 
@@ -85,10 +88,10 @@ fn with_camera(options: Options, checks: impl FnOnce()) {
 
 #[test]
 fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
-    let mut site = site();
-    until("the leader reports a pool without jobs", || metric(&site, "jobs_total") == [0.0]);
+    let mut fixture = fixture();
+    until("the leader reports a pool without jobs", || metric(&fixture, "jobs_total") == [0.0]);
     let _workers = [("quick", "true"), ("slow", "sleep 2"), ("broken", "false")].map(|(name, script)| {
-        start(&site, name, &["work", "detect", "--follow", "--name", name, "--", "sh", "-c", script])
+        start(&fixture, name, &["work", "detect", "--follow", "--name", name, "--", "sh", "-c", script])
     });
     let has_figures = |pool: &Value| figure(pool, "slow", "finished") >= 2.0 && figure(pool, "quick", "finished") > 9.0;
     let check = |pool: &Value| {
@@ -106,39 +109,39 @@ fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
             assert!((0.5..15.0).contains(&pool[rate].as_f64().unwrap()), "{pool}");
         }
     };
-    with_camera(options(&site), || {
-        until("all have worked", || has_figures(&listed(&site)));
-        check(&listed(&site));
-        assert!(figure(&listed(&site), "broken", "failures") > 0.0);
+    with_camera(options(&fixture), || {
+        until("all have worked", || has_figures(&listed(&fixture)));
+        check(&listed(&fixture));
+        assert!(figure(&listed(&fixture), "broken", "failures") > 0.0);
         for number in 1..=3 {
-            check(&serde_json::from_str(&ask(&site, number, "camera", "GET /v1/pools/detect/workers").1).unwrap());
+            check(&serde_json::from_str(&ask(&fixture, number, "camera", "GET /v1/pools/detect/workers").1).unwrap());
         }
-        let said = site.helio(&["workers", "detect"]).ok().stdout;
+        let said = fixture.helio(&["workers", "detect"]).ok().stdout;
         assert!(said.contains(" images/s in, ") && said.lines().nth(2).unwrap().starts_with("slow "), "{said}");
         let least = [("jobs_total", 12.0), ("job_seconds_total", 4.0), ("job_failures_total", 1.0)];
         for (name, least) in least.into_iter().chain([("slowest_job_seconds", 1.9)]) {
-            let found = metric(&site, name);
+            let found = metric(&fixture, name);
             assert!(found.len() == 1 && found[0] >= least, "{name}: {found:?}");
         }
 
-        let leader = site.cluster.wait_leader(TIMEOUT).unwrap();
-        site.cluster.kill(leader.0).unwrap();
+        let leader = fixture.cluster.wait_leader(TIMEOUT).unwrap();
+        fixture.cluster.kill(leader.0).unwrap();
         // The election prolongs a job of each, so the means need some more.
         until("the next leader has measured", || {
-            let pool = listed(&site);
+            let pool = listed(&fixture);
             has_figures(&pool) && figure(&pool, "slow", "finished") >= 4.0
         });
-        check(&listed(&site));
-        assert_eq!(metric(&site, "jobs_total").len(), 1);
+        check(&listed(&fixture));
+        assert_eq!(metric(&fixture, "jobs_total").len(), 1);
     });
 }
 
 #[test]
 fn job_time_leaves_out_the_wait_behind_prefetched_images() {
-    let site = site();
-    send(&site, 120);
-    let mut worker = heliograph::Worker::open(options(&site), "detect").unwrap().with_name("ahead").unwrap();
-    let mut client = Client::new(options(&site)).unwrap();
+    let fixture = fixture();
+    send(&fixture, 120);
+    let mut worker = heliograph::Worker::open(options(&fixture), "detect").unwrap().with_name("ahead").unwrap();
+    let mut client = Client::new(options(&fixture)).unwrap();
     let (began, mut leased_max) = (std::time::Instant::now(), 0);
     thread::scope(|scope| {
         let working = scope.spawn(|| {
@@ -148,7 +151,7 @@ fn job_time_leaves_out_the_wait_behind_prefetched_images() {
             })
         });
         while !working.is_finished() {
-            leased_max = leased_max.max(figure(&listed(&site), "ahead", "leased") as u64);
+            leased_max = leased_max.max(figure(&listed(&fixture), "ahead", "leased") as u64);
         }
     });
     let (pool, mean) = (client.pool_activity("detect").unwrap(), began.elapsed() / 120);
@@ -159,13 +162,13 @@ fn job_time_leaves_out_the_wait_behind_prefetched_images() {
 
 #[test]
 fn workers_over_http_are_listed_as_text_and_only_to_keys_that_may_read_the_pool() {
-    let site = site();
-    send(&site, 2);
+    let fixture = fixture();
+    send(&fixture, 2);
     for (number, who) in [(1, "worker=%E2%80%AEgpu%22"), (2, "")] {
         let line = format!("PUT /v1/pools/detect/leases/{number:016x}?{who}");
-        assert_eq!(ask(&site, number, "camera", &line).0, 200);
+        assert_eq!(ask(&fixture, number, "camera", &line).0, 200);
     }
-    let pool = listed(&site);
+    let pool = listed(&fixture);
     let mut shown = Vec::from_iter(
         pool["workers"]
             .as_array()
@@ -175,34 +178,38 @@ fn workers_over_http_are_listed_as_text_and_only_to_keys_that_may_read_the_pool(
     );
     shown.sort_by_key(Value::to_string);
     assert_eq!(shown, [json!(["\u{202e}gpu\"", "working", 1, null]), json!([null, "working", 1, null])]);
-    let said = site.helio(&["workers", "detect"]).ok().stdout;
+    let said = fixture.helio(&["workers", "detect"]).ok().stdout;
     assert!(said.contains("\\u202egpu\"") && said.contains("(others)"), "{said}");
     assert!(
-        site.cluster.numbers().iter().all(|&number| !ask(&site, number, "camera", "GET /metrics").1.contains("gpu"))
+        fixture
+            .cluster
+            .numbers()
+            .iter()
+            .all(|&number| !ask(&fixture, number, "camera", "GET /metrics").1.contains("gpu"))
     );
 
     for (key, right, status) in [("reader", "--read=detect", 200), ("sender", "--send-to=detect", 403)] {
-        let file = site.file(&format!("{key}.pem"));
-        site.helio(&["keys", "client", key, right, "--out", &file]).ok();
-        assert_eq!(ask(&site, 1, key, "GET /v1/pools/detect/workers").0, status, "{key}");
-        let options = Options { key: Some(heliograph::KeySource::File(file.into())), ..options(&site) };
+        let file = fixture.file(&format!("{key}.pem"));
+        fixture.helio(&["keys", "client", key, right, "--out", &file]).ok();
+        assert_eq!(ask(&fixture, 1, key, "GET /v1/pools/detect/workers").0, status, "{key}");
+        let options = Options { key: Some(heliograph::KeySource::File(file.into())), ..options(&fixture) };
         assert_eq!(Client::new(options).unwrap().pool_activities().unwrap().len(), usize::from(status == 200), "{key}");
     }
-    assert_eq!(ask(&site, 1, "camera", "GET /v1/pools/nobody/workers").0, 404);
-    assert_eq!(ask(&site, 1, "camera", "GET /v1/pools/gallery/workers").0, 400);
-    site.helio(&["workers", "gallery"]).fails(3, "not a pool");
-    site.helio(&["workers", "nobody"]).fails(3, "nobody");
+    assert_eq!(ask(&fixture, 1, "camera", "GET /v1/pools/nobody/workers").0, 404);
+    assert_eq!(ask(&fixture, 1, "camera", "GET /v1/pools/gallery/workers").0, 400);
+    fixture.helio(&["workers", "gallery"]).fails(3, "not a pool");
+    fixture.helio(&["workers", "nobody"]).fails(3, "nobody");
 }
 
 /// It pauses after each small batch, while images gather.
 #[test]
 fn archiver_that_keeps_up_with_a_camera_counts_as_a_worker() {
-    let site = site();
-    let folder = site.file("archive");
-    site.helio(&["archive", "--create", &folder]).ok();
-    let archiver = start(&site, "archiver", &["archive", "detect", "--to", &folder, "--follow"]);
-    let mut client = Client::new(options(&site)).unwrap();
-    with_camera(options(&site), || {
+    let fixture = fixture();
+    let folder = fixture.file("archive");
+    fixture.helio(&["archive", "--create", &folder]).ok();
+    let archiver = start(&fixture, "archiver", &["archive", "detect", "--to", &folder, "--follow"]);
+    let mut client = Client::new(options(&fixture)).unwrap();
+    with_camera(options(&fixture), || {
         until("it has archived some", || client.pool_activity("detect").unwrap().finished > 0);
         let counts = Vec::from_iter((0..40).map(|_| {
             thread::sleep(Duration::from_millis(170));
