@@ -19,12 +19,11 @@ use std::time::Duration;
 
 use cluster::NodeProcess;
 use cluster::address::{free_ports, own_address};
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::wait::poll;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long a step may take, and how long one with `soon` is repeated.
-const TIMEOUT: Duration = Duration::from_secs(120);
 const REPEAT_GAP: Duration = Duration::from_millis(100);
 /// How much of an output is shown.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
@@ -129,7 +128,7 @@ impl Site {
                 (outcome, verdict)
             };
             let is_once = !details.contains(&("soon", ""));
-            let (outcome, verdict) = poll(TIMEOUT, REPEAT_GAP, attempt, |(_, verdict)| verdict.is_ok() || is_once);
+            let (outcome, verdict) = poll(LONG_TIMEOUT, REPEAT_GAP, attempt, |(_, verdict)| verdict.is_ok() || is_once);
             println!("line {}: {step}\n{}", at + 1, shown(&outcome.output));
             if let Err(wrong) = verdict {
                 for name in self.servers.keys() {
@@ -200,7 +199,7 @@ impl Site {
     }
 
     fn finish(&self, name: &str, mut process: NodeProcess) -> Outcome {
-        let code = process.wait(TIMEOUT).unwrap().and_then(|status| status.code());
+        let code = process.wait(LONG_TIMEOUT).unwrap().and_then(|status| status.code());
         let read = |ending| fs::read(self.path(&format!("{name}.{ending}"))).unwrap();
         Outcome { code, aside: shown(&read("err")), output: read("out") }
     }

@@ -17,6 +17,7 @@ use clap::Parser;
 use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::nodes::READY_TIMEOUT;
 use cluster::runner::{Completion, EXIT_NOT_RUN, Runner, strict_exit_code, trial};
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, Release, Setup, Shape, ensure, problem, run};
 use proto::ids::InboxSeq;
 use proto::versions::Version;
@@ -32,7 +33,6 @@ const BATCH_IMAGES: u64 = 16;
 const BATCHES_MAX: u64 = 500;
 /// Batches of all senders that must be accepted between two changes of the cluster.
 const BATCHES_BETWEEN: u64 = 6;
-const TIMEOUT: Duration = Duration::from_secs(120);
 const SHAPE: Shape = Shape { cores: 3, has_keys: true, ..Shape::PLAIN };
 
 /// The released program, as a client of one cluster.
@@ -114,7 +114,7 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
         released.wait_for_load(cluster)?;
         released.ask(&["status", "--json"])?;
     }
-    cluster.wait_for("the cluster uses today's version", TIMEOUT, |_| check_upgraded(released))?;
+    cluster.wait_for("the cluster uses today's version", LONG_TIMEOUT, |_| check_upgraded(released))?;
     released.ask(&["peek", "archive", "--key", "auditor.pem"]).map(drop)
 }
 
@@ -178,7 +178,7 @@ fn under_load(
             return Err(Problem(format!("a receiver gave up with {ended}")));
         }
         follower.terminate().unwrap();
-        follower.wait(TIMEOUT).unwrap();
+        follower.wait(LONG_TIMEOUT).unwrap();
     }
     let mut found = LedgerFindings::default();
     for (receiver, ledger) in RECEIVERS.into_iter().zip(ledgers) {
@@ -222,7 +222,7 @@ impl Released {
 
     fn wait_for_load(&self, cluster: &mut Cluster) -> Result<(), Problem> {
         let enough = self.batches.load(Ordering::Relaxed) + BATCHES_BETWEEN;
-        cluster.wait_for("more images are accepted", TIMEOUT, |_| match self.batches.load(Ordering::Relaxed) {
+        cluster.wait_for("more images are accepted", LONG_TIMEOUT, |_| match self.batches.load(Ordering::Relaxed) {
             batches if batches >= enough => Ok(()),
             batches => Err(Problem(format!("{batches} of {enough} batches are"))),
         })

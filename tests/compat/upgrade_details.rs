@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, Release};
 use serde_json::Value;
 
-use crate::{TIMEOUT, TODAY, output_of, setup};
+use crate::{TODAY, output_of, setup};
 
 /// Runs both programs in one folder.
 struct User<'a> {
@@ -21,7 +22,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let user = User::with_card(&release.program, folder.path());
     let mut old = Cluster::start(setup(Some(release), 1))?;
     let new = Cluster::start(setup(None, 1))?;
-    old.wait_for("the release enables its version", TIMEOUT, |old| user.released(old, "cluster upgraded"))?;
+    old.wait_for("the release enables its version", LONG_TIMEOUT, |old| user.released(old, "cluster upgraded"))?;
     user.released(&old, "register review linked")?;
     user.today(&old, "register detect --pool --attempts 2")?;
     let send = |key: &str| format!("send -r card --from camera --to detect --label line=3 --idempotency-key {key}");
@@ -32,7 +33,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     user.link(&new, &old)?;
     user.today(&new, "register linked@old")?;
     user.released(&new, "send -r card --to linked@old --label line=3")?;
-    old.wait_for("details cross the link", TIMEOUT, |old| {
+    old.wait_for("details cross the link", LONG_TIMEOUT, |old| {
         match user.today(old, "peek linked --label line=3 --json")? {
             list if list.contains("101/b.png") => Ok(()),
             list => Err(Problem(list)),
@@ -42,7 +43,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     // Each program repeats what the other one sent, and nothing arrives twice.
     old.stop(1)?;
     old.start_node(1)?;
-    old.wait_for("the cluster uses today's version", TIMEOUT, |old| user.today(old, "cluster upgraded"))?;
+    old.wait_for("the cluster uses today's version", LONG_TIMEOUT, |old| user.today(old, "cluster upgraded"))?;
     user.today(&old, &send("before"))?;
     user.released(&old, &send("during"))?;
     user.released(&old, "register detect --max-images 10")?;

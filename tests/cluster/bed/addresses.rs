@@ -6,11 +6,12 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
 use cluster::network::run;
+use cluster::timeout::TIMEOUT;
 use cluster::{Problem, problem};
 
 use crate::hosts::{Host, Site};
 use crate::images::ImageSet;
-use crate::nodes::{CLIENT_PORT, Nodes, PEER_PORT, TIMEOUT, User};
+use crate::nodes::{CLIENT_PORT, Nodes, PEER_PORT, User};
 use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 

@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use cluster::Problem;
+use cluster::timeout::TIMEOUT;
 use proto::client::NodeStatus;
 
 use crate::emulation::LinkProfile;
 use crate::hosts::Site;
 use crate::images::ImageSet;
-use crate::nodes::{Nodes, TIMEOUT};
+use crate::nodes::Nodes;
 use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::ledger::{LedgerFindings, bytes_of};
+use cluster::timeout::TIMEOUT;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
 use proto::ids::InboxSeq;
 use serde_json::Value;
 
 use crate::ensure;
-use crate::nodes::{Running, TIMEOUT, User};
+use crate::nodes::{Running, User};
 
 /// No two pictures of a run have the same name or bytes.
 static IMAGES_MADE: AtomicU64 = AtomicU64::new(1);

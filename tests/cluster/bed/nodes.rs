@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster::files::tail;
+use cluster::timeout::ATTEMPT_TIMEOUT;
+use cluster::timeout::TIMEOUT;
 use cluster::wait::{poll, wait_for};
 use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem};
 use heliograph::{KeySource, Options, Routing};
@@ -19,11 +21,8 @@ use proto::ring::Ring;
 use crate::hosts::{Host, Site};
 use crate::{ScenarioContext, ensure};
 
-/// For whatever takes a moment on a fast line. The machine may be busy.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const CLIENT_PORT: u16 = 7400;
 pub const PEER_PORT: u16 = 7500;
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// Many clusters run side by side.
 const SMALL: [&str; 3] = ["--segment-bytes=1M", "--cache-bytes=8M", "--http=off"];
@@ -149,7 +148,7 @@ impl<'a> Nodes<'a> {
     pub fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
         let (address, key) = (self.address(number, CLIENT_PORT), KeySource::File(self.path("keys/admin.pem").into()));
         self.host(number).inside(|| {
-            heliograph::status_of(&address, Some(&key), ClusterId::UNKNOWN, STATUS_TIMEOUT)
+            heliograph::status_of(&address, Some(&key), ClusterId::UNKNOWN, ATTEMPT_TIMEOUT)
                 .map_err(problem(format!("status of node {number}")))
         })
     }

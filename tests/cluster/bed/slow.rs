@@ -5,11 +5,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cluster::Problem;
+use cluster::timeout::TIMEOUT;
 
 use crate::emulation::{Direction, EmulatedLink, LinkProfile};
 use crate::hosts::{Host, Site};
 use crate::images::ImageSet;
-use crate::nodes::{Nodes, Running, TIMEOUT, User};
+use crate::nodes::{Nodes, Running, User};
 use crate::{ScenarioContext, ensure};
 
 const KIB: usize = 1 << 10;

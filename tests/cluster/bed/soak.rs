@@ -18,6 +18,7 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cluster::timeout::TIMEOUT;
 use cluster::{Problem, problem};
 use proto::ids::NodeId;
 
@@ -25,7 +26,7 @@ use self::backlogs::Backlogs;
 use self::flows::Plan;
 use self::meter::{Meter, Route};
 use crate::hosts::Site;
-use crate::nodes::{Nodes, TIMEOUT};
+use crate::nodes::Nodes;
 use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::{Cluster, Ledger};
 use heliograph::{Routing, Sender};
 
@@ -103,7 +104,7 @@ fn leader_killed_again_and_again_under_load_loses_and_doubles_nothing() {
         receive_and_check(&cluster, &ledger, receiver);
     }
     cluster
-        .wait_for("nothing is undelivered", Duration::from_secs(20), |cluster| {
+        .wait_for("nothing is undelivered", SHORT_TIMEOUT, |cluster| {
             let left = cluster.status(1)?.undelivered;
             if left == 0 { Ok(()) } else { Err(cluster::Problem(format!("{left} undelivered"))) }
         })

@@ -1,4 +1,4 @@
-//! The library beside a stray cluster that was made with the same key files. `tests/replacing` has the commands.
+//! The library beside a stray cluster that was made with the same key files. `tests/replacement` has the commands.
 
 mod replaced;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster::timeout::ATTEMPT_TIMEOUT;
 use cluster::wait::{eventually, poll};
 use cluster::{Cluster, Setup};
 use heliograph::connecting::connection::Connection;
@@ -29,7 +30,7 @@ fn connect(cluster: &Cluster, number: u64) -> (Connection, ClusterId) {
 fn connect_to(cluster: &Cluster, number: u64, target: &CoreSelector) -> (Connection, ClusterId) {
     let address = &cluster.address(number).client;
     let key = cluster.administrator();
-    let open = || Connection::open(address, key.as_ref(), target.clone(), ClusterId::UNKNOWN, Duration::from_secs(5));
+    let open = || Connection::open(address, key.as_ref(), target.clone(), ClusterId::UNKNOWN, ATTEMPT_TIMEOUT);
     let (connection, welcome) = eventually(open).unwrap();
     (connection, welcome.cluster)
 }

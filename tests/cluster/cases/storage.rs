@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::{Cluster, Ledger, Problem};
 use heliograph::Routing;
 use serde_json::Value;
@@ -9,8 +10,6 @@ use serde_json::Value;
 use crate::setup::{TIMEOUT, cluster, helio, is_full, receive_and_check, register, send, three_nodes};
 
 const IMAGE_BYTES: usize = 1 << 20;
-/// A node reports what it holds twice a second, and asks about bytes it cannot judge after some seconds.
-const FREED_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn log_stat(cluster: &Cluster, number: u64) -> Value {
     let data = cluster.data_path(number);
@@ -85,9 +84,9 @@ fn freed_bytes_stay_freed_when_the_nodes_start_again() {
         }
         let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "gallery", 6, TIMEOUT).unwrap();
         assert_eq!(received.len(), 6);
-        cluster.wait_for("the bytes are freed", FREED_TIMEOUT, is_free).unwrap();
+        cluster.wait_for("the bytes are freed", SHORT_TIMEOUT, is_free).unwrap();
         cluster.stop_all().unwrap();
         cluster.bring_up_all();
-        cluster.wait_for("the bytes are free after the start", FREED_TIMEOUT, is_free).unwrap();
+        cluster.wait_for("the bytes are free after the start", SHORT_TIMEOUT, is_free).unwrap();
     }
 }

@@ -6,12 +6,13 @@ use std::path::Path;
 use cluster::files::files_with;
 use cluster::random::Random;
 use cluster::runner::Completion;
+use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Problem, Setup, ensure, probes, problem};
 use heliograph::Routing;
 
 use crate::HELIO;
 use crate::storage::Storage;
-use crate::template::{FileKind, TIMEOUT, Template};
+use crate::template::{FileKind, Template};
 use crate::trial::{TrialFolder, repair, verify};
 
 /// The node that lags, and the size of its cluster.

@@ -6,12 +6,13 @@ use std::time::Instant;
 
 use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::random::Random;
+use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Ledger, Problem, Setup, problem};
 use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender};
 
 use crate::HELIO;
 use crate::damage::Damage;
-use crate::template::{TIMEOUT, Template};
+use crate::template::Template;
 use crate::trial::verify;
 
 const IMAGES: u64 = 24;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cluster::ledger::bytes_of;
 use cluster::nodes::READY_TIMEOUT;
 use cluster::random::Random;
+use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Problem, Setup, Shape, problem};
 use heliograph::{Client, Image, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use proto::client::CoreSelector;
@@ -18,8 +19,6 @@ use crate::HELIO;
 /// Bytes read at once; blocks of zeros are not kept.
 const BLOCK_BYTES: usize = 4096;
 const ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
-/// Without news for this long, something hangs.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a file of a data directory is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::wait::poll;
 use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem, run};
 use heliograph::{ClientError, status_of};
@@ -20,8 +21,6 @@ use crate::HELIO;
 use crate::damage::Damage;
 use crate::template::{FileKind, Template};
 
-/// A start that takes longer hangs.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(1);
 /// Exit codes of `helio log verify`, by its judgement.
 const CODES: [(&str, i32); 7] =
@@ -144,14 +143,14 @@ impl TrialFolder {
             Some(line.split("clients=").nth(1)?.split(' ').next()?.to_owned())
         };
         let look = || (process.ended(), fs::read_to_string(log).ok().and_then(|text| address_in(&text)));
-        let (ended, address) = poll(START_TIMEOUT, POLL, look, |found| !matches!(found, (Ok(None), None)));
+        let (ended, address) = poll(SHORT_TIMEOUT, POLL, look, |found| !matches!(found, (Ok(None), None)));
         seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
         if let Some(status) = ended.map_err(problem("a node"))? {
             seen.code = status.code().or(Some(-1));
             return Ok(seen);
         }
         let Some(address) = address else {
-            seen.error = Some(format!("it neither serves nor ends within {START_TIMEOUT:?}"));
+            seen.error = Some(format!("it neither serves nor ends within {SHORT_TIMEOUT:?}"));
             return Ok(seen);
         };
         seen.is_healing = is_healing(&address, is_state_lost);
@@ -161,7 +160,7 @@ impl TrialFolder {
             process.kill().map_err(problem("cannot kill a node"))?;
         } else {
             process.terminate().map_err(problem("cannot stop a node"))?;
-            match process.wait(START_TIMEOUT).map_err(problem("a node"))? {
+            match process.wait(SHORT_TIMEOUT).map_err(problem("a node"))? {
                 Some(status) if status.success() => {}
                 other => seen.error = Some(format!("it does not stop cleanly: {other:?}")),
             }
@@ -185,12 +184,12 @@ impl TrialFolder {
 
 /// Asks a node whether its log heals. A node that lost its state takes no clients, because it does not know the members.
 fn is_healing(address: &str, is_state_lost: bool) -> Result<bool, String> {
-    let ask = || match status_of(address, None, ClusterId::UNKNOWN, START_TIMEOUT) {
+    let ask = || match status_of(address, None, ClusterId::UNKNOWN, SHORT_TIMEOUT) {
         Err(ClientError::Refused { refusal: Refusal::NotReady, .. }) if is_state_lost => Ok(true),
         answer => answer.map(|status| status.is_repairing_log),
     };
     // It refuses until it is ready.
-    let answer = poll(START_TIMEOUT, POLL, ask, |answer| !matches!(answer, Err(ClientError::Refused { .. })));
+    let answer = poll(SHORT_TIMEOUT, POLL, ask, |answer| !matches!(answer, Err(ClientError::Refused { .. })));
     answer.map_err(|error| error.to_string())
 }
 

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::LedgerFindings;
 use cluster::nodes::NodeLocation;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, Release, Setup, Shape, problem};
 
 use crate::HELIO;
-use crate::load::{Load, Plan, TIMEOUT, Tally};
+use crate::load::{Load, Plan, Tally};
 use cluster::random::Random;
 
 /// Each core keeps such a file on each drive, so a small volume must grow with the shape.
@@ -146,7 +147,7 @@ impl Case {
         // The nodes' logs are shown when the part fails; the folder is removed with that of the part.
         cluster.keep_folder();
         cluster.start_all()?;
-        cluster.wait_ready(TIMEOUT)?;
+        cluster.wait_ready(LONG_TIMEOUT)?;
         Ok(cluster)
     }
 
@@ -175,8 +176,8 @@ impl Case {
     pub fn wait_back(&mut self, cluster: &mut Cluster, after: &str) -> Result<(), Problem> {
         // A node that answers has read its log.
         let answer = |cluster: &mut Cluster| cluster.running().iter().try_for_each(|&at| cluster.status(at).map(drop));
-        cluster.wait_for("all nodes serve", TIMEOUT, answer).map_err(problem(format!("after {after}")))?;
-        cluster.wait_ready(TIMEOUT).map(drop)
+        cluster.wait_for("all nodes serve", LONG_TIMEOUT, answer).map_err(problem(format!("after {after}")))?;
+        cluster.wait_ready(LONG_TIMEOUT).map(drop)
     }
 
     /// Settles and judges a load, once `images` were accepted in all.

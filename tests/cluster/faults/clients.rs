@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::ledger::bytes_of;
+use cluster::timeout::LONG_TIMEOUT;
+use cluster::timeout::TIMEOUT;
 use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, problem};
 use heliograph::connecting::connection::Connection;
 use heliograph::{Image, Inbox, MemorySource, Routing, Sender};
@@ -15,10 +17,8 @@ use proto::ids::{ClusterId, ImageId, InboxSeq};
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{Plan, TIMEOUT, Tally, register};
+use crate::load::{Plan, Tally, register};
 
-/// How long a handshake or a ping may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// File descriptors for one busy client, and for everything else.
 const FILES_PER_CLIENT: u64 = 4;
 const FILES_APART: u64 = 512;
@@ -73,7 +73,7 @@ pub fn connections(case: &mut Case) -> Result<(), Problem> {
 
 fn open(cluster: &Cluster, number: u64) -> Result<Connection, Problem> {
     let address = &cluster.address(number).client;
-    Connection::open(address, cluster.administrator().as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, ANSWER_TIMEOUT)
+    Connection::open(address, cluster.administrator().as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, TIMEOUT)
         .map(|(connection, _)| connection)
         .map_err(|failure| Problem(format!("connecting to node {number}: {failure:?}")))
 }
@@ -82,11 +82,11 @@ fn ping(connection: &mut Connection) -> Result<(), Problem> {
     connection.send(&ClientRequest::Ping, &[]).and_then(|()| connection.flush()).map_err(problem("ping"))?;
     let mut body = Vec::new();
     loop {
-        match connection.receive(&mut body, Some(ANSWER_TIMEOUT)).map_err(problem("no answer"))? {
+        match connection.receive(&mut body, Some(TIMEOUT)).map_err(problem("no answer"))? {
             Some(ClientReply::Pong) => return Ok(()),
             // News of the ring.
             Some(_) => {}
-            None => return Err(Problem(format!("no answer within {ANSWER_TIMEOUT:?}"))),
+            None => return Err(Problem(format!("no answer within {TIMEOUT:?}"))),
         }
     }
 }
@@ -103,11 +103,12 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     register(&cluster, &names)?;
     let load = case.load(&cluster, Plan::usual(50))?;
     let mut ledger = Ledger::new();
-    let mut slow = Inbox::open(cluster.options(Routing::Any, TIMEOUT), "slow").map_err(problem("inbox slow"))?;
+    let mut slow = Inbox::open(cluster.options(Routing::Any, LONG_TIMEOUT), "slow").map_err(problem("inbox slow"))?;
     let mut stalled = Some(open_stalled(&cluster)?);
     case.count("receiver that never reads");
     case.count("slow receiver");
-    let sender = Sender::connect(cluster.options(Routing::Rotate, TIMEOUT), "patient").map_err(problem("sender"))?;
+    let sender =
+        Sender::connect(cluster.options(Routing::Rotate, LONG_TIMEOUT), "patient").map_err(problem("sender"))?;
     let mut taken = Vec::new();
     for image in 0..case.scale(220, 30) {
         case.check_interrupt()?;
@@ -137,14 +138,14 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     drop(stalled.take());
     let mut tally = Tally { accepted: ledger.sent().len(), ..Tally::default() };
     while ledger.findings("slow", &taken).lost > 0 {
-        match take(&mut slow, TIMEOUT)? {
+        match take(&mut slow, LONG_TIMEOUT)? {
             Some(received) => taken.push(received),
             None => break,
         }
     }
     tally.findings.add(ledger.findings("slow", &taken));
-    let options = cluster.options(Routing::Any, TIMEOUT);
-    let received = cluster::ledger::receive_some(options, "stalled", ledger.due("stalled"), TIMEOUT)?;
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
+    let received = cluster::ledger::receive_some(options, "stalled", ledger.due("stalled"), LONG_TIMEOUT)?;
     tally.findings.add(ledger.findings("stalled", &received));
     case.outcome.add(tally);
     case.outcome.add(load.finish(case.scale(1_500, 150))?);
@@ -171,7 +172,7 @@ fn open_stalled(cluster: &Cluster) -> Result<Connection, Problem> {
         };
         connection.send(&request, &[]).and_then(|()| connection.flush()).map_err(problem("opening an inbox"))?;
         let mut body = Vec::new();
-        if let Ok(Some(ClientReply::InboxOpened { .. })) = connection.receive(&mut body, Some(ANSWER_TIMEOUT)) {
+        if let Ok(Some(ClientReply::InboxOpened { .. })) = connection.receive(&mut body, Some(TIMEOUT)) {
             return Ok(connection);
         }
     }
@@ -221,7 +222,7 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
             Some(status) => return Err(Problem(format!("helio send {name}: {status}; see {}", log.display()))),
             None if round % 4 == 3 => {
                 // One in four may finish, so that there is always something to receive.
-                let status = sending.wait(TIMEOUT).map_err(problem("helio send"))?;
+                let status = sending.wait(LONG_TIMEOUT).map_err(problem("helio send"))?;
                 if !status.is_some_and(|status| status.success()) {
                     return Err(Problem(format!("helio send {name}: {status:?}; see {}", log.display())));
                 }
@@ -243,7 +244,7 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     cluster::run(command(&cluster, &["inbox", "gallery", "--wait", "3", "--out"]).arg(&out)).result()?;
     tally.findings = ledger.findings("gallery", &read_folder(&out)?);
     case.outcome.add(tally);
-    cluster.wait_for("bytes of unfinished images are freed", TIMEOUT, |cluster| {
+    cluster.wait_for("bytes of unfinished images are freed", LONG_TIMEOUT, |cluster| {
         for number in cluster.numbers() {
             let held: u64 = cluster.status(number)?.cores.iter().map(|core| core.image_bytes).sum();
             if held > 0 {

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::ledger::{bytes_of, receive_some};
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Ledger, Problem, problem};
 use heliograph::{Image, MemorySource, Routing, Sender};
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{Load, Plan, TIMEOUT, register};
+use crate::load::{Load, Plan, register};
 
 const BACKLOG: &str = "shelf";
 /// Sectors in which a round flips a bit.
@@ -81,8 +82,8 @@ pub fn corruption(case: &mut Case) -> Result<(), Problem> {
     wait_whole(case, &mut cluster)?;
     let images = case.scale(6_000, 300);
     case.settle(load, images)?;
-    let options = cluster.options(Routing::Any, TIMEOUT);
-    let received = receive_some(options, BACKLOG, backlog.due(BACKLOG), TIMEOUT)?;
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
+    let received = receive_some(options, BACKLOG, backlog.due(BACKLOG), LONG_TIMEOUT)?;
     case.outcome.findings.add(backlog.findings(BACKLOG, &received));
     case.outcome.accepted += backlog.sent().len();
     cluster.check_alive()?;
@@ -91,7 +92,7 @@ pub fn corruption(case: &mut Case) -> Result<(), Problem> {
 
 /// Stores some images that wait until the end.
 fn store(cluster: &Cluster, backlog: &mut Ledger, round: usize, case: &mut Case) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, TIMEOUT);
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let sender = Sender::connect(options, "keeper").map_err(problem("the shelf's sender"))?;
     let mut in_flight = Vec::new();
     for image in 0..8 {
@@ -177,7 +178,7 @@ fn flip_bit(path: &Path, at: u64, bit: u8) -> Result<(), Problem> {
 /// Waits until no node heals or repairs images.
 fn wait_whole(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     case.check_interrupt()?;
-    cluster.wait_for("every node to be whole again", TIMEOUT, |cluster| {
+    cluster.wait_for("every node to be whole again", LONG_TIMEOUT, |cluster| {
         for number in cluster.numbers() {
             let status = cluster.status(number)?;
             let repairs: u64 = status.cores.iter().map(|core| core.repairs).sum();

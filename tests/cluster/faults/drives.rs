@@ -10,6 +10,7 @@ use cluster::drive::Volume;
 use cluster::files::files_with;
 use cluster::ledger::bytes_of;
 use cluster::nodes::NodeLocation;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, problem};
 use proto::condition::NodeCondition;
 use proto::ids::ClusterId;
@@ -18,7 +19,7 @@ use crate::HELIO;
 use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
 use crate::health::{health_issues, wait_for_issues};
-use crate::load::{Plan, TIMEOUT};
+use crate::load::Plan;
 
 /// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;
@@ -83,7 +84,7 @@ impl Fixture {
         let mut flags = flags.to_vec();
         flags.extend((self.cluster.data_path(1) != self.path()).then_some(drive.as_str()));
         self.cluster.start_node_with(1, &flags)?;
-        self.cluster.wait_ready(TIMEOUT).map(drop)
+        self.cluster.wait_ready(LONG_TIMEOUT).map(drop)
     }
 
     fn start_is_refused(&mut self, text: &str) {
@@ -120,7 +121,7 @@ impl Fixture {
 
     /// Waits for the condition of node 1, and the number of its repairs.
     fn wait(&mut self, what: &str, holds: impl Fn(&NodeCondition, u64) -> bool) -> Result<NodeCondition, Problem> {
-        self.cluster.wait_for(what, TIMEOUT, |cluster| {
+        self.cluster.wait_for(what, LONG_TIMEOUT, |cluster| {
             let key = cluster.administrator();
             let report = heliograph::report_of(
                 &cluster.address(1).client,
@@ -195,7 +196,7 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
     fixture.mount(false)?;
     fixture.start(&[])?;
     fixture.cluster.stop_retaining()?;
-    fixture.cluster.wait_for("received images are freed", TIMEOUT, |cluster| {
+    fixture.cluster.wait_for("received images are freed", LONG_TIMEOUT, |cluster| {
         match cluster.status(1)?.drives[1].image_bytes {
             0 => Ok(()),
             bytes => Err(Problem(format!("{bytes} bytes"))),
@@ -207,7 +208,7 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
     let Problem(said) = helio(&fixture.cluster, &["cluster", "give-up", "1"]).expect_err("nobody has confirmed it");
     assert!(said.contains("--yes"), "{said}");
     assert_eq!(fixture.cluster.status(1)?.damaged, 0);
-    fixture.cluster.wait_for("the images are damaged", TIMEOUT, |cluster| match cluster.status(1)?.damaged {
+    fixture.cluster.wait_for("the images are damaged", LONG_TIMEOUT, |cluster| match cluster.status(1)?.damaged {
         0 => helio(cluster, &["cluster", "give-up", "1", "--yes"]).and(Err(Problem("none is".into()))),
         _ => Ok(()),
     })?;
@@ -220,7 +221,7 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     let mut fixture = Fixture::new(case, "log", 1, true)?;
     // Each record that the node writes by itself brings the log's only block back into the cache above the drive.
     let volume = fixture.volume.as_ref().expect("it is mounted");
-    fixture.cluster.wait_for("the scrub reaches the drive", TIMEOUT, |cluster| {
+    fixture.cluster.wait_for("the scrub reaches the drive", LONG_TIMEOUT, |cluster| {
         volume.fail_reads(ALL_SECTORS)?;
         let said = cluster.helio("status").stdout;
         if said.contains("degraded") { Ok(()) } else { Err(Problem(said)) }
@@ -231,7 +232,7 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     case.count("log that could not be read for a while");
     fixture.send()?;
     let view = disk::DataDirView::open(&fixture.path()).map_err(problem("the data directory"))?;
-    fixture.cluster.wait_for("the log needs a snapshot", TIMEOUT, |cluster| {
+    fixture.cluster.wait_for("the log needs a snapshot", LONG_TIMEOUT, |cluster| {
         outrun(cluster)?;
         if view.segments().is_ok_and(|segments| segments[0].0 > 1) {
             Ok(())
@@ -303,7 +304,7 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     let restart = |cluster: &mut Cluster| {
         cluster.kill(1)?;
         cluster.start_node(1)?;
-        cluster.wait_ready(TIMEOUT).map(drop)
+        cluster.wait_ready(LONG_TIMEOUT).map(drop)
     };
     restart(&mut cluster)?;
     let process = cluster.process_id(1).expect("it runs");
@@ -400,13 +401,13 @@ pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     let begun = Instant::now();
     loop {
         cluster.start_node(1)?;
-        cluster.wait_ready(TIMEOUT)?;
+        cluster.wait_ready(LONG_TIMEOUT)?;
         case.pass(1_000, 1_500)?;
         case.count("restart before a scrub could end");
         if cluster.status(1)?.damaged == 1 {
             return Ok(());
         }
-        assert!(begun.elapsed() < TIMEOUT, "the wrong bytes are never found");
+        assert!(begun.elapsed() < LONG_TIMEOUT, "the wrong bytes are never found");
         cluster.kill(1)?;
     }
 }

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use cluster::drive::{Device, Mounted};
 use cluster::network::run;
 use cluster::nodes::NodeLocation;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, problem};
 use heliograph::Routing;
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{Plan, TIMEOUT};
+use crate::load::Plan;
 
 /// Each filesystem, and what `helio doctor` must warn of.
 const KINDS: [(&str, Option<&str>); 4] =
@@ -116,11 +117,11 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
 
 /// Writes so much into the log that the nodes make snapshots, and one that is down needs one of theirs.
 pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, TIMEOUT);
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let mut client = heliograph::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.
     client.probe(&[0]).map_err(problem("a probe"))?;
-    cluster::probes::commit(&options, 4000, TIMEOUT)
+    cluster::probes::commit(&options, 4000, LONG_TIMEOUT)
 }
 
 fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {

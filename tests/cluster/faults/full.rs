@@ -6,12 +6,13 @@ use std::sync::Arc;
 use cluster::drive::{Mounted, filesystem};
 use cluster::ledger::bytes_of;
 use cluster::network::run;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
 use heliograph::{Image, MemorySource, Routing, SendError, Sender};
 use proto::refusal::Refusal;
 
 use crate::case::{CHUNK_FILE_BYTES, Case, Rights};
-use crate::load::{TIMEOUT, Tally, register};
+use crate::load::{Tally, register};
 use cluster::random::Random;
 
 /// All nodes share it. This is for nodes with one core and one drive.
@@ -51,7 +52,7 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     for round in 0..case.scale(5, 1) {
         let before = tally.accepted;
         let sender =
-            Sender::connect(cluster.options(Routing::Home, TIMEOUT / 6), "camera").map_err(problem("sender"))?;
+            Sender::connect(cluster.options(Routing::Home, LONG_TIMEOUT / 6), "camera").map_err(problem("sender"))?;
         fill(case, &sender, &mut ledger, round, &mut tally)?;
         if tally.accepted < before + 4 {
             return Err(Problem(format!("round {round}: only {} images fitted", tally.accepted - before)));
@@ -69,8 +70,8 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
         for (name, received) in RECEIVERS.iter().zip(&mut received) {
             case.check_interrupt()?;
             let due = ledger.findings(name, received).lost;
-            let options = cluster.options(Routing::Any, TIMEOUT);
-            received.extend(cluster::ledger::receive_some(options, name, due, TIMEOUT)?);
+            let options = cluster.options(Routing::Any, LONG_TIMEOUT);
+            received.extend(cluster::ledger::receive_some(options, name, due, LONG_TIMEOUT)?);
         }
     }
     for (name, received) in RECEIVERS.iter().zip(&received) {

@@ -4,11 +4,12 @@
 //! `bench/gray` judges the rates.
 
 use cluster::network::Network;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem, ensure};
 
 use crate::case::Case;
 use crate::health::{health_issues, wait_for_issues};
-use crate::load::{Load, Plan, TIMEOUT};
+use crate::load::{Load, Plan};
 
 const NODES: u64 = 3;
 /// A busy machine hides flaps: a node does not count one that comes just after a pause of its process.
@@ -65,7 +66,7 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
             case.count("flap");
             case.pass(2_000, 4_000)?;
             scene.network.heal()?;
-            scene.cluster.wait_ready(TIMEOUT)?;
+            scene.cluster.wait_ready(LONG_TIMEOUT)?;
             case.pass(4_000, 5_000)?;
             if flap >= 2 && is_named(&scene.cluster, scene.victim, "keeps failing").is_ok() {
                 return scene.load.wait_accepted(20, "flaps");
@@ -116,7 +117,7 @@ fn play(
 impl Scene {
     fn wait_named(&mut self, cause: &str) -> Result<(), Problem> {
         let victim = self.victim;
-        self.cluster.wait_for("the status names the cause", TIMEOUT, |cluster| is_named(cluster, victim, cause))
+        self.cluster.wait_for("the status names the cause", LONG_TIMEOUT, |cluster| is_named(cluster, victim, cause))
     }
 }
 

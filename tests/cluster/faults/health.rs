@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem};
 use serde_json::Value;
-
-use crate::load::TIMEOUT;
 
 /// Kinds that a busy machine causes by itself.
 const IGNORED: [&str; 2] = ["slow", "late_scrub"];
@@ -19,7 +18,7 @@ pub fn health_issues(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
 
 /// Waits until the verdict has these kinds of troubles and no others.
 pub fn wait_for_issues(cluster: &mut Cluster, situation: &str, expected: &[&str]) -> Result<(), Problem> {
-    cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), TIMEOUT, |cluster| {
+    cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), LONG_TIMEOUT, |cluster| {
         let issues = health_issues(cluster)?;
         let kinds = issues.iter().filter_map(|issue| issue["kind"].as_str());
         let kinds: BTreeSet<&str> = kinds.filter(|kind| !IGNORED.contains(kind)).collect();

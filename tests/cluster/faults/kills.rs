@@ -1,9 +1,10 @@
 //! Processes are killed by SIGKILL or paused by SIGSTOP, again and again, under load.
 
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Problem};
 
 use crate::case::Case;
-use crate::load::{Load, Plan, TIMEOUT};
+use crate::load::{Load, Plan};
 
 /// Which nodes a fault hits.
 #[derive(Clone, Copy, Debug)]
@@ -20,9 +21,9 @@ impl VictimChoice {
         let mut numbers = cluster.numbers();
         Ok(match self {
             VictimChoice::Any => vec![case.random.one(&numbers)],
-            VictimChoice::Leader => vec![cluster.wait_leader(TIMEOUT)?.0],
+            VictimChoice::Leader => vec![cluster.wait_leader(LONG_TIMEOUT)?.0],
             VictimChoice::Follower => {
-                let leader = cluster.wait_leader(TIMEOUT)?.0;
+                let leader = cluster.wait_leader(LONG_TIMEOUT)?.0;
                 numbers.retain(|&number| number != leader);
                 vec![case.random.one(&numbers)]
             }
@@ -130,7 +131,7 @@ pub fn pauses(case: &mut Case) -> Result<(), Problem> {
         for &victim in &victims {
             cluster.process(victim).resume().map_err(cluster::problem("SIGCONT"))?;
         }
-        cluster.wait_ready(TIMEOUT)?;
+        cluster.wait_ready(LONG_TIMEOUT)?;
     }
     case.outcome.add(load.finish(images)?);
     cluster.check_alive()

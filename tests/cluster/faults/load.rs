@@ -12,18 +12,16 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster::ledger::{LedgerFindings, bytes_of};
+use cluster::timeout::LONG_TIMEOUT;
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::wait::wait_for;
 use cluster::{ArrivedImage, Cluster, Ledger, Problem, ensure, problem};
 use heliograph::{Client, Image, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
 
 use cluster::random::Random;
 
-/// Without progress for this long, something hangs. The machine may be busy.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a receiver waits for an image before it checks whether it should end.
 const LISTEN: Duration = Duration::from_millis(200);
-/// How long an inbox may take to open before the receiver looks for its home again.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A sender that is late by more than this does not catch up.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
@@ -116,7 +114,7 @@ impl Load {
         let senders = (0..plan.senders).map(|number| {
             let (shared, names, random) = (shared.clone(), names.clone(), Random::new(random.number(), "sender"));
             // Senders take turns with the ways of choosing a node.
-            let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], TIMEOUT);
+            let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], LONG_TIMEOUT);
             let count = options.nodes.len();
             options.nodes.rotate_left(number % count);
             let feed = Feed { shared, options, plan, names, name: format!("{purpose}-{number}"), random };
@@ -125,7 +123,7 @@ impl Load {
         let senders = senders.collect();
         let receivers = names.iter().enumerate().map(|(number, name)| {
             let (shared, name) = (shared.clone(), name.clone());
-            let options = cluster.options(Routing::Any, OPEN_TIMEOUT);
+            let options = cluster.options(Routing::Any, SHORT_TIMEOUT);
             thread::spawn(move || shared.receive_all(number, &name, &options))
         });
         let receivers = receivers.collect();
@@ -140,7 +138,7 @@ impl Load {
     /// Waits until `more` images were accepted from now on.
     pub fn wait_accepted(&self, more: usize, what: &str) -> Result<(), Problem> {
         let from = self.accepted();
-        wait_for(what, TIMEOUT, POLL, || {
+        wait_for(what, LONG_TIMEOUT, POLL, || {
             self.shared.check_interrupt()?;
             let got = self.accepted() - from;
             Ok(ensure(got >= more, || format!("{got} of {more} images were accepted")))
@@ -152,7 +150,7 @@ impl Load {
         let start = Instant::now();
         for (name, received) in self.names.iter().zip(&self.shared.received) {
             let due = self.shared.ledger().due(name);
-            wait_for(what, TIMEOUT.saturating_sub(start.elapsed()), POLL, || {
+            wait_for(what, LONG_TIMEOUT.saturating_sub(start.elapsed()), POLL, || {
                 self.shared.check_interrupt()?;
                 let got = received.lock().unwrap_or_else(PoisonError::into_inner).len();
                 Ok(ensure(got >= due, || format!("{name} got {got} of its {due} images")))
@@ -196,7 +194,7 @@ impl Drop for Load {
 
 /// Registers receivers.
 pub fn register(cluster: &Cluster, names: &[String]) -> Result<(), Problem> {
-    let mut client = Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("registering"))?;
+    let mut client = Client::new(cluster.options(Routing::Any, LONG_TIMEOUT)).map_err(problem("registering"))?;
     for name in names {
         client.register(name).map_err(problem(format!("registering {name}")))?;
     }
@@ -223,7 +221,7 @@ impl Shared {
             self.check_interrupt()?;
             let is_settled = self.settled.load(Ordering::Acquire);
             // Images that do not come are counted as lost.
-            if is_settled && last_news.elapsed() > TIMEOUT {
+            if is_settled && last_news.elapsed() > LONG_TIMEOUT {
                 return Ok(());
             }
             let Some(inbox) = &mut opened else {

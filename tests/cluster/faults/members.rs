@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::ledger::{bytes_of, receive_some};
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
 use heliograph::{Client, Image, MemorySource, Routing, Sender};
 use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::NodeId;
 
 use crate::case::Case;
-use crate::load::{Plan, TIMEOUT, register};
+use crate::load::{Plan, register};
 
 const RECEIVERS: usize = 20;
 /// Images under way at the same time.
@@ -45,7 +46,7 @@ fn changes(case: &mut Case) -> Result<(), Problem> {
         }
         change(case, &mut cluster)?;
         case.check_interrupt()?;
-        cluster.wait_ready(TIMEOUT)?;
+        cluster.wait_ready(LONG_TIMEOUT)?;
         load.wait_accepted(20, "after a change")?;
     }
     case.settle(load, 0)
@@ -101,14 +102,14 @@ fn remove(case: &mut Case, cluster: &mut Cluster, node: u64) -> Result<(), Probl
         case.pass(0, 300)?;
         kill_one(case, cluster, &[node])?;
     }
-    let status = cluster.wait_ended(node, TIMEOUT)?;
+    let status = cluster.wait_ended(node, LONG_TIMEOUT)?;
     ensure(status.success(), || format!("removed node {node} ended with {status}"))
 }
 
 /// Commands may be repeated until they are confirmed.
 fn ask(cluster: &mut Cluster, change: ClusterChange) -> Result<(), Problem> {
-    cluster.wait_for("a change to be confirmed", TIMEOUT, |cluster| {
-        let mut client = Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("a client"))?;
+    cluster.wait_for("a change to be confirmed", LONG_TIMEOUT, |cluster| {
+        let mut client = Client::new(cluster.options(Routing::Any, LONG_TIMEOUT)).map_err(problem("a client"))?;
         client.change_cluster(change.clone()).map_err(problem("a change"))
     })
 }
@@ -129,8 +130,8 @@ fn losses(case: &mut Case) -> Result<(), Problem> {
         wait_copied(case, &mut cluster)?;
     }
     for name in &names {
-        let options = cluster.options(Routing::Any, TIMEOUT);
-        let received = receive_some(options, name, backlog.due(name), TIMEOUT)?;
+        let options = cluster.options(Routing::Any, LONG_TIMEOUT);
+        let received = receive_some(options, name, backlog.due(name), LONG_TIMEOUT)?;
         case.outcome.findings.add(backlog.findings(name, &received));
     }
     case.outcome.accepted += backlog.sent().len();
@@ -139,7 +140,8 @@ fn losses(case: &mut Case) -> Result<(), Problem> {
 
 /// Sends images that wait until the end.
 fn store(case: &mut Case, cluster: &Cluster, backlog: &mut Ledger, names: &[String]) -> Result<(), Problem> {
-    let sender = Sender::connect(cluster.options(Routing::Any, TIMEOUT), "keeper").map_err(problem("the sender"))?;
+    let sender =
+        Sender::connect(cluster.options(Routing::Any, LONG_TIMEOUT), "keeper").map_err(problem("the sender"))?;
     let mut in_flight = std::collections::VecDeque::new();
     for image in 0..case.scale(10_000, 500) {
         let length = if image % 50 == 0 { 2_500_000 } else { 40_000 };
@@ -182,7 +184,7 @@ pub fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<()
 fn wait_copied(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     case.check_interrupt()?;
     let mut most = 0;
-    cluster.wait_for("every image to have two copies again", TIMEOUT, |cluster| {
+    cluster.wait_for("every image to have two copies again", LONG_TIMEOUT, |cluster| {
         for number in cluster.running() {
             let status = cluster.status(number)?;
             most = most.max(status.under_replicated);

@@ -17,6 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 use cluster::network::{probe, unshare};
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::wait::poll;
 use cluster::{Problem, problem};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -24,8 +25,6 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use crate::case::Rights;
 
 const POLL: Duration = Duration::from_millis(50);
-/// How long a part may take to clean up after the run was told to end.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The rights that this run can get, and why it cannot get more.
 pub fn rights() -> (Rights, String) {
@@ -57,7 +56,7 @@ pub fn run_inside(rights: Rights, inner: &[String]) -> Result<ExitStatus, Proble
     let mut has_ended = || !matches!(child.try_wait(), Ok(None));
     poll(Duration::MAX, POLL, &mut has_ended, |has_ended| *has_ended || stop.load(Ordering::Acquire));
     drop(input);
-    if !poll(CLEANUP_TIMEOUT * 2, POLL, has_ended, |has_ended| *has_ended) {
+    if !poll(SHORT_TIMEOUT * 2, POLL, has_ended, |has_ended| *has_ended) {
         // This ends the whole process namespace.
         child.kill().map_err(problem("cannot end the run"))?;
     }
@@ -76,7 +75,7 @@ pub fn arrive(rights: Rights) -> Result<Arc<AtomicBool>, Problem> {
         let mut byte = [0u8; 1];
         while matches!(io::stdin().read(&mut byte), Ok(1)) {}
         reported.store(true, Ordering::Release);
-        thread::sleep(CLEANUP_TIMEOUT);
+        thread::sleep(SHORT_TIMEOUT);
         eprintln!("the run does not end by itself: its processes are killed");
         std::process::exit(1);
     });

@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use cluster::network::Network;
+use cluster::timeout::LONG_TIMEOUT;
+use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Problem};
 use proto::client::RaftRole;
 
 use crate::case::Case;
 use crate::health::wait_for_issues;
-use crate::load::{Plan, TIMEOUT};
+use crate::load::Plan;
 
 const NODES: u64 = 5;
 
@@ -104,7 +106,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
     let load = case.load(&cluster, Plan::usual(60))?;
     for (cut, name) in rounds {
         load.wait_accepted(case.random.between(1, 40) as usize, "before a partition")?;
-        let leader = cluster.wait_ready(TIMEOUT)?.0;
+        let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
         let mut others = cluster.numbers();
         others.retain(|&number| number != leader);
         case.random.shuffle(&mut others);
@@ -130,7 +132,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
         if is_one_pair {
             wait_for_issues(&mut cluster, name, &[])?;
         }
-        cluster.wait_ready(TIMEOUT).map_err(|Problem(text)| Problem(format!("after \"{name}\": {text}")))?;
+        cluster.wait_ready(LONG_TIMEOUT).map_err(|Problem(text)| Problem(format!("after \"{name}\": {text}")))?;
     }
     case.outcome.add(load.finish(images)?);
     cluster.check_alive()
@@ -138,10 +140,8 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
 
 /// Waits until the old leader knows that it does not lead any more: only then the cut has taken effect.
 fn wait_deposed(cluster: &mut Cluster, leader: u64, cut: &str) -> Result<(), Problem> {
-    cluster.wait_for(&format!("{cut}: the leader steps down"), Duration::from_secs(60), |cluster| {
-        match cluster.status(leader)?.role {
-            RaftRole::Leader => Err(Problem(format!("node {leader} says that it leads"))),
-            _ => Ok(()),
-        }
+    cluster.wait_for(&format!("{cut}: the leader steps down"), TIMEOUT, |cluster| match cluster.status(leader)?.role {
+        RaftRole::Leader => Err(Problem(format!("node {leader} says that it leads"))),
+        _ => Ok(()),
     })
 }

@@ -7,13 +7,13 @@ use std::thread;
 use std::time::Instant;
 
 use cluster::network::Network;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, NodeProcess, Problem, problem};
 use heliograph::{Client, Image, Inbox, Options, Routing, Rules, Sender};
 use proto::ids::InboxSeq;
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::load::TIMEOUT;
 
 const SENDERS: usize = 20;
 /// Of each pool. Each has one job.
@@ -33,7 +33,7 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
     }
     let setup = case.setup(3, network.as_ref().map_or_else(Vec::new, Network::places));
     let mut cluster = case.start(setup)?;
-    let options = cluster.options(Routing::Any, TIMEOUT);
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let rules = Rules { lease_ms: Some(case.scale(5000, 2000)), delay_ms: Some(10), ..Rules::default() };
     for (pool, ..) in STAGES {
@@ -61,7 +61,7 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
         senders.into_iter().try_for_each(|sender| sender.join().expect("a sender returns its errors"))?;
         receiver.join().expect("the receiver returns its errors")
     })?;
-    cluster.wait_for("only failed images are left", TIMEOUT, |_| {
+    cluster.wait_for("only failed images are left", LONG_TIMEOUT, |_| {
         let left = ["first", "second", "final"]
             .map(|name| client.inbox(name).map(|inbox| (inbox.images, inbox.pool.map(|pool| pool.failed))).ok());
         let expected = [(poisoned as u64, Some(poisoned as u64)), (0, Some(0)), (0, None)].map(Some);
@@ -96,7 +96,7 @@ fn strike(
     workers: &mut [NodeProcess],
 ) -> Result<(), Problem> {
     case.pass(case.scale(500, 50), case.scale(4000, 300))?;
-    let leader = cluster.wait_ready(TIMEOUT)?.0;
+    let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
     let (node, who) = if case.random.percent(50) { (leader, "the leader") } else { (leader % 3 + 1, "a follower") };
     for (number, worker) in workers.iter_mut().enumerate() {
         if let Some(status) = worker.ended().map_err(problem("helio work"))? {
@@ -160,12 +160,12 @@ fn receive(options: Options, count: usize, is_over: &AtomicBool) -> Result<BTree
                 (last, came_at) = (delivery.head.seq, Instant::now());
                 inbox.acknowledge(last).map_err(problem("receiver"))?;
             }
-            None if came_at.elapsed() > TIMEOUT => {
+            None if came_at.elapsed() > LONG_TIMEOUT => {
                 return Err(Problem(format!("only {last} of {count} results came")));
             }
             None => {}
         }
     }
-    inbox.flush(TIMEOUT).map_err(problem("receiver"))?;
+    inbox.flush(LONG_TIMEOUT).map_err(problem("receiver"))?;
     Ok(results)
 }

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use cluster::drive::{Cut, Volume};
 use cluster::nodes::NodeLocation;
+use cluster::timeout::LONG_TIMEOUT;
+use cluster::timeout::SHORT_TIMEOUT;
 use cluster::{Cluster, Problem, problem};
 
 use crate::case::{Case, Rights};
-use crate::load::{Load, Plan, TIMEOUT};
+use crate::load::{Load, Plan};
 use cluster::random::Random;
 
 const NODES: u64 = 3;
 /// Room for the reserve of 64 MiB, the log, and some chunk files.
 const DRIVE_BYTES: u64 = 640 << 20;
-/// How long the load may take to make a node flush.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The ways to flush the log, used in turn.
 const FLUSHES: [&str; 2] = ["direct", "mmap"];
 /// Exit code of a node that ended itself after a failed write or sync.
@@ -84,9 +84,9 @@ impl Machines {
         }
         for (at, &number) in waiting.iter().enumerate() {
             // While the first one waits, the others may have nothing to flush.
-            let timeout = if at == 0 { FLUSH_TIMEOUT } else { Duration::from_millis(300) };
+            let timeout = if at == 0 { SHORT_TIMEOUT } else { Duration::from_millis(300) };
             if !self.volume(number).drive().wait_held(timeout) && at == 0 {
-                return Err(Problem(format!("node {number} flushed nothing for {FLUSH_TIMEOUT:?} under load")));
+                return Err(Problem(format!("node {number} flushed nothing for {SHORT_TIMEOUT:?} under load")));
             }
         }
         // Of the unflushed sectors none survive, half of them, or most.
@@ -162,8 +162,8 @@ pub fn hung_drives(case: &mut Case) -> Result<(), Problem> {
         let victim = case.random.one(&machines.cluster.numbers());
         let drive = machines.volume(victim).drive().clone();
         drive.hold_flush();
-        if !drive.wait_held(FLUSH_TIMEOUT) {
-            return Err(Problem(format!("node {victim} flushed nothing for {FLUSH_TIMEOUT:?} under load")));
+        if !drive.wait_held(SHORT_TIMEOUT) {
+            return Err(Problem(format!("node {victim} flushed nothing for {SHORT_TIMEOUT:?} under load")));
         }
         // More than may be on their way already.
         let others_go_on = load.wait_accepted(200, "while the drive of one node hangs");
@@ -206,7 +206,7 @@ fn repeat_on_new_clusters(
 
 fn fail_flush(case: &mut Case, machines: &mut Machines, load: &Load, victim: u64) -> Result<(), Problem> {
     machines.volume(victim).drive().fail_flushes();
-    let status = machines.cluster.wait_ended(victim, TIMEOUT).map_err(problem("after a failed flush"))?;
+    let status = machines.cluster.wait_ended(victim, LONG_TIMEOUT).map_err(problem("after a failed flush"))?;
     let said = machines.cluster.log_tail(victim, 2);
     if status.code() != Some(CODE_FATAL) {
         return Err(Problem(format!("node {victim} after a failed flush: {status}, not code {CODE_FATAL}: {said}")));

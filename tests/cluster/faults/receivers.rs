@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use cluster::drive::Volume;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, Ledger, NodeProcess, Problem, problem};
 use heliograph::{Image, Sender};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::case::Case;
 use crate::clients::{command, read_folder};
-use crate::load::{TIMEOUT, Tally, register};
+use crate::load::{Tally, register};
 use crate::power::forbidden;
 
 const DRIVE_BYTES: u64 = 256 << 20;
@@ -131,7 +132,7 @@ fn copied(
     cluster.stop_all()?;
     drives.iter().try_for_each(|drive| copy(drive, &saved(drive)))?;
     cluster.start_all()?;
-    cluster.wait_ready(TIMEOUT)?;
+    cluster.wait_ready(LONG_TIMEOUT)?;
     receive(cluster, &original)?;
     cluster.stop_all()?;
     for drive in &drives {
@@ -140,7 +141,7 @@ fn copied(
             .map_err(problem("restoring a node"))?;
     }
     cluster.start_all()?;
-    cluster.wait_ready(TIMEOUT)?;
+    cluster.wait_ready(LONG_TIMEOUT)?;
     copy(&original, &machine.directory())?;
     receive(cluster, &machine.directory())?;
     machine.cut(case, 0, None)?;
@@ -155,8 +156,8 @@ fn send(
     ledger: &mut Ledger,
     tally: &mut Tally,
 ) -> Result<(), Problem> {
-    let sender =
-        Sender::connect(cluster.options(heliograph::Routing::Home, TIMEOUT), "camera").map_err(problem("sender"))?;
+    let sender = Sender::connect(cluster.options(heliograph::Routing::Home, LONG_TIMEOUT), "camera")
+        .map_err(problem("sender"))?;
     for _ in 0..count {
         let name = format!("image-{}.png", ledger.sent().len());
         let bytes = bytes_of(case.random.number(), case.random.between(1, 60_000) as usize);

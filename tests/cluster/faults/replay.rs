@@ -6,12 +6,12 @@ use std::thread;
 use std::time::Duration;
 
 use cluster::ledger::{bytes_of, receive_some};
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, NodeProcess, Problem, problem};
 use heliograph::{Client, Image, MemorySource, Options, Routing, Rules, Sender, Worker};
 
 use crate::case::Case;
 use crate::clients::command;
-use crate::load::TIMEOUT;
 use crate::members::destroy;
 
 const POOL: &str = "detect";
@@ -28,7 +28,7 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     // The replay takes its images from there.
     setup.has_history = true;
     let mut cluster = case.start(setup)?;
-    let options = cluster.options(Routing::Any, TIMEOUT);
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     client.configure(POOL, true, Rules::default(), "").map_err(problem(POOL))?;
     client.register(RESULTS).map_err(problem(RESULTS))?;
@@ -41,7 +41,7 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     replay_with_kills(case, &mut cluster, &mut client, images)?;
     work(case, &options, |bytes| Some(result_of(bytes)))?;
 
-    let results = receive_some(options, RESULTS, waiting(&mut client, RESULTS)? as usize, TIMEOUT)?;
+    let results = receive_some(options, RESULTS, waiting(&mut client, RESULTS)? as usize, LONG_TIMEOUT)?;
     let findings = &mut case.outcome.findings;
     let mut counts = vec![0_usize; images as usize];
     for result in &results {
@@ -65,9 +65,9 @@ fn replay_with_kills(case: &mut Case, cluster: &mut Cluster, client: &mut Client
     for round in 1..=rounds {
         let before = waiting(client, POOL)?;
         limit(client, images * round / (rounds + 1))?;
-        let leader = cluster.wait_ready(TIMEOUT)?.0;
+        let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
         let mut process = NodeProcess::start(&mut line, &log).map_err(problem("helio replay"))?;
-        cluster.wait_for("the replay goes on", TIMEOUT, |_| {
+        cluster.wait_for("the replay goes on", LONG_TIMEOUT, |_| {
             if waiting(client, POOL)? > before { Ok(()) } else { Err(Problem(said())) }
         })?;
         cluster.kill(leader)?;
@@ -88,7 +88,7 @@ fn replay_with_kills(case: &mut Case, cluster: &mut Cluster, client: &mut Client
     }
     // Duplicates would fit, too.
     limit(client, 2 * images)?;
-    match NodeProcess::start(&mut line, &log).and_then(|mut process| process.wait(TIMEOUT)) {
+    match NodeProcess::start(&mut line, &log).and_then(|mut process| process.wait(LONG_TIMEOUT)) {
         Ok(Some(status)) if status.success() => Ok(()),
         other => Err(Problem(format!("helio replay: {other:?}: {}", said()))),
     }

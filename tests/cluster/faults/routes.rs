@@ -11,13 +11,13 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
 use cluster::random::Random;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, NodeProcess, Problem, problem};
 use heliograph::{Client, Description, Details, Image, Inbox, Options, Routing, Rules, Sender};
 
 use self::audit::Arrival;
 use self::rules::{CAMERAS, INBOXES, Item, LINE, POOL, Part, Revisions};
 use crate::case::Case;
-use crate::load::TIMEOUT;
 
 const WORKERS: usize = 3;
 /// Images that a camera sends at once.
@@ -26,7 +26,7 @@ const BATCH: usize = 8;
 /// Changes two chained routes while nodes and workers are killed.
 pub fn routes(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.cluster()?;
-    let options = cluster.options(Routing::Any, TIMEOUT);
+    let options = cluster.options(Routing::Any, LONG_TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let lease_ms = Some(case.scale(2000, 1000));
     let rules = Rules { lease_ms, delay_ms: Some(10), attempts: Some(100), ..Rules::default() };
@@ -59,7 +59,7 @@ fn load(case: &mut Case, cluster: &mut Cluster, options: &Options, client: &mut 
         thread::scope(|scope| {
             let start = |(number, camera)| scope.spawn(move || send(camera, number..first + each));
             let senders = Vec::from_iter((first..).zip(&cameras).map(start));
-            let leader = cluster.wait_ready(TIMEOUT)?.0;
+            let leader = cluster.wait_ready(LONG_TIMEOUT)?.0;
             wait_finished(cluster, client, first + case.random.between(1, each / 20))?;
             replace_worker(case, cluster, &mut workers)?;
             let (node, who) = if round % 2 == 0 { (leader, "the leader") } else { (leader % 3 + 1, "a follower") };
@@ -85,7 +85,7 @@ fn replace_worker(case: &mut Case, cluster: &Cluster, workers: &mut [NodeProcess
 }
 
 fn wait_finished(cluster: &mut Cluster, client: &mut Client, images: u64) -> Result<(), Problem> {
-    cluster.wait_for(&format!("the workers have finished {images} images"), TIMEOUT, |_| {
+    cluster.wait_for(&format!("the workers have finished {images} images"), LONG_TIMEOUT, |_| {
         let pool = client.inbox(POOL).map_err(problem(POOL))?;
         if pool.acked.0 >= images { Ok(()) } else { Err(Problem(format!("{pool:?}"))) }
     })
@@ -118,7 +118,7 @@ fn receive(options: &Options, name: &str, is_over: &AtomicBool) -> Result<Vec<Ar
                 Client::new(options.clone()).and_then(|mut client| client.inbox(name)).map_err(problem(name))?;
             // The audit reports those that do not come.
             while (arrivals.len() as u64) < status.acked.0 + status.images
-                && let Some(delivery) = inbox.receive(TIMEOUT).map_err(problem(name))?
+                && let Some(delivery) = inbox.receive(LONG_TIMEOUT).map_err(problem(name))?
             {
                 inbox.acknowledge(delivery.head.seq).map_err(problem(name))?;
                 arrivals.push(Arrival::from_delivery(&delivery)?);

@@ -14,6 +14,7 @@ mod traffic;
 use std::time::{Duration, Instant};
 
 use cluster::network::Network;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, NodeProcess, Problem, problem};
 use heliograph::Routing;
 
@@ -21,7 +22,7 @@ use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
 use crate::case::{Case, Rights};
 use crate::clients::command;
 use crate::health::health_issues;
-use crate::load::{TIMEOUT, register};
+use crate::load::register;
 
 const CORES: [u16; 3] = [2, 8, 32];
 const NODES: u64 = CORES.len() as u64;
@@ -115,7 +116,7 @@ impl Fixture {
         // The images of a killed worker come back soon, and no number of faults makes one fail.
         let rules =
             heliograph::Rules { lease_ms: Some(3000), delay_ms: Some(10), attempts: Some(100), ..Default::default() };
-        heliograph::Client::new(self.near.options(Routing::Any, TIMEOUT))
+        heliograph::Client::new(self.near.options(Routing::Any, LONG_TIMEOUT))
             .and_then(|mut client| client.configure(POOL, true, rules, ""))
             .map_err(problem(POOL))?;
         register(&self.near, &[RESULTS.to_owned()])?;
@@ -260,7 +261,7 @@ impl Fixture {
                 Some(oldest) if oldest.begun < began => Err(Problem(oldest.to_string())),
                 _ => self.check_no_stall_is_reported(),
             };
-            if outcome.is_ok() || began.elapsed() > TIMEOUT {
+            if outcome.is_ok() || began.elapsed() > LONG_TIMEOUT {
                 return outcome;
             }
             case.pass(200, 200)?;

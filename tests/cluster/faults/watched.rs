@@ -12,12 +12,12 @@ use cluster::drive::{Mounted, Volume};
 use cluster::ledger::bytes_of;
 use cluster::network::{Network, run};
 use cluster::random::Random;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{Cluster, NodeProcess, Problem, problem};
 use heliograph::{Client, Routing};
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::load::TIMEOUT;
 use crate::writers::{self, SETTLE, Way, Written};
 
 /// Of the watcher's host in the network.
@@ -87,7 +87,7 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
             if let Some(status) = watcher.ended().map_err(problem("helio send"))? {
                 return Err(Problem(format!("the watcher ended with {status}")));
             }
-            watcher.send_kill().and_then(|()| watcher.wait(TIMEOUT)).map_err(problem("helio send"))?;
+            watcher.send_kill().and_then(|()| watcher.wait(LONG_TIMEOUT)).map_err(problem("helio send"))?;
             case.count("kill -9 of the watcher");
             watcher = watch()?;
             Ok(())
@@ -148,7 +148,7 @@ fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Pr
             }
             case.count("power cut of the watcher");
         }
-        watcher.send_kill().and_then(|()| watcher.wait(TIMEOUT)).map_err(problem("helio send"))?;
+        watcher.send_kill().and_then(|()| watcher.wait(LONG_TIMEOUT)).map_err(problem("helio send"))?;
         volumes.into_iter().try_for_each(Volume::unmount)?;
     }
     Ok(written)
@@ -162,7 +162,8 @@ fn without_events(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
     let mount = |cluster: &mut Cluster| {
         let server = NodeProcess::spawn(Command::new("bindfs").args(["-f", "-o", "nonempty"]).args([&behind, &source]))
             .map_err(problem("bindfs"))?;
-        cluster.wait_for("it is mounted", TIMEOUT, |_| fs::metadata(source.join("fuse")).map_err(problem("fuse")))?;
+        cluster
+            .wait_for("it is mounted", LONG_TIMEOUT, |_| fs::metadata(source.join("fuse")).map_err(problem("fuse")))?;
         Ok::<_, Problem>((Mounted::at(&source), server))
     };
     let mounted = mount(cluster)?;
@@ -195,8 +196,9 @@ fn stalled_writer(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
     let mut bindfs = Command::new("bindfs");
     bindfs.args(["-f", "--ctime-from-mtime", "-o", "kernel_cache,attr_timeout=600"]).args([&behind, &source]);
     let _server = NodeProcess::spawn(&mut bindfs).map_err(problem("bindfs"))?;
-    cluster
-        .wait_for("it is mounted", TIMEOUT, |_| fs::metadata(source.join("stalled.jpg")).map_err(problem("fuse")))?;
+    cluster.wait_for("it is mounted", LONG_TIMEOUT, |_| {
+        fs::metadata(source.join("stalled.jpg")).map_err(problem("fuse"))
+    })?;
     let _mounted = Mounted::at(&source);
     let journal = case.path("share-journal");
     let watcher = watch(cluster, &source, &journal, &["--remove"], &log)?;
@@ -211,7 +213,7 @@ fn stalled_writer(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
 }
 
 fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) -> Result<(), Problem> {
-    cluster.wait_for(part, TIMEOUT, |_| match fs::read_to_string(log).unwrap_or_default() {
+    cluster.wait_for(part, LONG_TIMEOUT, |_| match fs::read_to_string(log).unwrap_or_default() {
         said if said.matches(part).count() >= count => Ok(()),
         said => Err(Problem(said)),
     })
@@ -221,7 +223,7 @@ fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::NodeLo
     let mut setup = case.setup(nodes, places);
     setup.settings.extend(["session_idle_seconds = 2", "upload_idle_seconds = 2"].map(str::to_owned));
     let cluster = case.start(setup)?;
-    Client::new(cluster.options(Routing::Any, TIMEOUT))
+    Client::new(cluster.options(Routing::Any, LONG_TIMEOUT))
         .and_then(|mut client| client.register("archive"))
         .map_err(problem("archive"))?;
     Ok(cluster)
@@ -253,7 +255,7 @@ fn wait_until_sending(case: &mut Case, log: &Path) -> Result<(), Problem> {
 }
 
 fn wait_until_empty(cluster: &mut Cluster, source: &Path) -> Result<(), Problem> {
-    cluster.wait_for("the source is empty", TIMEOUT, |_| match files_in(source).first() {
+    cluster.wait_for("the source is empty", LONG_TIMEOUT, |_| match files_in(source).first() {
         None => Ok(()),
         Some(path) => Err(Problem(format!("{} is left", path.display()))),
     })

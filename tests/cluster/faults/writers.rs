@@ -10,9 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use cluster::ledger::bytes_of;
 use cluster::network::run;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{NodeProcess, Problem, problem};
-
-use crate::load::TIMEOUT;
 
 /// Longer than the pause of `Way::Reopening`, and shorter than the stall of an upload.
 pub const SETTLE: Duration = Duration::from_secs(5);
@@ -95,7 +94,7 @@ impl Way {
             for (name, bytes) in &files {
                 while is_reusing
                     && first.join(name).exists()
-                    && since.elapsed() < 2 * TIMEOUT
+                    && since.elapsed() < 2 * LONG_TIMEOUT
                     && !is_over.load(Ordering::Acquire)
                 {
                     sleep(Duration::from_millis(1));

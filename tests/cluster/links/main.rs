@@ -27,7 +27,7 @@ use proto::links::{LinkAction, link_of};
 /// The executable under test.
 const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Without news for this long, something hangs.
-const TIMEOUT: Duration = Duration::from_secs(240);
+const DELIVERY_TIMEOUT: Duration = cluster::timeout::TIMEOUT.saturating_mul(3);
 /// The receiver in each cluster.
 const RECEIVER: &str = "gallery";
 /// Images that each cluster has under way.
@@ -83,7 +83,8 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
         let address = &clusters[to].address(1).client;
         let key = clusters[to].client_key(&name_of(from), &["--link"])?;
         let access = key.map(std::fs::read_to_string).transpose().map_err(problem("read a key"))?.unwrap_or_default();
-        let link = find_link(&name_of(to), address, &access, TIMEOUT).map_err(problem("find the other cluster"))?;
+        let link =
+            find_link(&name_of(to), address, &access, DELIVERY_TIMEOUT).map_err(problem("find the other cluster"))?;
         client.change_link(LinkAction::Add, link).map_err(problem("add a link"))?;
         client.register(&format!("{RECEIVER}@{}", name_of(to))).map_err(problem("register a remote receiver"))?;
     }
@@ -93,7 +94,8 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
     let senders: Vec<_> = (0..count)
         .map(|from| {
             let targets = topology.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
-            let sender = Sender::connect(clusters[from].options(Routing::Home, TIMEOUT), &format!("camera{from}"));
+            let sender =
+                Sender::connect(clusters[from].options(Routing::Home, DELIVERY_TIMEOUT), &format!("camera{from}"));
             let (ledger, is_over) = (ledgers[from].clone(), is_over.clone());
             let sender = sender.map_err(problem("connect a sender"))?;
             Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
@@ -108,7 +110,9 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
     let received = thread::scope(|scope| {
         let receive = |(at, cluster)| {
             let due = ledgers.iter().map(|ledger| lock(ledger).due(&name_of(at))).sum();
-            scope.spawn(move || receive_some(Cluster::options(cluster, Routing::Any, TIMEOUT), RECEIVER, due, TIMEOUT))
+            scope.spawn(move || {
+                receive_some(Cluster::options(cluster, Routing::Any, DELIVERY_TIMEOUT), RECEIVER, due, DELIVERY_TIMEOUT)
+            })
         };
         let receivers: Vec<_> = clusters.iter().enumerate().map(receive).collect();
         receivers.into_iter().map(|receiver| receiver.join().expect("receiving does not panic")).collect::<Vec<_>>()
@@ -124,7 +128,7 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
 }
 
 fn client_of(cluster: &Cluster) -> Result<Client, Problem> {
-    Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("client"))
+    Client::new(cluster.options(Routing::Any, DELIVERY_TIMEOUT)).map_err(problem("client"))
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
@@ -183,7 +187,7 @@ fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Pr
             cluster.start_all()?;
         } else {
             let victim = match random.between(0, 2) {
-                0 => cluster.wait_leader(TIMEOUT)?.0,
+                0 => cluster.wait_leader(DELIVERY_TIMEOUT)?.0,
                 1 => relaying(cluster).unwrap_or(1),
                 _ => random.between(1, 3),
             };
@@ -192,7 +196,7 @@ fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Pr
             cluster.start_node(victim)?;
             kills += 1;
         }
-        cluster.wait_ready(TIMEOUT)?;
+        cluster.wait_ready(DELIVERY_TIMEOUT)?;
     }
     Ok(kills)
 }

@@ -4,10 +4,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use crate::timeout::TIMEOUT;
 use crate::{Problem, keyring, problem};
-
-/// How long an answer may take.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a server answered.
 #[derive(Debug)]

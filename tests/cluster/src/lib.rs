@@ -4,7 +4,7 @@
 //! `local`. Nothing here sleeps and hopes: the nodes are asked whether they are ready, and every wait has a bound.
 //!
 //! Tests start nodes with `Cluster`, or with `node_arguments` where no configuration file is wanted. They run commands
-//! with `run`, and wait with `wait`. A program without cargo's harness gives its tests to `runner`.
+//! with `run`, and `wait` for at most a `timeout`. A program without cargo's harness gives its tests to `runner`.
 //!
 //! Tests take their cluster's `shape` from one place, with `Setup::shaped`. `Setup::new` ignores it.
 //!
@@ -29,6 +29,7 @@ pub mod shape;
 mod shape_test;
 #[cfg(feature = "harness")]
 mod steps;
+pub mod timeout;
 pub mod wait;
 
 #[cfg(feature = "harness")]

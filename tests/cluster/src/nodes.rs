@@ -13,8 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use heliograph::{Client, KeySource, Options, Routing};
-pub use local::readiness::READY_TIMEOUT;
-use local::readiness::{POLL_INTERVAL, STATUS_TIMEOUT, leader_of_all, leader_of_most, wait_for_ports};
+use local::readiness::{self, POLL_INTERVAL, leader_of_all, leader_of_most, wait_for_ports};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::versions::Version;
@@ -22,11 +21,16 @@ use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
 use crate::process::NodeProcess;
+use crate::timeout::stretched;
 use crate::wait::wait_for;
 use crate::{Problem, Release, Shape, discards, ensure, files, keyring, problem};
 
+/// How long a whole cluster may take until it is ready.
+pub const READY_TIMEOUT: Duration = stretched(readiness::READY_TIMEOUT);
+/// How long a node may take to answer a question about itself.
+const STATUS_TIMEOUT: Duration = stretched(readiness::STATUS_TIMEOUT);
 /// How long a node may take to stop cleanly.
-pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+pub const STOP_TIMEOUT: Duration = stretched(Duration::from_secs(20));
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
 /// The offset of the floor in a node's identity file.

@@ -1,12 +1,9 @@
 //! Waiting for a condition. The waits of `Cluster` also notice a node that ends.
 
-use std::time::Duration;
-
 pub use local::readiness::POLL_INTERVAL;
 pub use local::wait::{poll, wait_for};
 
-/// Without news for this long, something hangs. The machine may be busy with other tests.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub use crate::timeout::TIMEOUT;
 
 /// Whether the condition comes true within `TIMEOUT`.
 #[must_use]

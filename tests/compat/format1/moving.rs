@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Problem, Setup};
 use heliograph::connecting::connection::Connection;
 use heliograph::{Client, Inbox, Options, Routing, Sender};
@@ -15,8 +16,6 @@ use proto::ids::{ClusterId, SessionId};
 
 use super::fixture::{Fixture, Listed, content};
 use super::{HELIO, check, command, listed};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.options(Routing::Any, TIMEOUT)).unwrap()

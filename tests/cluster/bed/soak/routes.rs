@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use cluster::http::{self, Answer};
 use cluster::keyring::token_in;
+use cluster::timeout::TIMEOUT;
 use cluster::wait::poll;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
 use heliograph::{Client, Image, Inbox, MemorySource, Receipt, Routing, Sender};
@@ -13,7 +14,7 @@ use serde_json::Value;
 
 use super::HTTP_ADDRESS;
 use super::meter::{Meter, Route};
-use crate::nodes::{TIMEOUT, User};
+use crate::nodes::User;
 use crate::{ensure, images};
 
 /// Between two attempts at a request.

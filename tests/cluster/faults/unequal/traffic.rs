@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::random::Random;
+use cluster::timeout::LONG_TIMEOUT;
 use cluster::{ArrivedImage, Cluster, Ledger, Problem, problem};
 use heliograph::{Image, Inbox, MemorySource, Options, Routing, Sender};
 
 use crate::case::Outcome;
-use crate::load::TIMEOUT;
 
 pub const ROUTE: &str = "line";
 pub const POOL: &str = "detect";
@@ -87,7 +87,7 @@ impl Traffic {
     pub fn start(near: &Cluster, far: &Cluster, gap: Duration, random: &mut Random) -> Traffic {
         let shared = Arc::new(Shared::default());
         let receiver = |cluster: &Cluster, inbox: String| {
-            let options = cluster.options(Routing::Any, TIMEOUT);
+            let options = cluster.options(Routing::Any, LONG_TIMEOUT);
             shared.spawn(move |shared| shared.receive(options, &inbox))
         };
         let mut receivers = vec![receiver(near, RESULTS.to_owned())];
@@ -95,7 +95,7 @@ impl Traffic {
         for camera in CAMERAS {
             receivers.extend([receiver(near, camera.archive()), receiver(far, camera.mirror())]);
             // Cameras take turns with the ways of choosing a node.
-            let mut options = near.options([Routing::Rotate, Routing::Home, Routing::Any][camera.0 % 3], TIMEOUT);
+            let mut options = near.options([Routing::Rotate, Routing::Home, Routing::Any][camera.0 % 3], LONG_TIMEOUT);
             options.nodes.rotate_left(camera.0 / 2 % 3);
             let random = Random::new(random.number(), "camera");
             cameras.push(shared.spawn(move |shared| shared.send(options, camera, gap, random)));
@@ -121,7 +121,7 @@ impl Traffic {
         self.shared.stops_cameras.store(true, Ordering::Release);
         join(&mut self.cameras)?;
         // Images that do not come are counted as lost.
-        while self.oldest()?.is_some_and(|oldest| oldest.begun.elapsed() < TIMEOUT) {
+        while self.oldest()?.is_some_and(|oldest| oldest.begun.elapsed() < LONG_TIMEOUT) {
             thread::sleep(LISTEN);
         }
         self.shared.stops_receivers.store(true, Ordering::Release);

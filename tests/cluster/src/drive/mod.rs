@@ -374,7 +374,7 @@ mod tests {
             let drive = drive.clone();
             move || drive.flush().is_err()
         });
-        assert!(drive.wait_held(std::time::Duration::from_secs(20)));
+        assert!(drive.wait_held(crate::timeout::SHORT_TIMEOUT));
         assert_eq!(drive.cut(|| false).unwrap(), Cut { unsynced: 1, lost: 1 });
         assert!(flushing.join().unwrap(), "the flush reported success");
         check(&drive, &base, "0000000000000000", "off");

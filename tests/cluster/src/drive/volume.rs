@@ -11,11 +11,9 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use super::device::with_loop;
 use super::{Drive, SECTOR_BYTES, filesystem, fuse};
 use crate::network::run;
+use crate::timeout::SHORT_TIMEOUT;
 use crate::wait::poll;
 use crate::{Problem, problem};
-
-/// How long a filesystem may stay in use by processes that are gone.
-const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Something mounted in this process's mount namespace. Dropping it unmounts, even while it is in use.
 #[derive(Debug)]
@@ -123,7 +121,7 @@ impl Volume {
         self.drive.release();
         // The kernel lets go of a killed process's files some moments after the process itself (io_uring).
         let attempt = || unmount(&self.mounted, UnmountFlags::empty());
-        poll(BUSY_TIMEOUT, Duration::from_millis(2), attempt, |outcome| *outcome != Err(rustix::io::Errno::BUSY))
+        poll(SHORT_TIMEOUT, Duration::from_millis(2), attempt, |outcome| *outcome != Err(rustix::io::Errno::BUSY))
             .map_err(problem(format!("cannot unmount {}", self.mounted.display())))?;
         unmount(&self.point, UnmountFlags::DETACH).map_err(problem(format!("cannot unmount {}", self.point.display())))
     }

@@ -264,7 +264,7 @@ fn every_action_that_needs_proof_names_a_test_that_exists() {
     let names: Vec<&str> =
         rows.filter_map(|row| row.rsplit('|').nth(1)).map(|cell| cell.trim_matches([' ', '`'])).collect();
     // Tests with a harness of their own have their names in a table.
-    let forms = [("fn ", "("), ("def ", "("), ("function ", "("), ("    (\"", "\", ")];
+    let forms = [("fn ", "("), ("def ", "("), ("def test_", "("), ("function ", "("), ("    (\"", "\", ")];
     let mut defined = BTreeSet::new();
     for (path, text) in &tree {
         for (before, after) in forms.iter().filter(|_| !path.contains("/generated/")) {

@@ -60,7 +60,21 @@ fn names(caller: &Path, text: &str, called: &Path) -> bool {
     let is_near = !needs_path && caller.iter().nth(1) == called.iter().nth(1);
     let is_named = |word: &Path| word.ends_with(called) || is_near && word.file_stem() == called.file_stem();
     let is_imported = |word: &str| called == Path::new(&format!("tests/{}.py", word.replace('.', "/")));
-    words(text).any(|word| is_named(Path::new(word)) || is_imported(word))
+    let is_collected =
+        text.lines().any(|line| line.contains("pytest") && words(line).any(|word| collects(word, called)));
+    is_collected || words(text).any(|word| is_named(Path::new(word)) || is_imported(word))
+}
+
+/// Whether pytest loads a file by itself when it is given this path.
+fn collects(argument: &str, file: &Path) -> bool {
+    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if !argument.starts_with("tests/") {
+        return false;
+    }
+    match name {
+        "conftest.py" | "__init__.py" => file.parent().is_some_and(|folder| Path::new(argument).starts_with(folder)),
+        _ => name.starts_with("test_") && file.starts_with(argument),
+    }
 }
 
 #[test]
@@ -68,7 +82,9 @@ fn every_script_of_the_tests_is_reached_from_a_stage() {
     let relative = |path: &PathBuf| path.strip_prefix(root()).expect("it is in the tree").to_owned();
     let mut left: Vec<PathBuf> = scripts(&root().join("tests")).iter().map(relative).collect();
     assert!(left.len() > 50, "only {left:?} were found");
-    let mut callers = vec![PathBuf::from(".ci/run")];
+    // tests/shapes only repeats other suites, and is started by hand.
+    let mut callers = vec![PathBuf::from(".ci/run"), PathBuf::from("tests/shapes")];
+    left.retain(|script| !callers.contains(script));
     while let Some(caller) = callers.pop() {
         let text = script(&caller);
         callers.extend(left.extract_if(.., |called| names(&caller, &text, called)));
@@ -115,8 +131,8 @@ fn release_runs_every_stage() {
     let run = script(".ci/run");
     let groups = [("run_default() {", "}"), ("run_long() {", "}"), ("FULL_STAGES=(", ")")];
     let mut covered: Vec<&str> = groups.iter().flat_map(|(start, end)| words(between(&run, start, end))).collect();
-    // The last two only repeat tests of other stages.
-    covered.extend(["release", "unit", "shapes"]);
+    // `unit` only repeats tests of another stage.
+    covered.extend(["release", "unit"]);
     for line in run.lines().filter(|line| line.starts_with("stage_")) {
         let stage = between(line, "stage_", "(");
         assert!(covered.contains(&stage), "tools/release does not run the stage {stage}");
@@ -140,6 +156,6 @@ fn skipped_check_fails_its_stage_unless_that_is_allowed() {
     for skip in ["check it sh -c 'exit 77'", "check it echo '  not run: a part'", "count 5 0 1"] {
         assert_eq!(is_green("true", skip), !is_root, "{skip}");
         assert!(!is_green("HELIO_STRICT=1 HELIO_ALLOW_SKIP='other trials'", skip), "{skip}");
-        assert!(is_green("HELIO_STRICT=1 HELIO_ALLOW_SKIP=bed,trial", skip), "{skip}");
+        assert!(is_green("HELIO_STRICT=1 HELIO_ALLOW_SKIP=other,trial", skip), "{skip}");
     }
 }

@@ -103,7 +103,7 @@ fn metrics_do_not_wait_for_a_leader() {
         let unknown = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {:064}\r\n\r\n", 0);
         exchange(&mut connect(endpoint), unknown).fails(503, "leader");
     }
-    assert!(start.elapsed() < TIMEOUT / 2);
+    assert!(start.elapsed() < Duration::from_secs(30));
 }
 
 #[test]
