@@ -55,7 +55,8 @@ impl Site {
     pub fn new(program: &str) -> Site {
         let folder = tempfile::Builder::new().prefix("heliograph-").tempdir().unwrap();
         let others = env::var_os("COMPAT_PROGRAMS").map(PathBuf::from);
-        let (own, system) = (Path::new(program).parent().unwrap().to_owned(), env::var_os("PATH").unwrap());
+        let own = Path::new(program).parent().unwrap().to_owned();
+        let system = env::var_os("PATH").unwrap();
         let path = env::join_paths(others.into_iter().chain([own]).chain(env::split_paths(&system))).unwrap();
         let mut site = Site {
             ip: own_address(),

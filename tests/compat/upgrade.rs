@@ -10,7 +10,7 @@ mod upgrade_details;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use std::{env, fs, thread};
 
 use clap::Parser;
@@ -203,11 +203,13 @@ impl Released {
 
     /// Sends batches until the end. All images of a batch are in flight together, and must keep their order.
     fn send_to(&self, receiver: &str) -> Result<Ledger, Problem> {
-        let (mut ledger, folder) = (Ledger::new(), self.folder.join(format!("for-{receiver}")));
+        let mut ledger = Ledger::new();
+        let folder = self.folder.join(format!("for-{receiver}"));
         for batch in (0..BATCHES_MAX).take_while(|_| !self.is_ending.load(Ordering::Relaxed)) {
             fs::create_dir(&folder).unwrap();
             for number in batch * BATCH_IMAGES..(batch + 1) * BATCH_IMAGES {
-                let (name, bytes) = (format!("{number:06}.png"), bytes_of(number, LENGTHS[number as usize % 8]));
+                let name = format!("{number:06}.png");
+                let bytes = bytes_of(number, LENGTHS[number as usize % 8]);
                 fs::write(folder.join(&name), &*bytes).unwrap();
                 // Noted as accepted before the next one begins, which makes the ledger demand this order.
                 let entry = ledger.begin(&name, &[receiver.to_owned()], bytes);

@@ -26,7 +26,9 @@ pub fn wildcard_members(context: &ScenarioContext) -> Result<String, Problem> {
 pub fn wildcard_join(context: &ScenarioContext) -> Result<String, Problem> {
     wildcard(context, |nodes, number| {
         let mut flags = wildcard_flags(nodes, number);
-        flags.extend((number > 1).then(|| format!("--join={}", nodes.address(1, CLIENT_PORT))));
+        if number > 1 {
+            flags.push(format!("--join={}", nodes.address(1, CLIENT_PORT)));
+        }
         nodes.start(number, &flags)?;
         nodes.wait_ready().map(drop)
     })
@@ -47,7 +49,9 @@ fn wildcard(
 ) -> Result<String, Problem> {
     let site = Site::first()?;
     let mut nodes = Nodes::prepare(context, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
-    nodes.numbers().try_for_each(|number| start(&mut nodes, number))?;
+    for number in nodes.numbers() {
+        start(&mut nodes, number)?;
+    }
     let mut image_set = ImageSet::new(&nodes.register_at_each("gallery")?);
     // The client learns the other addresses from the first node.
     let user = User { nodes: vec![nodes.address(1, CLIENT_PORT)], ..nodes.user(&site.host()?, "camera")? };
@@ -66,8 +70,12 @@ pub fn new_addresses(context: &ScenarioContext) -> Result<String, Problem> {
     let mut user = nodes.user(&site.host()?, "camera")?;
     for end in [Nodes::stop, Nodes::kill] {
         image_set.send(&user, &LENGTHS)?;
-        nodes.numbers().try_for_each(|number| end(&mut nodes, number))?;
-        nodes.hosts.iter_mut().try_for_each(|host| site.readdress(host))?;
+        for number in nodes.numbers() {
+            end(&mut nodes, number)?;
+        }
+        for host in nodes.hosts.iter_mut() {
+            site.readdress(host)?;
+        }
         nodes.start_all()?;
         user.nodes = vec![nodes.address(1, CLIENT_PORT)];
         image_set.send(&user, &LENGTHS)?;
@@ -119,8 +127,11 @@ pub fn one_port(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
     let mut nodes = Nodes::form(context, &site, "east")?;
     let mut image_set = ImageSet::new(&nodes.register_at_each("gallery")?);
-    let (forwarder, outside) = (site.host()?, site.host()?);
-    nodes.hosts.iter().try_for_each(|node| site.block(&outside, node))?;
+    let forwarder = site.host()?;
+    let outside = site.host()?;
+    for node in nodes.hosts.iter() {
+        site.block(&outside, node)?;
+    }
     let address = forward(&forwarder, nodes.address(1, CLIENT_PORT))?;
     let user = User { nodes: vec![address], ..nodes.user(&outside, "camera")? };
     for _ in 0..context.short_or_full(1, 10) {

@@ -45,7 +45,8 @@ impl LinkProfile {
     }
 
     const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> LinkProfile {
-        let (round_trip, queue) = (Duration::from_millis(round_trip_ms), Duration::from_millis(queue_ms));
+        let round_trip = Duration::from_millis(round_trip_ms);
+        let queue = Duration::from_millis(queue_ms);
         LinkProfile { kilobits_per_second, round_trip, loss_percent, queue }
     }
 
@@ -81,14 +82,16 @@ impl EmulatedLink {
             let device = DeviceBuilder::new().name(name).mtu(PACKET_BYTES_MAX as u16).build_sync();
             device.map(Arc::new).map_err(problem(format!("cannot make the device {name}")))
         };
-        let (host, router) = (open(host_device)?, open(router_device)?);
+        let host = open(host_device)?;
+        let router = open(router_device)?;
         let link =
             Arc::new(EmulatedLink { profile: Mutex::new(profile), is_cut: false.into(), crossed: Default::default() });
         for (direction, source, target) in
             [(Direction::Up, host.clone(), router.clone()), (Direction::Down, router, host)]
         {
             let (entry, exit) = mpsc::sync_channel(PACKETS_MAX);
-            let (taking, giving) = (link.clone(), link.clone());
+            let taking = link.clone();
+            let giving = link.clone();
             thread::spawn(move || taking.take_packets(&source, &entry, direction));
             thread::spawn(move || giving.give_packets(&exit, &target, direction));
         }
@@ -120,7 +123,8 @@ impl EmulatedLink {
         let mut busy_until = Instant::now();
         // Reading fails when the device is removed with its host.
         while let Ok(length) = source.recv(&mut packet) {
-            let (now, profile) = (Instant::now(), *self.profile.lock().unwrap_or_else(PoisonError::into_inner));
+            let now = Instant::now();
+            let profile = *self.profile.lock().unwrap_or_else(PoisonError::into_inner);
             if busy_until > now + profile.queue {
                 continue;
             }

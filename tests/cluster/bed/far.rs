@@ -30,12 +30,15 @@ pub fn far_nodes(context: &ScenarioContext) -> Result<String, Problem> {
         let sends = albums.iter_mut().map(|image_set| image_set.start_send(&user, &LENGTHS, ""));
         let sends = sends.collect::<Result<Vec<_>, _>>()?;
         meanwhile()?;
-        albums.iter_mut().zip(sends).try_for_each(|(image_set, send)| image_set.finish_send(send, TIMEOUT))?;
+        for (image_set, send) in albums.iter_mut().zip(sends) {
+            image_set.finish_send(send, TIMEOUT)?;
+        }
         let inboxes = albums.iter().map(|image_set| image_set.start_inbox(&user, 0)).collect::<Result<Vec<_>, _>>()?;
         albums.iter_mut().zip(inboxes).try_for_each(|(image_set, inbox)| image_set.finish_inbox(inbox, 0, TIMEOUT))
     };
 
-    let (start, length) = (Instant::now(), Duration::from_secs(context.short_or_full(20, 180)));
+    let start = Instant::now();
+    let length = Duration::from_secs(context.short_or_full(20, 180));
     while start.elapsed() < length {
         round(&mut || Ok(()))?;
         check_calm(&nodes, &formed)?;
@@ -67,7 +70,8 @@ fn check_calm(nodes: &Nodes<'_>, before: &NodeStatus) -> Result<(), Problem> {
     nodes.numbers().try_for_each(|number| {
         let now = nodes.status(number)?;
         ensure(now.term == before.term, || format!("a needless election: term {} became {}", before.term, now.term))?;
-        let (old, new) = (before.ring.epoch(), now.ring.epoch());
+        let old = before.ring.epoch();
+        let new = now.ring.epoch();
         ensure(old == new, || format!("a node was marked as down: ring {old} became {new}"))
     })
 }

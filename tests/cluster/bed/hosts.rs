@@ -108,7 +108,8 @@ impl Site {
     }
 
     fn route(&self, host: &Host) -> Result<(), Problem> {
-        let (ip, router) = (host.ip, self.router.ip);
+        let ip = host.ip;
+        let router = self.router.ip;
         self.router.ip_commands(&format!("route add {ip}/32 dev {}", host.device))?;
         // Cubic is the default of most systems, and fills the queue of a line. Results must not depend on this machine's choice.
         let route = format!("route add default via {router} dev line onlink congctl cubic");

@@ -77,7 +77,9 @@ impl ImageSet {
     /// Waits for `helio send`. Its success means that all pictures so far must arrive.
     pub fn finish_send(&mut self, running: Running, timeout: Duration) -> Result<(), Problem> {
         running.finish(timeout)?;
-        (0..self.count()).for_each(|number| self.ledger.accepted(number));
+        for number in 0..self.count() {
+            self.ledger.accepted(number);
+        }
         Ok(())
     }
 

@@ -72,7 +72,8 @@ impl<'a> Nodes<'a> {
             operator: site.host()?,
             processes,
         };
-        let (count, folder) = (nodes.hosts.len().to_string(), nodes.path("keys"));
+        let count = nodes.hosts.len().to_string();
+        let folder = nodes.path("keys");
         nodes.administrator().run(&["keys", "init", "--nodes", &count, "--dir", &folder])?;
         Ok(nodes)
     }
@@ -97,7 +98,9 @@ impl<'a> Nodes<'a> {
 
     /// Starts all nodes at the addresses of their hosts, and waits until they are ready.
     pub fn start_all(&mut self) -> Result<(), Problem> {
-        self.numbers().try_for_each(|number| self.start(number, &self.members()))?;
+        for number in self.numbers() {
+            self.start(number, &self.members())?;
+        }
         self.wait_ready().map(drop)
     }
 
@@ -146,7 +149,8 @@ impl<'a> Nodes<'a> {
 
     /// Asks a node on its own host, so that no line is in the way.
     pub fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
-        let (address, key) = (self.address(number, CLIENT_PORT), KeySource::File(self.path("keys/admin.pem").into()));
+        let address = self.address(number, CLIENT_PORT);
+        let key = KeySource::File(self.path("keys/admin.pem").into());
         self.host(number).inside(|| {
             heliograph::status_of(&address, Some(&key), ClusterId::UNKNOWN, ATTEMPT_TIMEOUT)
                 .map_err(problem(format!("status of node {number}")))
@@ -159,7 +163,8 @@ impl<'a> Nodes<'a> {
         let status = self.wait_for("the nodes are ready", TIMEOUT, |nodes| {
             let mut all = running.iter().map(|node| nodes.status(node.0)).collect::<Result<Vec<_>, _>>()?;
             for status in &all {
-                let (node, leader) = (status.node, status.leader);
+                let node = status.node;
+                let leader = status.leader;
                 let up: Vec<NodeId> = status.ring.members().iter().filter(|one| one.up).map(|one| one.node).collect();
                 ensure(up == running && !status.is_repairing_log, || format!("{node} heals, or counts {up:?} as up"))?;
                 let agrees = leader == all[0].leader && status.ring.epoch() == all[0].ring.epoch();

@@ -136,7 +136,8 @@ impl<'a> Transfer<'a> {
         };
         let callers = west.as_ref().map_or_else(|| vec![far.host.clone()], |west| west.hosts.clone());
         let mut image_set = ImageSet::new(&receivers);
-        let (start, crossed_before) = (Instant::now(), uplink.crossed(way.direction()));
+        let start = Instant::now();
+        let crossed_before = uplink.crossed(way.direction());
         let command = match way {
             TransferKind::Send => image_set.start_send(&far, lengths, "")?,
             TransferKind::Link => image_set.start_send(&far, lengths, "@east")?,
@@ -233,13 +234,16 @@ pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
     let mut nodes = Nodes::form(context, &site, "east")?;
     let fast = nodes.user(&site.host()?, "cameras")?;
     let mut slow = Vec::new();
-    let (receiving, sending) = (nodes.register_at_each("slow-receiver")?, nodes.register_at_each("slow-sender")?);
+    let receiving = nodes.register_at_each("slow-receiver")?;
+    let sending = nodes.register_at_each("slow-sender")?;
     for (receiver, target) in receiving.into_iter().zip(sending) {
         let (host, uplink) = site.slow_host(LinkProfile { loss_percent: 0, ..LinkProfile::SATELLITE })?;
         let user = User { host, ..fast.clone() };
-        let (mut down, mut up) = (ImageSet::new(&[receiver]), ImageSet::new(&[target]));
+        let mut down = ImageSet::new(&[receiver]);
+        let mut up = ImageSet::new(&[target]);
         down.send(&fast, &[3000 * KIB; 4])?;
-        let (inbox, send) = (down.start_inbox(&user, 0)?, up.start_send(&user, &[3000 * KIB; 4], "")?);
+        let inbox = down.start_inbox(&user, 0)?;
+        let send = up.start_send(&user, &[3000 * KIB; 4], "")?;
         slow.push((uplink, down, inbox, up, send));
     }
     nodes.wait_for("the slow clients are under way", TIMEOUT, |_| {
@@ -253,7 +257,8 @@ pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
         for image_set in &mut albums {
             let start = Instant::now();
             image_set.send(&fast, &[2500 * KIB, 4 * KIB, 1500 * KIB])?;
-            let (sent, start) = (start.elapsed(), Instant::now());
+            let sent = start.elapsed();
+            let start = Instant::now();
             image_set.receive(&fast)?;
             longest = longest.max(sent).max(start.elapsed());
             ensure(longest <= FAST_MAX, || format!("a fast command took {longest:.1?}"))?;

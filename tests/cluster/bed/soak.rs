@@ -111,7 +111,8 @@ fn lose(nodes: &mut Nodes<'_>, meter: &Meter, number: u64) -> Result<(), Problem
     nodes.kill(number)?;
     nodes.wipe(number)?;
     let leader = nodes.wait_ready()?.leader.0;
-    let (mut lacking, mut since) = (0, Instant::now());
+    let mut lacking = 0;
+    let mut since = Instant::now();
     nodes.administrator().run(&["cluster", "gone", &number.to_string()])?;
     nodes.wait_for("the images get new copies", TIMEOUT * 2, |nodes| {
         let status = nodes.status(leader)?;

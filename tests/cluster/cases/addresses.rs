@@ -36,15 +36,20 @@ fn wait_recorded(cluster: &mut Cluster) {
 fn move_all(cluster: &mut Cluster) {
     let all = cluster.running();
     cluster.stop_all().unwrap();
-    all.iter().for_each(|&number| cluster.move_node(number, true).unwrap());
-    all.iter().for_each(|&number| cluster.start_node(number).unwrap());
+    for &number in all.iter() {
+        cluster.move_node(number, true).unwrap();
+    }
+    for &number in all.iter() {
+        cluster.start_node(number).unwrap();
+    }
     wait_recorded(cluster);
 }
 
 #[test]
 fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm() {
     let setup = Setup { nodes: 3, spare: 1, ..shaped() };
-    let (mut cluster, mut ledger) = (Cluster::start(setup).unwrap(), Ledger::default());
+    let mut cluster = Cluster::start(setup).unwrap();
+    let mut ledger = Ledger::default();
     cluster.join_node(4).unwrap();
     cluster.wait_ready(TIMEOUT).unwrap();
     register(&cluster, &["gallery"]);
@@ -62,7 +67,9 @@ fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm()
 #[test]
 fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
     let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, ..shaped() }).unwrap();
-    [2, 3].into_iter().for_each(|number| cluster.join_node(number).unwrap());
+    for number in [2, 3] {
+        cluster.join_node(number).unwrap();
+    }
     cluster.until_status(1, "all vote", |status| {
         status.ring.members().iter().filter(|member| member.voter && member.up).count() == 3
     });
@@ -76,7 +83,8 @@ fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
 
 #[test]
 fn nodes_may_swap_their_addresses() {
-    let (mut cluster, mut ledger) = (three_nodes(), Ledger::default());
+    let mut cluster = three_nodes();
+    let mut ledger = Ledger::default();
     register(&cluster, &["gallery"]);
     send_one(&cluster, &mut ledger, "before");
     cluster.stop_all().unwrap();

@@ -56,13 +56,17 @@ fn new_directory_does_not_replace_one_with_last_copies() {
     let (mut cluster, ledger, victim) = start_with_images(&["copies = 1"]);
     cluster.kill(victim).unwrap();
     let paths = cluster.drive_paths(victim);
-    paths.iter().for_each(|path| fs::rename(path, path.with_extension("away")).unwrap());
+    for path in paths.iter() {
+        fs::rename(path, path.with_extension("away")).unwrap();
+    }
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
     assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(5));
     cluster.until_logged(victim, "has the last copies of");
 
     cluster.wipe(victim).unwrap();
-    paths.iter().for_each(|path| fs::rename(path.with_extension("away"), path).unwrap());
+    for path in paths.iter() {
+        fs::rename(path.with_extension("away"), path).unwrap();
+    }
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
     wait_whole(&mut cluster, victim, 1);
     receive_and_check(&cluster, &ledger, "gallery");

@@ -86,7 +86,9 @@ fn with_damaged_name(ending: &str) -> (Cluster, Ledger, String) {
         fs::read_dir(data.join("snapshots")).unwrap().map(|entry| entry.unwrap().path()).collect();
     for path in files.iter().filter(|path| path.to_str().unwrap().ends_with(ending)) {
         let mut bytes = fs::read(path).unwrap();
-        memchr::memmem::find(&bytes, b"unusual-name").into_iter().for_each(|at| bytes[at] ^= 1);
+        if let Some(at) = memchr::memmem::find(&bytes, b"unusual-name") {
+            bytes[at] ^= 1;
+        }
         fs::write(path, bytes).unwrap();
     }
     let verified = helio("", &["log", "verify", data.to_str().unwrap()]);
@@ -125,9 +127,9 @@ fn node_without_its_page_files_changes_nothing_until_they_are_back() {
     let aside = cluster.folder().to_owned();
     let carry = |from: &PathBuf, to: &PathBuf| {
         let names = fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names
-            .filter(|name| name.ends_with(".pages"))
-            .for_each(|name| fs::rename(from.join(&name), to.join(name)).unwrap());
+        for name in names.filter(|name| name.ends_with(".pages")) {
+            fs::rename(from.join(&name), to.join(name)).unwrap();
+        }
     };
     carry(&snapshots, &aside);
     let Problem(said) = cluster.start_node(1).and_then(|()| cluster.wait_ready(TIMEOUT).map(drop)).unwrap_err();

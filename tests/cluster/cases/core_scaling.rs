@@ -30,7 +30,9 @@ fn round(cameras: &[Sender], ledger: &mut Ledger, to: &str, length: usize) -> BT
     let mut stored = BTreeMap::new();
     for camera in cameras {
         let receipt = send(camera, ledger, &format!("{to}-{:03}", ledger.sent().len()), &[to], length);
-        receipt.holders.iter().for_each(|holder| *stored.entry(holder.address).or_default() += 1);
+        for holder in receipt.holders.iter() {
+            *stored.entry(holder.address).or_default() += 1;
+        }
     }
     stored
 }
@@ -86,7 +88,9 @@ fn receiver_among_many_cameras_ends_the_one_before_it_and_stops_no_upload_by_sta
         let error = std::iter::from_fn(|| older.receive(TIMEOUT).transpose()).find_map(Result::err);
         assert!(matches!(error, Some(ClientError::Session(SessionFailure::Superseded { .. }))), "{error:?}");
     }
-    (0..12).for_each(|_| drop(round(&cameras, &mut ledger, "archive", 1 << 20)));
+    for _ in 0..12 {
+        drop(round(&cameras, &mut ledger, "archive", 1 << 20));
+    }
     drop(newest);
     receive_and_check(&cluster, &ledger, "archive");
 }
@@ -105,7 +109,9 @@ fn gateway_reaches_its_own_node_without_tcp_and_that_judges_each_token() {
         cluster::http::ask(http, &line, &[("Authorization", &format!("Bearer {token}"))], body).unwrap().status
     };
     let token = cluster.token().unwrap().unwrap();
-    (0..CAMERAS).for_each(|camera| assert_eq!(upload(&token, camera) / 100, 2));
+    for camera in 0..CAMERAS {
+        assert_eq!(upload(&token, camera) / 100, 2);
+    }
     assert!(matches!(upload(&"0".repeat(64), 1), 401 | 403));
 
     let SocketAddr::V4(port) = cluster.address(1).client.parse().unwrap() else { panic!("tests use IPv4") };
@@ -146,7 +152,9 @@ fn nodes_get_more_cores_by_a_restart_wherever_the_power_fails_and_never_fewer() 
         // The power of node 2 has failed after the folders, and that of node 3 after the marker.
         if number >= 2 {
             for drive in cluster.drive_paths(number).iter().chain([&data]) {
-                ["core-2", "core-3"].iter().for_each(|core| fs::create_dir_all(drive.join(core)).unwrap());
+                for core in ["core-2", "core-3"].iter() {
+                    fs::create_dir_all(drive.join(core)).unwrap();
+                }
             }
         }
         if number == 3 {

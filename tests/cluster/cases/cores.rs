@@ -38,7 +38,9 @@ fn check_pool(cluster: &Cluster, images: usize) {
     let mut ledger = Ledger::new();
     let in_flight: Vec<_> =
         (0..images).map(|image| hand_over(&sender, &mut ledger, &format!("{image:03}"), &["detect"], 20_000)).collect();
-    in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
+    for in_flight in in_flight {
+        drop(settle(in_flight, &mut ledger).unwrap());
+    }
 
     let mut seen = Vec::new();
     let mut worker = Worker::open(options, "detect").unwrap();
@@ -96,7 +98,9 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
             in_flight.push((sender, images));
         }
         for ((_sender, images), ledger) in in_flight.into_iter().zip(&mut ledgers) {
-            images.into_iter().for_each(|image| drop(settle(image, ledger).unwrap()));
+            for image in images {
+                drop(settle(image, ledger).unwrap());
+            }
         }
         match round {
             0 => west.kill(1).unwrap(),
@@ -152,15 +156,19 @@ fn small_images_reach_the_leader_in_batches_and_leave_core_0_alone() {
         let report = report_of(&cluster.address(leader.0).client, options.key.as_ref(), id, TIMEOUT).unwrap();
         report.condition.frames as usize
     };
-    let (sender, mut ledger) = (Sender::connect(options.clone(), "camera").unwrap(), Ledger::new());
+    let sender = Sender::connect(options.clone(), "camera").unwrap();
+    let mut ledger = Ledger::new();
     // Alone, each would take four. On a slow machine late requests are repeated alone, so one good burst is enough.
     let mut counts = Vec::new();
     while !counts.last().is_some_and(|count| (1..2 * IMAGES).contains(count)) {
         assert!(counts.len() < 10, "frames of each burst: {counts:?}");
-        let (before, burst) = (frames(), counts.len());
+        let before = frames();
+        let burst = counts.len();
         let begin = |image| hand_over(&sender, &mut ledger, &format!("{burst}{image:03}"), &[&name], 1000);
         let in_flight: Vec<_> = (0..IMAGES).map(begin).collect();
-        in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
+        for in_flight in in_flight {
+            drop(settle(in_flight, &mut ledger).unwrap());
+        }
         counts.push(frames() - before);
     }
     assert!((1..=3).all(|node| cluster.status(node).unwrap().cores[0].image_bytes == 0));

@@ -1,7 +1,5 @@
 //! Nodes die, at any moment, and come back; the whole cluster stops and starts.
 
-use std::time::Duration;
-
 use cluster::timeout::SHORT_TIMEOUT;
 use cluster::{Cluster, Ledger};
 use heliograph::{Routing, Sender};

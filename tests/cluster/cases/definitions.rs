@@ -52,7 +52,9 @@ impl Fixture {
     }
 
     fn all(&self, commands: &[&str]) {
-        commands.iter().for_each(|words| drop(self.helio(words).ok()));
+        for words in commands.iter() {
+            drop(self.helio(words).ok());
+        }
     }
 
     /// Runs a command that the manual shows.
@@ -90,9 +92,13 @@ impl Fixture {
     fn destroy_and_form(&mut self) {
         let numbers = self.cluster.numbers();
         self.cluster.kill_together(&numbers).unwrap();
-        numbers.iter().for_each(|number| self.cluster.wipe(*number).unwrap());
+        for number in numbers.iter() {
+            self.cluster.wipe(*number).unwrap();
+        }
         self.cluster.bring_up_all();
-        numbers.iter().for_each(|number| wait_enabled(&mut self.cluster, *number));
+        for number in numbers.iter() {
+            wait_enabled(&mut self.cluster, *number);
+        }
     }
 
     /// Makes a key for `other`, and links this cluster from there.
@@ -196,7 +202,9 @@ fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
     assert_eq!(west.export(), saved);
     assert_eq!(west.follow("definitions apply definitions.toml").ok().stdout, "nothing changes\n");
 
-    (0..CAMERAS).for_each(|camera| drop(send(&west, camera).ok()));
+    for camera in 0..CAMERAS {
+        drop(send(&west, camera).ok());
+    }
     assert_eq!(west.cluster.waiting("gallery"), CAMERAS as u64);
     east.cluster.start_all().unwrap();
     east.wait_for_images("archive", 1 + CAMERAS as u64);
@@ -228,7 +236,9 @@ fn export_has_no_secret_and_is_whole_or_refused() {
     let mut secrets =
         ["west.pem", "camera.pem", "operator.pem"].map(|file| token_in(west.path(file)).unwrap()).to_vec();
     secrets.extend([format!("{:x}", link.key), link.key.to_string(), "SECRET-KEY".into(), "BEGIN".into()]);
-    secrets.iter().for_each(|secret| assert!(!text.contains(secret), "{secret} is in {text}"));
+    for secret in secrets.iter() {
+        assert!(!text.contains(secret), "{secret} is in {text}");
+    }
     // An id in place of its token admits nobody.
     let id = text.lines().find_map(|line| line.strip_prefix("id = ")).unwrap().trim_matches('"');
     west.write("id.pem", &west.read("camera.pem").replace(&token_in(west.path("camera.pem")).unwrap(), id));
@@ -357,7 +367,9 @@ fn definitions_remove_nothing_without_prune_and_no_image_without_consent() {
 fn definitions_that_tighten_limits_need_consent() {
     let fixture = Fixture::new();
     fixture.all(&["register waits --retain-for 7d", "register seen", "register vault --seal"]);
-    (0..3).for_each(|_| fixture.all(&["send cat.png --to waits,seen"]));
+    for _ in 0..3 {
+        fixture.all(&["send cat.png --to waits,seen"]);
+    }
     fixture.helio("inbox seen --out seen").ok();
     let before = fixture.export();
     for text in [

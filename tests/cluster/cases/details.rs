@@ -28,7 +28,8 @@ fn largest(number: u64) -> Description {
 fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
     const IMAGES: u64 = 1500;
     let mut cluster = cluster();
-    let (options, to) = (cluster.options(Routing::Any, TIMEOUT), ["gallery".to_owned()]);
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let to = ["gallery".to_owned()];
     Client::new(options.clone()).unwrap().register("gallery").unwrap();
     // The cluster is new, and may not have enabled its version yet.
     let sender = Sender::connect(options.clone(), "camera").unwrap();
@@ -55,7 +56,8 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
 fn retry_is_the_same_image_unless_its_path_or_labels_differ() {
     let cluster = cluster();
     let options = cluster.options(Routing::Any, TIMEOUT);
-    let (keys, kept) = (seal::Keys::generate(), tempfile::tempdir().unwrap());
+    let keys = seal::Keys::generate();
+    let kept = tempfile::tempdir().unwrap();
     let mut client = Client::new(options.clone()).unwrap();
     client.register("gallery").unwrap();
     client.register_sealed("vault", &keys.public()).unwrap();

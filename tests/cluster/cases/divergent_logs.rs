@@ -9,7 +9,9 @@ use crate::setup::{TIMEOUT, cluster_with, helio, receive_and_check, register, se
 
 /// Starts these nodes, and has them accept so many images.
 fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
-    nodes.into_iter().for_each(|number| cluster.start_node(number).unwrap());
+    for number in nodes {
+        cluster.start_node(number).unwrap();
+    }
     let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     for image in 0..images {

@@ -168,7 +168,8 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let taken = cluster.address(1).clone();
     let cores = cluster.cores(1);
     let ports = free_ports(own_address(), 2).unwrap();
-    let (client, peer) = (format!("127.0.0.1:{}", ports[0]), format!("127.0.0.1:{}", ports[1]));
+    let client = format!("127.0.0.1:{}", ports[0]);
+    let peer = format!("127.0.0.1:{}", ports[1]);
     let node = |data: &str, client: &str, peer: &str, more: &[&str]| {
         let mut command = cluster::command(HELIO);
         command.args(node_arguments(1, cores, folder.join(data))).args(["--segment-bytes", "1M"]);

@@ -107,7 +107,8 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     let waiting = [&["list"][..], &["route", "list"]].map(|words| {
         let mut command = cluster::command_at(HELIO, &first);
         let mut child = command.args(words).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut stderr, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        let mut stderr = BufReader::new(child.stderr.take().unwrap());
+        let mut line = String::new();
         stderr.read_line(&mut line).unwrap();
         assert!(line.contains("trying again"), "{words:?}: {line}");
         (child, stderr)
@@ -212,7 +213,8 @@ fn waiting_images_are_looked_at_from_every_node_and_stay() {
             let listed = helio(address, &["peek", "gallery", "--json"]).ok().stdout;
             let last: Value = serde_json::from_str(listed.lines().last().unwrap()).unwrap();
             assert_eq!((&last["name"], &last["bytes"]), (&json!(name), &json!(length)), "{last}");
-            let (place, out) = (last["place"].to_string(), cluster.folder().join(format!("{number}-{name}")));
+            let place = last["place"].to_string();
+            let out = cluster.folder().join(format!("{number}-{name}"));
             helio(address, &["peek", "gallery", &place, "--out", out.to_str().unwrap()]).ok();
             assert_eq!(fs::read(&out).unwrap(), *ledger.sent().last().unwrap().bytes, "{name} from node {number}");
         }

@@ -165,7 +165,8 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         assert_eq!(code, 0, "{shown}");
         // Segments that snapshots cover were recycled meanwhile.
         assert!(shown.ends_with(&dumped), "node {number}: shown\n{shown}\ndumped\n{dumped}");
-        let (places, entries) = (places(&shown), json_lines(&shown));
+        let places = places(&shown);
+        let entries = json_lines(&shown);
         assert!(places.is_sorted_by(|one, next| one < next), "node {number}: {places:?}");
         let indexes: Vec<u64> = entries.iter().map(|entry| entry["index"].as_u64().unwrap()).collect();
         assert!(indexes[0] == 1 && indexes.windows(2).all(|pair| pair[1] <= pair[0] + 1), "node {number}: {indexes:?}");
@@ -299,14 +300,16 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     wait_settled(&mut cluster);
     cluster.stop_all().unwrap();
     let traced = trace(&image, &all);
-    let (acked, freed) = (events(&traced, "acked"), events(&traced, "freed"));
+    let acked = events(&traced, "acked");
+    let freed = events(&traced, "freed");
     assert_eq!((acked.len(), freed.len()), (1, 1), "{traced:#}");
     assert_eq!((&acked[0]["receiver"]["name"], acked[0]["upto"].as_u64() >= Some(2)), (&"gallery".into(), true));
     assert_eq!((&freed[0]["ready"], &acked[0]["committed"]), (&receipt.index.0.into(), &true.into()), "{traced:#}");
     let text = helio("", &["trace", &image, "--data", &all[0]]).ok().stdout;
     assert!(text.contains("gallery") && text.contains("freed") && text.contains("ready for"), "{text}");
     a_damaged_log_says_what_it_lacks(&cluster, &image, receipt.index.0, &all);
-    let (unknown, folder) = (format!("{}.77", receipt.image.session), cluster.folder().to_str().unwrap().to_owned());
+    let unknown = format!("{}.77", receipt.image.session);
+    let folder = cluster.folder().to_str().unwrap().to_owned();
     helio("", &["trace", &unknown, "--data", &all[0], &all[1]]).fails(15, "check the id");
     is_usage_error(&["trace", "cat.png", "--data", &all[0]], "s4.1");
     helio("", &["trace", &image, "--data", &folder]).fails(10, "name one, or a copy");

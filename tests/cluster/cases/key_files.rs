@@ -130,7 +130,9 @@ fn renewing_changes_only_keys_of_this_cluster() {
         ("own/link.pem", home.read("other/camera.pem")),
         ("own/gateway-far.pem", home.read("other/gateway-far.pem")),
     ];
-    others.iter().for_each(|(file, text)| home.write(file, text));
+    for (file, text) in others.iter() {
+        home.write(file, text);
+    }
     // A client with the name of a node, whose file also trusts a proxy.
     home.write("own/node-7.pem", &format!("{}For the proxy:\n{}", home.read("own/camera.pem"), website.cert.pem()));
     let said = home.helio("keys renew --dir own --authority add").ok().stderr;

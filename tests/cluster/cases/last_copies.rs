@@ -62,9 +62,15 @@ fn two_absent_nodes_do_not_rely_on_each_other() {
     cluster.helio(&format!("cluster remove {}", holders[0])).fails(3, &doubt);
     cluster.helio(&format!("cluster can-stop {}", holders[0])).fails(3, &doubt);
 
-    paths.iter().for_each(|path| mount(path));
-    holders.iter().for_each(|&number| cluster.start_node_with(number, &["--auto-join"]).unwrap());
-    holders.iter().for_each(|&number| wait_whole(&mut cluster, number, 1));
+    for path in paths.iter() {
+        mount(path);
+    }
+    for &number in holders.iter() {
+        cluster.start_node_with(number, &["--auto-join"]).unwrap();
+    }
+    for &number in holders.iter() {
+        wait_whole(&mut cluster, number, 1);
+    }
     receive_and_check(&cluster, &ledger, "gallery");
 }
 
@@ -152,7 +158,9 @@ fn stranded_images_are_taken_back_from_what_a_rejoin_has_set_aside() {
     // One folder has all that is set aside.
     let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     cluster.kill_together(&holders[..2]).unwrap();
-    chunk_files(&cluster, holders[1]).iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in chunk_files(&cluster, holders[1]).iter() {
+        fs::remove_file(path).unwrap();
+    }
     cluster.start_node(holders[1]).unwrap();
     cluster.start_node_with(holders[0], &["--rejoin", "--lose"]).unwrap();
     wait_whole(&mut cluster, holders[0], 2);
@@ -170,7 +178,9 @@ fn take_back_waits_for_a_node_that_is_still_asking_for_its_images() {
     let sender = cluster.camera(Routing::Any);
     (0..12).for_each(|number| _ = send(&sender, &mut ledger, &number.to_string(), &["gallery"], 1 << 20));
     cluster.kill_together(&holders[..2]).unwrap();
-    chunk_files(&cluster, holders[1]).iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in chunk_files(&cluster, holders[1]).iter() {
+        fs::remove_file(path).unwrap();
+    }
     cluster.start_node(holders[1]).unwrap();
     wait_whole(&mut cluster, holders[1], 1);
     cluster.until_status(holders[1], "the other is down", |status| !status.ring.members()[holders[0] as usize - 1].up);
@@ -204,7 +214,9 @@ fn full_memory_keeps_no_node_from_its_restart() {
     register(&cluster, &["gallery"]);
     let folder = cluster.folder().join("in");
     fs::create_dir(&folder).unwrap();
-    (0..1000).for_each(|number| fs::write(folder.join(format!("{number}.jpg")), "an image").unwrap());
+    for number in 0..1000 {
+        fs::write(folder.join(format!("{number}.jpg")), "an image").unwrap();
+    }
     wait_printed(&mut cluster, &format!("send {} --to gallery --timeout 3", folder.display()), "memory");
     wait_printed(&mut cluster, "status", "stopped");
     wait_printed(&mut cluster, "cluster can-stop 1", "can be stopped");

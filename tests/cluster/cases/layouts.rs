@@ -19,7 +19,9 @@ fn send(fixture: &Fixture, receiver: &str, all: impl IntoIterator<Item = Details
         sender.start(Image::new(source).description(Description::new(name, details).unwrap()).to([receiver])).unwrap()
     };
     let pending: Vec<_> = all.into_iter().map(submit).collect();
-    pending.into_iter().for_each(|image| drop(image.wait().unwrap()));
+    for image in pending {
+        drop(image.wait().unwrap());
+    }
 }
 
 fn receive(fixture: &Fixture, words: &str) -> Vec<Value> {
@@ -181,6 +183,8 @@ fn export_has_each_image_once_where_its_layout_says() {
     for from in ["--everywhere", "--everywhere --newest", "a", "b"] {
         assert_eq!(export(from), files, "{from}");
     }
-    files[..2].iter().for_each(|file| fs::remove_file(fixture.path("set/dent").join(file)).unwrap());
+    for file in files[..2].iter() {
+        fs::remove_file(fixture.path("set/dent").join(file)).unwrap();
+    }
     assert_eq!(export("d"), files[2..]);
 }

@@ -71,7 +71,8 @@ fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_regist
 #[test]
 fn senders_hear_that_too_much_waits_in_the_other_cluster() {
     let [mut west, east] = clusters();
-    let (nodes, there) = (west.address(1).client.clone(), &east.address(1).client);
+    let nodes = west.address(1).client.clone();
+    let there = &east.address(1).client;
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
     link(&nodes, &east);
@@ -112,7 +113,8 @@ fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
     send("first.png");
     assert_eq!(names(&east, 1), ["first.png"]);
     west.stop(1).unwrap();
-    let (data, copy) = (west.data_path(1), folder.join("old-copy"));
+    let data = west.data_path(1);
+    let copy = folder.join("old-copy");
     copy_all(&data, &copy);
     west.bring_up(1, &[]);
     send("forgotten.png");
@@ -141,7 +143,8 @@ fn copy_all(from: &Path, to: &Path) {
 #[test]
 fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
     let [west, east] = clusters();
-    let (nodes, there) = (&west.address(1).client, &east.address(1).client);
+    let nodes = &west.address(1).client;
+    let there = &east.address(1).client;
     helio(there, &["register", "gallery", "--pool"]).ok();
     link(nodes, &east);
     helio(nodes, &["register", "gallery"]).ok();

@@ -32,7 +32,8 @@ fn node_with_a_corrupt_log_repairs_it_and_is_needed_for_the_next_majority() {
     // In the middle, where later entries prove the loss; and in the last round, where only its identifier does.
     for (round, thousandths) in [(1, 500), (2, 999)] {
         send_many(&cluster, &mut ledger, &format!("before-{round}"), 20, 2000);
-        let (victim, other) = (2, 3);
+        let victim = 2;
+        let other = 3;
         // Damage in a round that the kill interrupts would rightly count as a torn write.
         wait_settled(&mut cluster);
         cluster.kill(victim).unwrap();
@@ -125,9 +126,11 @@ fn a_log_restored_from_an_old_copy_is_healed_while_a_leader_remembers() {
     send_many(&cluster, &mut ledger, "before", 10, 2000);
     wait_settled(&mut cluster);
     let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
-    let (victim, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let victim = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     cluster.stop(victim).unwrap();
-    let (log, copy) = (cluster.data_path(victim).join("log"), cluster.folder().join("copy"));
+    let log = cluster.data_path(victim).join("log");
+    let copy = cluster.folder().join("copy");
     let put = |from: &std::path::Path, to: &std::path::Path| {
         fs::create_dir_all(to).unwrap();
         for file in fs::read_dir(from).unwrap().map(|entry| entry.unwrap().path()) {

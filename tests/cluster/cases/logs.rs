@@ -21,7 +21,8 @@ fn alone(log: &str) -> Cluster {
 fn serves(cluster: &mut Cluster, mut process: NodeProcess) {
     cluster.wait_for("the node serves", TIMEOUT, |cluster| cluster.status(1)).unwrap();
     let nodes = cluster.address(1).client.clone();
-    let (image, out) = (cluster.config_path(1), cluster.folder().join("out"));
+    let image = cluster.config_path(1);
+    let out = cluster.folder().join("out");
     helio(&nodes, &["register", "gallery"]).ok();
     helio(&nodes, &["send", image.to_str().unwrap(), "--to", "gallery"]).ok();
     helio(&nodes, &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();

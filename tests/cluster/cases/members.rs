@@ -103,7 +103,8 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     let send = || helio(&nodes, &["send", picture.to_str().unwrap(), "--from", "camera", "--to", &all]).ok();
     send();
 
-    let (second, third) = (join(&cluster, 2), join(&cluster, 3));
+    let second = join(&cluster, 2);
+    let third = join(&cluster, 3);
     wait(&mut cluster, &[1, 2, 3]);
     helio(&nodes, &["cluster", "set", "--copies", "3"]).ok();
     send();
@@ -120,7 +121,8 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     let _second = join(&cluster, 2);
     wait(&mut cluster, &[1, 2, 3]);
     // Another one cannot take the place of node 3, whether that runs or not.
-    let (data, old) = (cluster.data_path(3), cluster.folder().join("old"));
+    let data = cluster.data_path(3);
+    let old = cluster.folder().join("old");
     let refused = |cluster: &mut Cluster, text: &str| {
         cluster.clear_log(3).unwrap();
         let _impostor = join(cluster, 3);
@@ -212,7 +214,9 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
     let listed: Value = serde_json::from_str(&helio(&first, &["cluster", "list", "--json"]).ok().stdout).unwrap();
     let addresses = listed["nodes"].as_array().unwrap().iter().map(|node| node["client"].as_str().unwrap());
     let others = addresses.skip(1).collect::<Vec<_>>().join(",");
-    others.split(',').for_each(|address| cluster.serve_at(address));
+    for address in others.split(',') {
+        cluster.serve_at(address);
+    }
     let shown: Value = serde_json::from_str(&helio(&first, &["cluster", "set", "--json"]).ok().stdout).unwrap();
     assert_eq!((&shown["copies"], &shown["voters"]), (&2.into(), &3.into()));
 

@@ -17,7 +17,8 @@ use crate::setup::{HELIO, Ran, TIMEOUT, helio, run, shape, shaped};
 fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
     let ip = own_address();
     let ports = free_ports(ip, 2).unwrap();
-    let (client, peer) = (format!("{ip}:{}", ports[0]), format!("{ip}:{}", ports[1]));
+    let client = format!("{ip}:{}", ports[0]);
+    let peer = format!("{ip}:{}", ports[1]);
     let mut command = cluster::command(HELIO);
     command.args(node_arguments(id, shape().cores, data)).args(["--segment-bytes", "1M"]);
     command.args(["--client", &client, "--peer", &peer]).args(more);
@@ -25,7 +26,8 @@ fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
 }
 
 /// Starts a node, waits until it serves, stops it, and returns its log.
-fn serves((mut command, client): (Command, String), folder: &Path) -> String {
+fn serves(id: &str, data: &Path, more: &[&str], folder: &Path) -> String {
+    let (mut command, client) = node(id, data, more);
     let log = folder.join("log");
     let _ = fs::remove_file(&log);
     let mut process = NodeProcess::start(command.arg("--exit-with-parent"), &log).unwrap();
@@ -48,11 +50,11 @@ fn an_empty_directory_becomes_a_new_node_only_with_new() {
     // A new filesystem is empty, too.
     fs::create_dir(data.join("lost+found")).unwrap();
     run(node("1", &data, &[]).0).fails(5, "--new");
-    let log = serves(node("1", &data, &["--new"]), folder.path());
+    let log = serves("1", &data, &["--new"], folder.path());
     assert!(log.contains("formed a new cluster"), "{log}");
     // From now on the directory is in use, with and without `--new`.
     for more in [&[][..], &["--new"]] {
-        let log = serves(node("1", &data, more), folder.path());
+        let log = serves("1", &data, more, folder.path());
         assert!(
             !log.contains("formed a new cluster") && log.contains("--new has no effect") != more.is_empty(),
             "{log}"
@@ -69,7 +71,7 @@ fn a_node_that_is_alone_says_so_and_only_node_1_may_be() {
     let data = folder.path().join("d");
     run(node("2", &data, &[]).0).fails(2, "--member");
     assert!(!data.exists());
-    let log = serves(node("1", &data, &[]), folder.path());
+    let log = serves("1", &data, &[], folder.path());
     for part in ["this node forms a new cluster of its own", "--member", data.to_str().unwrap()] {
         assert!(log.contains(part), "expected {part}: {log}");
     }
@@ -193,7 +195,8 @@ fn the_service_starts_a_node_again_and_again_unless_its_configuration_is_wrong()
     let last_codes = setting("[Service]", "RestartPreventExitStatus").unwrap();
     assert!(!last_codes.split(' ').any(|code| code == "7"), "a disk may be full or read-only for a while");
     let folder = tempfile::tempdir().unwrap();
-    let (ip, config) = (own_address(), folder.path().join("node.toml"));
+    let ip = own_address();
+    let config = folder.path().join("node.toml");
     let taken = TcpListener::bind((ip, 0)).unwrap();
     let free = format!("client = \"{ip}:0\"");
     fs::create_dir(folder.path().join("unmounted")).unwrap();

@@ -161,7 +161,9 @@ fn sweep_that_takes_only_the_drafts_loses_and_repeats_nothing() {
     let fixture = Fixture::new("", "");
     fixture.at_each_step(Times::Once, |at| {
         let steps = kill(&fixture, at);
-        fixture.partials().iter().filter(|file| file.is_file()).for_each(|file| remove(file));
+        for file in fixture.partials().iter().filter(|file| file.is_file()) {
+            remove(file);
+        }
         steps
     });
 }
@@ -174,7 +176,9 @@ fn sweep_beside_a_running_receiver_loses_nothing() {
             if step.number != at {
                 return Answer::Go;
             }
-            fixture.partials().iter().for_each(|file| remove(file));
+            for file in fixture.partials().iter() {
+                remove(file);
+            }
             Answer::GoOrGiveUp
         })
     });

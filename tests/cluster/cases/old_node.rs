@@ -30,7 +30,9 @@ impl OldNode {
     fn start() -> OldNode {
         let cluster = Cluster::start(Setup { nodes: 1, cores: 4, drives: 2, ..shaped() }).unwrap();
         let inboxes = Vec::from_iter((1..INBOXES).map(|number| format!("line{number}")).chain(["gallery".to_owned()]));
-        inboxes.iter().for_each(|name| register(&cluster, &[name]));
+        for name in inboxes.iter() {
+            register(&cluster, &[name]);
+        }
         let mut ledger = Ledger::new();
         let sender = cluster.camera(Routing::Any);
         for round in 0..4 {

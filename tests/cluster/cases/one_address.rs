@@ -97,7 +97,8 @@ impl Hidden {
 
     /// Each receiver gets more bytes than its credit, and no session tries more than one address in vain.
     fn check_sending_and_receiving(&self, names: &[String; 3]) {
-        let (sender, mut ledger) = (Sender::connect(self.options(), "camera").unwrap(), Ledger::default());
+        let sender = Sender::connect(self.options(), "camera").unwrap();
+        let mut ledger = Ledger::default();
         for (number, name) in names.iter().cycle().take(9).enumerate() {
             send(&sender, &mut ledger, &format!("{number}.png"), &[name], [100, 9_000_000, 70_000][number / 3]);
         }
@@ -121,7 +122,8 @@ fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
     let mut hidden = Hidden::start(shaped(), &[1]);
     let names = hidden.receivers();
     hidden.check_sending_and_receiving(&names);
-    let (sender, mut ledger) = (Sender::connect(hidden.options(), "camera").unwrap(), Ledger::default());
+    let sender = Sender::connect(hidden.options(), "camera").unwrap();
+    let mut ledger = Ledger::default();
     let name = names[1].as_str();
 
     // One receiver at a time, whether it is passed on or not.
@@ -147,8 +149,11 @@ fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
 #[test]
 fn commands_gateway_and_link_work_through_one_address() {
     let hidden = Hidden::start(shaped(), &[1]);
-    let (name, way, folder) = (&hidden.receivers()[2], hidden.way.address.to_string(), hidden.cluster.folder());
-    let (picture, out) = (folder.join("a.png"), folder.join("out"));
+    let name = &hidden.receivers()[2];
+    let way = hidden.way.address.to_string();
+    let folder = hidden.cluster.folder();
+    let picture = folder.join("a.png");
+    let out = folder.join("out");
     fs::write(&picture, b"a picture").unwrap();
     let picture = picture.to_str().unwrap();
     let status = helio(&way, &["status", "--timeout", "2"]).ok().stdout;
@@ -173,7 +178,8 @@ fn commands_gateway_and_link_work_through_one_address() {
     assert_eq!(ask("POST /v1/images?from=camera&to=web&name=b.png", b"by HTTP").status, 201);
     assert_eq!(ask("GET /v1/inboxes/web/1", b"").body, b"by HTTP");
 
-    let (nodes, remote) = (&west.address(1).client, format!("{name}@east"));
+    let nodes = &west.address(1).client;
+    let remote = format!("{name}@east");
     let target = link_words(&hidden.cluster).replace(&hidden.cluster.address(1).client, &way);
     helio_words(nodes, &format!("link add east {target}")).ok();
     helio(nodes, &["register", &remote]).ok();
@@ -204,7 +210,9 @@ fn client_behind_a_balancer_keeps_exactly_the_rights_of_its_key() {
 
     // Only a node can vouch for an administrator.
     let credentials = [&b"pass"[..], &2u64.to_le_bytes(), &[2], &[0; 32]].concat();
-    let (version_min, version_max, cluster) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MIN, ClusterId::UNKNOWN);
+    let version_min = PROTOCOL_VERSION_MIN;
+    let version_max = PROTOCOL_VERSION_MIN;
+    let cluster = ClusterId::UNKNOWN;
     let hello = ClientRequest::Hello { version_min, version_max, cluster, target: CoreSelector::Any, credentials };
     let mut bytes = Vec::new();
     encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);

@@ -199,7 +199,9 @@ fn images_of_a_pool_are_on_all_cores_of_all_nodes_and_idle_workers_cost_no_recor
     let mut fixture = Fixture::new();
     fixture.helio("register detect idle --pool").ok();
     // A sender's connection chooses the core. With so many, some node deals two to each of its cores.
-    (0..2 * shape().nodes * u64::from(shape().cores)).for_each(|_| fixture.send("detect", &["x"; 12]));
+    for _ in 0..2 * shape().nodes * u64::from(shape().cores) {
+        fixture.send("detect", &["x"; 12]);
+    }
     let first = usize::from(first_serving_core(shape().cores).0);
     for number in fixture.cluster.numbers() {
         fixture.cluster.until_status(number, "each core has images", |status| {
@@ -361,7 +363,9 @@ fn failed_image_is_shown_and_retried_behind_pages_of_fresh_ones() {
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let last = 2 * proto::limits::WAITING_PAGE as u64 + 1;
     let start = |_| sender.start(Image::from_bytes(vec![1], "a.png").to(["detect"])).unwrap();
-    Vec::from_iter((0..last).map(start)).into_iter().for_each(|pending| drop(pending.wait().unwrap()));
+    for pending in Vec::from_iter((0..last).map(start)) {
+        drop(pending.wait().unwrap());
+    }
     let mut client = Client::new(options).unwrap();
     let inbox = client.inbox("detect").unwrap().inbox;
     let lease = InboxAction::Lease { lease: 7, lease_ms: 0, place: InboxSeq(last), done: InboxSeq(0), wait_ms: 0 };

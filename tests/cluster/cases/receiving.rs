@@ -86,7 +86,9 @@ fn files_of_other_receivers_neither_count_as_received_nor_are_overwritten() {
     let cluster = cluster();
     register(&cluster, &["a", "b"]);
     let folder = cluster.folder();
-    let (of_a, of_b, new) = (folder.join("A"), folder.join("B"), folder.join("new"));
+    let of_a = folder.join("A");
+    let of_b = folder.join("B");
+    let new = folder.join("new");
     let first = send(&cluster, "a", 0..3, 5000);
     inbox(&cluster, "a", &of_a).ok();
     inbox(&cluster, "b", &of_b).ok();
@@ -106,7 +108,8 @@ fn files_of_other_receivers_neither_count_as_received_nor_are_overwritten() {
 fn directory_of_a_former_cluster_is_refused_and_nothing_is_acknowledged() {
     let mut cluster = cluster();
     register(&cluster, &["a"]);
-    let (old, new) = (cluster.folder().join("old"), cluster.folder().join("new"));
+    let old = cluster.folder().join("old");
+    let new = cluster.folder().join("new");
     let former = send(&cluster, "a", 0..2, 5000);
     inbox(&cluster, "a", &old).ok();
     form_anew(&mut cluster);
@@ -166,7 +169,8 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
 fn receiver_whose_directory_was_moved_stops_and_mixes_nothing() {
     let mut cluster = cluster();
     register(&cluster, &["a", "b"]);
-    let (live, moved) = (cluster.folder().join("L"), cluster.folder().join("L.old"));
+    let live = cluster.folder().join("L");
+    let moved = cluster.folder().join("L.old");
     let (mut of_a, log_of_a) = follow(&cluster, "a", &live);
     let first = send(&cluster, "a", 0..1, 5000);
     printed(&mut cluster, &log_of_a, 1);
@@ -188,7 +192,8 @@ fn receiver_whose_directory_was_moved_stops_and_mixes_nothing() {
 fn refused_receiver_does_not_disconnect_the_real_one() {
     let mut cluster = cluster();
     register(&cluster, &["a", "b"]);
-    let (of_a, of_b) = (cluster.folder().join("A"), cluster.folder().join("B"));
+    let of_a = cluster.folder().join("A");
+    let of_b = cluster.folder().join("B");
     inbox(&cluster, "b", &of_b).ok();
     let (mut real, log) = follow(&cluster, "a", &of_a);
     let mut sent = send(&cluster, "a", 0..1, 5000);
@@ -227,7 +232,9 @@ fn receiver_that_is_killed_again_and_again_gets_each_image_once() {
     let in_flight: Vec<_> = (0..400)
         .map(|number| hand_over(&sender, &mut ledger, &format!("{number}"), &["a"], 2000 + number * 300))
         .collect();
-    in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
+    for in_flight in in_flight {
+        drop(settle(in_flight, &mut ledger).unwrap());
+    }
     let sent: BTreeSet<Vec<u8>> = ledger.sent().iter().map(|sent| sent.bytes.to_vec()).collect();
     let mut kills = 0;
     while files(&out).len() < sent.len() {

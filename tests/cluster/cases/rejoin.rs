@@ -31,7 +31,8 @@ fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let (victim, other) = (2, 3);
+    let victim = 2;
+    let other = 3;
     send_many(&cluster, &mut ledger, "before", 20, 20_000);
     cluster.kill(victim).unwrap();
     cluster.wipe(victim).unwrap();
@@ -109,8 +110,11 @@ fn a_node_with_a_replaced_directory_takes_no_part() {
     let mut cluster = start(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let (victim, other) = (2, 3);
-    let (data, old, new) = (cluster.data_path(victim), cluster.folder().join("old"), cluster.folder().join("new"));
+    let victim = 2;
+    let other = 3;
+    let data = cluster.data_path(victim);
+    let old = cluster.folder().join("old");
+    let new = cluster.folder().join("new");
     cluster.stop(victim).unwrap();
     fs::rename(&data, &old).unwrap();
     cluster.start_node_with(victim, &["--rejoin"]).unwrap();

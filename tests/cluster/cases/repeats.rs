@@ -99,9 +99,9 @@ fn many_files_arrive_once_each_and_in_order_when_the_command_and_the_leader_are_
     let mut fixture = Fixture { home: cluster.folder().join("home"), cluster };
     // A large file now and then lets the later ones be whole before it.
     let content = |number: usize| format!("{number:04}").repeat(if number.is_multiple_of(20) { 200_000 } else { 1 });
-    (0..400).for_each(|number| {
+    for number in 0..400 {
         drop(fixture.write(format!("card/{}/{:03}.jpg", number / 100, number % 100), content(number)))
-    });
+    }
     for (lines, is_command_killed) in [(50, true), (150, true), (250, false)] {
         let mut command = fixture.cluster.client_command(HELIO);
         command.args(SEND.split(' ')).current_dir(&fixture.home).env("HOME", &fixture.home).stdout(Stdio::piped());

@@ -337,11 +337,14 @@ fn clone_stops_while_its_original_runs_and_moves_in_when_that_is_stopped() {
     shell(&fixture.path(""), "cp -a node2 clone");
     // No address that the clone remembers is right any more.
     fixture.cluster.stop_all().unwrap();
-    (1..=3).for_each(|number| fixture.cluster.move_node(number, true).unwrap());
+    for number in 1..=3 {
+        fixture.cluster.move_node(number, true).unwrap();
+    }
     fixture.start(&[1, 2, 3]);
     wait_status(&mut fixture, |status| status["health"]["state"] == "healthy");
     let [client, peer] = [(); 2].map(|()| Web::free(&fixture)).map(|free| free.0.to_string());
-    let (data, own) = (fixture.path("clone"), format!("2={client},{peer}"));
+    let data = fixture.path("clone");
+    let own = format!("2={client},{peer}");
     let others = [1, 3].map(|number| {
         let address = fixture.cluster.address(number);
         format!("{number}={},{}", address.client, address.peer)

@@ -74,7 +74,9 @@ fn take_over_keeps_the_order_of_a_running_sender() {
     send_some();
     thread::scope(|scope| {
         let change = scope.spawn(|| fixture.hears("route add gallery --to gallery,archive", "still gets every image"));
-        (0..500).take_while(|_| !change.is_finished()).for_each(|_| send_some());
+        for _ in (0..500).take_while(|_| !change.is_finished()) {
+            send_some();
+        }
     });
     send_some();
     let routed = fixture.finds("archive");

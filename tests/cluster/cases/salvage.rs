@@ -72,12 +72,16 @@ fn survivor_of_three_gives_its_images_and_damaged_nodes_complete_each_other() {
 fn damaged_snapshot_costs_only_its_damaged_pieces() {
     let mut fixture = Fixture::new(1);
     fixture.send("kept", &["gallery"], &[500; 3]);
-    (0..3).for_each(|_| fixture.fill_log());
+    for _ in 0..3 {
+        fixture.fill_log();
+    }
     fixture.stop();
     for (at, code) in [(20, 0), (600, 12)] {
         let mut all = files(&fixture.path("node1/snapshots"));
         all.retain(|path| !text(path).ends_with("-b.pages"));
-        all.iter().for_each(|path| overwrite(path, at, b"damage"));
+        for path in all.iter() {
+            overwrite(path, at, b"damage");
+        }
         let saved = fixture.salvage(&fixture.directories(), &[]);
         assert!(saved.all == fixture.waiting && saved.ran.code == code, "{saved:?}");
     }
@@ -89,7 +93,9 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
     fixture.helio(&["register", ".."]).ok();
     let long = "x".repeat(255);
     let paths = ["a.png", "a.png", "a.png/b.png", "link/c.png", "mine.png", ".heliograph-inbox", &long, &long, ".a/.b"];
-    paths.iter().for_each(|path| send_as(&fixture.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture"));
+    for path in paths.iter() {
+        send_as(&fixture.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture");
+    }
     fixture.stop();
     shell(&fixture.path(""), "mkdir -p top/out/gallery top/beside; echo mine >top/out/gallery/mine.png");
     symlink(fixture.path("top/beside"), fixture.path("top/out/gallery/link")).unwrap();
@@ -155,7 +161,9 @@ fn new_cluster_gets_each_image_once_and_in_order_although_salvage_is_killed() {
     fs::copy(old.path("config/heliograph/vault.seal-key"), new.path("config/heliograph/vault.seal-key")).unwrap();
     new.sent = old.sent;
     new.waiting = old.waiting;
-    ["gallery", "album", "detect", "vault"].into_iter().for_each(|name| new.receive(name));
+    for name in ["gallery", "album", "detect", "vault"] {
+        new.receive(name);
+    }
     let far = cluster::receive(east.cluster.options(Routing::Any, TIMEOUT), "gallery", 2, TIMEOUT).unwrap();
     assert_eq!([&far[0].name, &far[1].name], ["0.png", "1.png"]);
     new.helio(&arguments).ok();
@@ -184,7 +192,9 @@ fn no_image_of_either_history_is_missed() {
         let saved = fixture.salvage(&[fixture.path("node1"), fixture.path("bare")], &[]);
         assert!(first.union(&fixture.waiting).all(|picture| saved.has(picture)), "{saved:?}");
         fixture.start(&[1]);
-        (0..3).for_each(|_| fixture.fill_log());
+        for _ in 0..3 {
+            fixture.fill_log();
+        }
     }
     assert_eq!(fixture.salvage(&[fixture.path("other")], &[]).certain, first);
 }

@@ -62,10 +62,12 @@ fn is_stored(cluster: &Cluster, wanted: &str) -> bool {
 #[test]
 fn no_node_stores_an_image_or_its_name_that_was_sealed() {
     let cluster = cluster();
-    let (camera, gallery) = (Machine::new(&cluster, "camera"), Machine::new(&cluster, "gallery"));
+    let camera = Machine::new(&cluster, "camera");
+    let gallery = Machine::new(&cluster, "gallery");
     gallery.seal("gallery");
     gallery.seal("archive");
-    let (small, large) = (picture(1000), picture(3_000_000));
+    let small = picture(1000);
+    let large = picture(3_000_000);
     camera.write(&format!("{MARKER}.png"), &small);
     camera.write(&format!("{MARKER}-large.png"), &large);
     let files = [format!("{MARKER}.png"), format!("{MARKER}-large.png")];
@@ -131,7 +133,8 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
 #[test]
 fn cluster_that_claims_another_id_gets_no_image_that_should_be_sealed() {
     let [honest, lying] = clusters();
-    let (mut camera, thief) = (Machine::new(&honest, "camera"), Machine::new(&lying, "thief"));
+    let mut camera = Machine::new(&honest, "camera");
+    let thief = Machine::new(&lying, "thief");
     Machine::new(&honest, "gallery").seal("gallery");
     camera.write("a.png", &picture(1000));
     let send = ["send", "a.png", "--to", "gallery"];
@@ -148,7 +151,8 @@ fn cluster_that_claims_another_id_gets_no_image_that_should_be_sealed() {
 #[test]
 fn repeated_send_of_a_sealed_image_has_the_same_bytes_and_arrives_once() {
     let cluster = cluster();
-    let (camera, gallery) = (Machine::new(&cluster, "camera"), Machine::new(&cluster, "gallery"));
+    let camera = Machine::new(&cluster, "camera");
+    let gallery = Machine::new(&cluster, "gallery");
     gallery.seal("gallery");
     camera.write("a.png", &picture(2_000_000));
     let send = ["send", "a.png", "--to", "gallery", "--idempotency-key", "first", "--json"];
@@ -185,7 +189,8 @@ fn program_that_is_sending_seals_as_soon_as_its_receiver_has_a_key() {
 #[test]
 fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there() {
     let [mut west, east] = clusters();
-    let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
+    let camera = Machine::new(&west, "camera");
+    let gallery = Machine::new(&east, "gallery");
     gallery.seal("gallery");
     helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
     camera.helio(&["register", "gallery@east"]).ok();
@@ -205,7 +210,8 @@ fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there()
 fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
     assert_eq!(proto::seals::MAGIC, seal::MAGIC);
     let [mut west, mut east] = clusters();
-    let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
+    let camera = Machine::new(&west, "camera");
+    let gallery = Machine::new(&east, "gallery");
     gallery.helio(&["register", "gallery", "open"]).ok();
     helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
     camera.helio(&["register", "gallery@east", "open@east"]).ok();
@@ -216,7 +222,9 @@ fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
     let send = |words: &str| camera.helio(&Vec::from_iter(words.split(' ').chain(["--from", "camera"])));
 
     // All wait in one outbox.
-    east.numbers().into_iter().for_each(|node| east.kill(node).unwrap());
+    for node in east.numbers() {
+        east.kill(node).unwrap();
+    }
     send("send a.png b.png --to gallery@east").ok();
     send("send c.png --to open@east").ok();
     east.start_all().unwrap();
@@ -243,7 +251,8 @@ fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
 #[test]
 fn route_to_a_receiver_that_is_sealed_later_holds_up_no_other() {
     let [west, east] = clusters();
-    let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
+    let camera = Machine::new(&west, "camera");
+    let gallery = Machine::new(&east, "gallery");
     gallery.helio(&["register", "gallery", "open"]).ok();
     helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
     camera.helio(&["register", "gallery@east", "open@east"]).ok();

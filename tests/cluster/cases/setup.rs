@@ -64,7 +64,9 @@ pub fn start(mut setup: Setup, settings: &[&str]) -> Cluster {
     setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
     let mut cluster = Cluster::start(setup).unwrap();
     // Until then the nodes write reports of their versions, so the log of an idle cluster grows.
-    cluster.numbers().into_iter().for_each(|number| wait_enabled(&mut cluster, number));
+    for number in cluster.numbers() {
+        wait_enabled(&mut cluster, number);
+    }
     cluster
 }
 

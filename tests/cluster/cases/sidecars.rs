@@ -21,7 +21,9 @@ fn arrived(fixture: &Fixture) -> Vec<String> {
 }
 
 fn write(fixture: &Fixture, second: u64, files: &[(&str, &str)]) {
-    files.iter().for_each(|(name, text)| fixture.write(name, text, second));
+    for (name, text) in files.iter() {
+        fixture.write(name, text, second);
+    }
 }
 
 fn until_left(fixture: &mut Fixture, names: &[&str]) {
@@ -65,7 +67,9 @@ fn sidecar_may_be_early_late_half_written_or_shared_and_goes_with_its_last_pictu
         &[("s.jpg", "x"), ("s.png", "x"), ("s.raw.part", "x"), ("s.json", r#"{"n":4}"#), ("r.json", "[]")],
     );
     let watcher = fixture.watch(REMOVE);
-    ["without a picture", "sidecar is missing", "JSON object"].into_iter().for_each(|text| fixture.until_said(text));
+    for text in ["without a picture", "sidecar is missing", "JSON object"] {
+        fixture.until_said(text);
+    }
     until_left(&mut fixture, &["early.json", "half.jpg", "half.json", "late.jpg", "r.json", "s.json", "s.raw.part"]);
     fixture.write("s.jpg", "the next", 2);
     fixture.until_said("earlier picture");
@@ -104,7 +108,9 @@ fn sidecar_is_removed_only_as_it_was_sent_and_a_restart_sends_nothing_twice() {
     fs::remove_file(fixture.path("in/gone.json.json")).unwrap();
     write(&fixture, 1, &[("changed.jpg.json", r#"{"n":2}"#), ("stale.jpg", "y")]);
     let watcher = fixture.watch(REMOVE);
-    ["sidecar has changed", "earlier picture"].into_iter().for_each(|text| fixture.until_said(text));
+    for text in ["sidecar has changed", "earlier picture"] {
+        fixture.until_said(text);
+    }
     fixture.write("stale.jpg.json", r#"{"n":3}"#, 2);
     until_left(&mut fixture, &["changed.jpg", "changed.jpg.json"]);
     end(watcher);
@@ -124,7 +130,9 @@ fn images_that_share_a_sidecar_are_moved_under_one_number() {
     let mut fixture = Fixture::new(&[]);
     fs::create_dir(fixture.path("sent")).unwrap();
     let mut expected = ["a.json", "a.raw", "b.jpg", "c.raw"].map(str::to_owned).to_vec();
-    expected.iter().for_each(|name| fs::write(fixture.path("sent").join(name), "earlier").unwrap());
+    for name in expected.iter() {
+        fs::write(fixture.path("sent").join(name), "earlier").unwrap();
+    }
     for (stem, moved) in [("a", "a~3"), ("b", "b~3"), ("c", "c~3"), ("d", "d")] {
         for (second, end) in (1..).zip(["jpg", "raw", "json"]) {
             fixture.write(&format!("{stem}.{end}"), r#"{"n":1}"#, second);

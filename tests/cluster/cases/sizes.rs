@@ -45,7 +45,8 @@ impl Fixture {
 
     /// Checks that the node logs what `helio doctor` said, and runs with it. Returns its cores.
     fn check_node(&mut self) -> u64 {
-        let (log, process) = (self.cluster.log_path(1), self.cluster.process(1).id());
+        let log = self.cluster.log_path(1);
+        let process = self.cluster.process(1).id();
         for name in ["machine_memory_bytes", "cores", "core_bytes", "memory_bytes", "connections_max"] {
             assert_eq!(self.doctor[name], logged(&log, "sizes of the node", name), "{name}");
         }
@@ -190,7 +191,8 @@ fn doctor_names_sizes_that_cannot_hold() {
     assert!(cluster.stop(1).unwrap().success());
     let warning = "HTTP bodies may take 3072 MiB of the 4096 MiB";
     assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains(warning));
-    let (config, data) = (cluster.config_path(1), cluster.data_path(1));
+    let config = cluster.config_path(1);
+    let data = cluster.data_path(1);
     let doctor = helio("", &["doctor", "--config", config.to_str().unwrap(), "--machine-memory-bytes", "4G"]).ok();
     assert!(doctor.stdout.contains(warning), "{}", doctor.stdout);
     let doctor = helio("", &["doctor", "--data", data.to_str().unwrap(), "--cores", "1"]);

@@ -28,7 +28,9 @@ fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
     };
     holders("before");
 
-    let (process, is_over, begun) = (&*cluster.process(slow.0), AtomicBool::new(false), Instant::now());
+    let process = &*cluster.process(slow.0);
+    let is_over = AtomicBool::new(false);
+    let begun = Instant::now();
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Acquire) && begun.elapsed() < TIMEOUT {

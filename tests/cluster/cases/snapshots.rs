@@ -35,7 +35,8 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
         send(&cluster.camera(Routing::Any), &mut ledger, &format!("before-{image}"), &["gallery", "album"], 3000);
     }
     receive_and_check(&cluster, &ledger, "album");
-    let (away, other) = (3, 2);
+    let away = 3;
+    let other = 2;
     cluster.kill(away).unwrap();
     send_many(&cluster, &mut ledger, "meanwhile", 10, 3000);
     fill_log(&cluster, 5 << 20);
@@ -45,7 +46,8 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
     }
     cluster.bring_up(away, &[]);
     let level = |cluster: &mut Cluster| {
-        let (here, there) = (cluster.status(away)?, cluster.status(1)?);
+        let here = cluster.status(away)?;
+        let there = cluster.status(1)?;
         if here.applied >= there.applied { Ok(()) } else { Err(Problem(format!("{here:?}"))) }
     };
     cluster.wait_for("the node to catch up", TIMEOUT, level).unwrap();

@@ -22,8 +22,8 @@ fn images_that_are_only_looked_at_do_not_stop_fetches() {
     const BYTES: usize = 256 << 10;
     let cluster = three_nodes();
     register(&cluster, &["gallery"]);
-    let (sender, mut ledger) =
-        (Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap(), Ledger::new());
+    let sender = Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap();
+    let mut ledger = Ledger::new();
     let receipts = (0..IMAGES).map(|image| send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], BYTES));
     let receipts: Vec<_> = receipts.collect();
     let stores = |node: u64| {
@@ -45,7 +45,9 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
     let cluster = start(Setup { makes_keys: false, cores: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let options = cluster.options_of(1, DEADLINE);
-    let (version_min, version_max, credentials) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX, Vec::new());
+    let version_min = PROTOCOL_VERSION_MIN;
+    let version_max = PROTOCOL_VERSION_MAX;
+    let credentials = Vec::new();
     let hello = ClientRequest::Hello {
         version_min,
         version_max,
@@ -54,7 +56,8 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
         credentials,
     };
     let image = ImageId { session: SessionId(1), sequence: Sequence(1) };
-    let (mut encoder, mut bytes) = (Encoder::new(), Vec::new());
+    let mut encoder = Encoder::new();
+    let mut bytes = Vec::new();
     encode_client_request(&mut encoder, &hello, 0, &mut bytes);
     encode_client_request(
         &mut encoder,
@@ -66,7 +69,8 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
     let stall =
         |_| TcpStream::connect(&options.nodes[0]).and_then(|mut stream| stream.write_all(&bytes).map(|()| stream));
     let _stalled: Vec<TcpStream> = (0..300).map(stall).collect::<Result<_, _>>().unwrap();
-    let (sender, mut ledger) = (Sender::connect(options, "camera").unwrap(), Ledger::new());
+    let sender = Sender::connect(options, "camera").unwrap();
+    let mut ledger = Ledger::new();
     send(&sender, &mut ledger, "image", &["gallery"], 3 << 20);
     receive_and_check(&cluster, &ledger, "gallery");
 }
@@ -75,8 +79,8 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
 fn bytes_that_wait_for_a_silent_holder_do_not_keep_their_senders_credit() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
-    let (sender, mut ledger) =
-        (Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap(), Ledger::new());
+    let sender = Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap();
+    let mut ledger = Ledger::new();
     let holders = send(&sender, &mut ledger, "first", &["gallery"], 1 << 20).holders;
     let home = cluster.status(1).unwrap().ring.home("gallery").unwrap().node;
     let other = holders.iter().map(|holder| holder.address.node).find(|node| *node != home).unwrap();

@@ -1,7 +1,5 @@
 //! Image bytes are on exactly `copies` nodes and are freed after the acknowledgement; the log takes little space.
 
-use std::time::Duration;
-
 use cluster::timeout::SHORT_TIMEOUT;
 use cluster::{Cluster, Ledger, Problem};
 use heliograph::Routing;

@@ -93,7 +93,8 @@ impl Fixture {
 
     /// Fills the folder `card`, and returns the number of its files.
     fn fill_card(&self) -> usize {
-        let (mut random, count) = (Random::new(1, "tree"), if is_full() { 10_000 } else { 200 });
+        let mut random = Random::new(1, "tree");
+        let count = if is_full() { 10_000 } else { 200 };
         for number in 0..count {
             let folders: String = (0..random.between(0, 3)).map(|_| format!("{}/", random.one(&WORDS))).collect();
             let mut name = format!("{}{number}.jpg", random.one(&WORDS));
@@ -145,7 +146,8 @@ fn check_tree(sender: &Fixture, to: &str, receiver: &Fixture) {
         let path = sent.replace("/.", "/_");
         assert_eq!(found, [&json!({ "line": "3" }), &json!("image/jpeg"), &json!(path != sent), &json!(path)]);
     }
-    let (card, out) = (sender.tree("card"), receiver.tree("out"));
+    let card = sender.tree("card");
+    let out = receiver.tree("out");
     assert_eq!((card.len(), out.len()), (count, count));
     let saved = |path: &Path| out.get(Path::new(&format!("/{}", path.display()).replace("/.", "/_")[1..]));
     assert_eq!(card.iter().find(|(path, file)| saved(path) != Some(file)).map(|(path, _)| path), None);
@@ -171,7 +173,8 @@ fn sealed_tree_arrives_with_its_names_and_times() {
 
 #[test]
 fn tree_crosses_a_link_with_its_names_and_times() {
-    let (west, east) = (Fixture::new(), Fixture::new());
+    let west = Fixture::new();
+    let east = Fixture::new();
     west.helio(format!("link add east {}", link_words(&east.cluster))).ok();
     west.helio("register gallery@east").ok();
     check_tree(&west, "gallery@east", &east);
@@ -233,7 +236,8 @@ fn details_are_shown_and_labels_filter() {
         }
     }
     // Without --keep-paths, neither paths nor times are restored.
-    let (files, sent) = (fixture.tree("out"), fixture.tree("card").pop_first().unwrap().1.1);
+    let files = fixture.tree("out");
+    let sent = fixture.tree("card").pop_first().unwrap().1.1;
     assert!(files[Path::new("000000000001-a.jpg")].1 > sent);
 }
 

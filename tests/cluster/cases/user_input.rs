@@ -79,7 +79,8 @@ fn keys_and_lists_that_were_saved_on_windows_mean_the_same() {
         helio(&format!("{send} --receiver-key \u{feff}{second}\r")).ok();
         helio(send).ok();
 
-        let (other, address) = (sites[1 - at].1, &clusters[1 - at].address(1).client);
+        let other = sites[1 - at].1;
+        let address = &clusters[1 - at].address(1).client;
         at_home(other, address, "keys client west --link").ok();
         save(editor, &other.join("west.pem"));
         helio(&format!("link add east {address} --access {}", other.join("west.pem").display())).ok();
@@ -114,7 +115,8 @@ fn sizes_and_durations_reach_the_cluster_in_its_own_units() {
     for wrong in ["--gone-seconds 0s", "--gone-seconds 1500ms", "--image-bytes-max 0K", "--image-bytes-max 1h"] {
         assert_eq!(set(wrong).code, 2, "{wrong}");
     }
-    let (nodes, out) = (&cluster.address(1).client, cluster.folder().join("out"));
+    let nodes = &cluster.address(1).client;
+    let out = cluster.folder().join("out");
     helio(nodes, &["register", "gallery"]).ok();
     for wait in ["--wait=10ms", "--wait=-1"] {
         helio(nodes, &["inbox", "gallery", "--out", out.to_str().unwrap(), wait]).ok();

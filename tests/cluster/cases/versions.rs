@@ -25,7 +25,9 @@ fn new_cluster_enables_its_version_and_shows_it() {
     let mut cluster = three_nodes();
     let nodes = cluster.client_addresses().join(",");
     assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 14 is enabled");
-    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    for number in 1..=3 {
+        wait_enabled(&mut cluster, number);
+    }
     assert_eq!([1, 2, 3].map(|number| min_version_of(&cluster, number)), [(3, 14); 3]);
     assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 14 on all nodes"));
 
@@ -64,7 +66,9 @@ fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
 #[test]
 fn node_that_joins_later_gets_the_min_version() {
     let mut cluster = Cluster::start(Setup { nodes: 3, spare: 1, ..shaped() }).unwrap();
-    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    for number in 1..=3 {
+        wait_enabled(&mut cluster, number);
+    }
     cluster.join_node(4).unwrap();
     wait_enabled(&mut cluster, 4);
     assert_eq!(min_version_of(&cluster, 4), (3, 14));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::random::Random;
 
-use crate::template::{FileKind, Stored, Template};
+use crate::template::{FileKind, Member, Stored, Template};
 
 /// Maximum draws until one changes something: zeros over zeros are no damage.
 const DRAWS_MAX: usize = 1000;
@@ -221,7 +221,9 @@ fn flip(random: &mut Random, file: &Stored) -> Vec<Edit> {
     if bytes.len() == 1 {
         bytes[0] ^= 1 << random.between(0, 7);
     } else {
-        bytes.iter_mut().for_each(|byte| *byte = random.number() as u8);
+        for byte in bytes.iter_mut() {
+            *byte = random.number() as u8;
+        }
     }
     vec![write(file, offset, bytes)]
 }
@@ -237,7 +239,7 @@ fn whole_sectors(random: &mut Random, template: &Template, file: &Stored, kind: 
         _ => {
             let other = draw_other(random, template, file);
             let source = sector(random, other);
-            exchange((file, target), (other, source), length, kind == DamageKind::Swap)
+            exchange(file, target, other, source, length, kind == DamageKind::Swap)
         }
     }
 }
@@ -250,7 +252,8 @@ pub fn check_draws() {
         length: length as u64,
         pieces: (length > 0).then(|| (0, (0..length).map(|at| (at % 251) as u8).collect())).into_iter().collect(),
     };
-    let template = Template { node: 1, nodes: 1, files: vec![snapshot("emptied", 0), snapshot("whole", 9000)] };
+    let template =
+        Template { member: Member { node: 1, nodes: 1 }, files: vec![snapshot("emptied", 0), snapshot("whole", 9000)] };
     let mut random = Random::new(1, "draws");
     for sector_bytes in [512, LARGE_SECTOR_BYTES].repeat(500) {
         let damage = Damage::draw(&mut random, &template, sector_bytes);
@@ -264,15 +267,10 @@ fn two_blocks(random: &mut Random, file: &Stored, other: &Stored, is_swap: bool)
     // Half of the time the source is aligned to the length, as if a disk had done it.
     let place = draw_place(random, other);
     let source = if random.percent(50) && length > 0 { place / length as u64 * length as u64 } else { place };
-    exchange((file, target), (other, source), length, is_swap)
+    exchange(file, target, other, source, length, is_swap)
 }
 
-fn exchange(
-    (file, target): (&Stored, u64),
-    (other, source): (&Stored, u64),
-    length: usize,
-    is_swap: bool,
-) -> Vec<Edit> {
+fn exchange(file: &Stored, target: u64, other: &Stored, source: u64, length: usize, is_swap: bool) -> Vec<Edit> {
     let length = length.min((other.length - source) as usize);
     let mut edits = vec![write(file, target, other.bytes(source, length))];
     if is_swap {

@@ -42,7 +42,7 @@ use cluster::{Problem, ensure, problem};
 use crate::damage::Damage;
 use crate::storage::Storage;
 use crate::table::Table;
-use crate::template::Template;
+use crate::template::{Member, Template};
 use crate::trial::TrialFolder;
 
 /// The executable under test.
@@ -85,7 +85,9 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if let Some(code) = arguments.device.then(storage::run_inside).flatten() {
+    if arguments.device
+        && let Some(code) = storage::run_inside()
+    {
         return code;
     }
     let runner = arguments.runner.clone();
@@ -118,30 +120,37 @@ fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion
     // The rounds mostly wait for elections, so the trials run meanwhile.
     let (of_trials, of_rounds) = std::thread::scope(|scope| {
         let mut random = Random::new(seed, "rounds");
-        let cluster = scope.spawn(move || (rounds > 0).then(|| rounds::run(folder, &mut random, rounds, sector_bytes)));
-        ((count > 0).then(|| trials(folder, (seed, sector_bytes), count)), cluster.join())
+        let cluster = scope
+            .spawn(move || if rounds > 0 { rounds::run(folder, &mut random, rounds, sector_bytes) } else { Ok(true) });
+        let of_trials = if count > 0 { trials(folder, seed, sector_bytes, count) } else { Ok(true) };
+        (of_trials, cluster.join())
     });
     let of_rounds = of_rounds.map_err(|_| Problem("the rounds panicked".to_owned()))?;
-    ensure(of_trials.unwrap_or(Ok(true))? & of_rounds.unwrap_or(Ok(true))?, || format!("wrong results with {flags}"))?;
+    ensure(of_trials? & of_rounds?, || format!("wrong results with {flags}"))?;
     Ok(Completion::Completed)
 }
 
 /// The first part: one damaged directory at a time.
-fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result<bool, Problem> {
+fn trials(folder: &Path, seed: u64, sector_bytes: u64, count: u64) -> Result<bool, Problem> {
     let start = Instant::now();
-    let (mut random, moments) = (Random::new(seed, "templates"), if count > 1000 { 4 } else { 1 });
+    let mut random = Random::new(seed, "templates");
+    let moments = if count > 1000 { 4 } else { 1 };
     let mut templates = template::make(folder, &mut random, 3, moments)?;
     // A lone voter cannot recover anything from others.
     templates.extend(template::make(folder, &mut random, 1, moments)?);
     println!("{} directories of killed nodes after {:.1} s", templates.len(), start.elapsed().as_secs_f64());
     let next = AtomicU64::new(0);
-    let (table, wrong) = (Mutex::new(Table::default()), Mutex::new(Vec::new()));
+    let table = Mutex::new(Table::default());
+    let wrong = Mutex::new(Vec::new());
     // A trial is a few processes, one after the other, and waits for them for a part of its time.
     let workers = 2 * std::thread::available_parallelism().map_or(1, usize::from).min(4);
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..workers)
             .map(|worker| {
-                let (templates, next, table, wrong) = (&templates, &next, &table, &wrong);
+                let templates = &templates;
+                let next = &next;
+                let table = &table;
+                let wrong = &wrong;
                 scope.spawn(move || {
                     let bench = TrialFolder::new(folder.join(format!("trial-{worker}")))?;
                     loop {
@@ -149,7 +158,7 @@ fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result
                         if number >= count || wrong.lock().is_ok_and(|wrong| wrong.len() >= WRONG_MAX) {
                             return Ok(());
                         }
-                        try_one(&bench, templates, (seed, sector_bytes), number, table, wrong)?;
+                        try_one(&bench, templates, seed, sector_bytes, number, table, wrong)?;
                     }
                 })
             })
@@ -173,7 +182,8 @@ fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result
 fn try_one(
     bench: &TrialFolder,
     templates: &[Template],
-    (seed, sector_bytes): (u64, u64),
+    seed: u64,
+    sector_bytes: u64,
     number: u64,
     table: &Mutex<Table>,
     wrong: &Mutex<Vec<String>>,
@@ -182,14 +192,14 @@ fn try_one(
     let template = &templates[random.between(0, templates.len() as u64 - 1) as usize];
     let damage = Damage::draw(&mut random, template, sector_bytes);
     bench.lay_out(template, &damage)?;
-    let outcome = bench.run((template.node, template.nodes), &mut random, Some(&damage))?;
+    let outcome = bench.run(template.member, &mut random, Some(&damage))?;
     table.lock().map_err(problem("the table"))?.add(&damage, &outcome);
     if let Some(text) = outcome.wrong {
         bench.lay_out(template, &damage)?;
         let kept =
             tempfile::Builder::new().prefix("heliograph-damaged-").tempdir().map_err(problem("no folder"))?.keep();
-        Template::capture((template.node, template.nodes), &bench.data())?.lay_out(&kept)?;
-        let (node, nodes) = (template.node, template.nodes);
+        Template::capture(template.member, &bench.data())?.lay_out(&kept)?;
+        let Member { node, nodes } = template.member;
         let text = format!(
             "{number} (node {node} of {nodes}): {damage}: {text}; try `--again {} --nodes {nodes}`",
             kept.display()
@@ -205,9 +215,9 @@ fn again(directory: &Path, arguments: &Arguments) -> Result<Completion, Problem>
     let folder = Storage::new()?;
     let view = disk::DataDirView::open(directory).map_err(problem("cannot read the directory"))?;
     let bench = TrialFolder::new(folder.path().join("trial"))?;
-    let who = (view.node().0, arguments.nodes);
-    Template::capture(who, directory)?.lay_out(&bench.data())?;
-    let outcome = bench.run(who, &mut Random::new(arguments.seed.unwrap_or(1), "again"), None)?;
+    let member = Member { node: view.node().0, nodes: arguments.nodes };
+    Template::capture(member, directory)?.lay_out(&bench.data())?;
+    let outcome = bench.run(member, &mut Random::new(arguments.seed.unwrap_or(1), "again"), None)?;
     println!("{}", outcome.said);
     outcome.wrong.map_or(Ok(Completion::Completed), |wrong| Err(Problem(wrong)))
 }

@@ -12,17 +12,19 @@ use heliograph::Routing;
 
 use crate::HELIO;
 use crate::storage::Storage;
+use crate::template::Member;
 use crate::template::{FileKind, Template};
 use crate::trial::{TrialFolder, repair, verify};
 
 /// The node that lags, and the size of its cluster.
-const WHO: (u64, u64) = (3, 3);
+const MEMBER: Member = Member { node: 3, nodes: 3 };
 
 pub fn run(seed: u64) -> Result<Completion, Problem> {
     let storage = Storage::new()?;
     let before = lagging_node_with_snapshot(&storage.path())?;
     let bench = TrialFolder::new(storage.path().join("trial"))?;
-    let (data, ring_path) = (bench.data(), bench.data().join("log/rounds"));
+    let data = bench.data();
+    let ring_path = bench.data().join("log/rounds");
     let read_ring = || fs::read(&ring_path).map_err(problem("cannot read the ring"));
     before.lay_out(&data)?;
     let old = read_ring()?;
@@ -48,7 +50,7 @@ pub fn run(seed: u64) -> Result<Completion, Problem> {
         let prediction = verify(&data)?;
         let is_right = prediction.judgement() == expected && prediction.is_whole() == (expected == "clean");
         ensure(is_right, || format!("{step}: expected {expected}: {}", prediction.text))?;
-        if let Some(wrong) = bench.run(WHO, &mut random, None)?.wrong {
+        if let Some(wrong) = bench.run(MEMBER, &mut random, None)?.wrong {
             return Err(Problem(format!("{step}: {wrong}")));
         }
     }
@@ -58,25 +60,25 @@ pub fn run(seed: u64) -> Result<Completion, Problem> {
 /// A directory whose log ends before its snapshot, like that of a node which has just fetched one.
 fn lagging_node_with_snapshot(folder: &Path) -> Result<Template, Problem> {
     // Trials start a copy of one directory elsewhere, without further drives or key files.
-    let mut setup = Setup { nodes: WHO.1, drives: 1, makes_keys: false, ..Setup::shaped(HELIO) };
+    let mut setup = Setup { nodes: MEMBER.nodes, drives: 1, makes_keys: false, ..Setup::shaped(HELIO) };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
-    let data = cluster.data_path(WHO.0);
+    let data = cluster.data_path(MEMBER.node);
     let commit = |cluster: &Cluster, count| probes::commit(&cluster.options(Routing::Any, TIMEOUT), count, TIMEOUT);
     while files_with(&data.join("log"), "seg").len() < 3 {
         commit(&cluster, 100)?;
     }
-    let last = cluster.status(WHO.0)?.last;
-    cluster.stop(WHO.0)?;
-    let old = Template::capture(WHO, &data)?;
-    cluster.start_node(WHO.0)?;
+    let last = cluster.status(MEMBER.node)?.last;
+    cluster.stop(MEMBER.node)?;
+    let old = Template::capture(MEMBER, &data)?;
+    cluster.start_node(MEMBER.node)?;
     cluster.wait_ready(TIMEOUT)?;
     // It may have written a few more entries before it stopped.
-    while cluster.status(WHO.0)?.snapshot_index.0 <= last.0 + 100 {
+    while cluster.status(MEMBER.node)?.snapshot_index.0 <= last.0 + 100 {
         commit(&cluster, 100)?;
     }
     cluster.stop_all()?;
-    let mut both = Template::capture(WHO, &data)?;
+    let mut both = Template::capture(MEMBER, &data)?;
     both.files.retain(|file| !file.path.starts_with("log"));
     both.files.extend(old.files.into_iter().filter(|file| file.path.starts_with("log")));
     Ok(both)

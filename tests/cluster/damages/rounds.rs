@@ -12,6 +12,7 @@ use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender};
 
 use crate::HELIO;
 use crate::damage::Damage;
+use crate::template::Member;
 use crate::template::Template;
 use crate::trial::verify;
 
@@ -26,10 +27,12 @@ pub fn run(folder: &Path, random: &mut Random, rounds: u64, sector_bytes: u64) -
     let mut setup = Setup { nodes: 3, drives: 1, ..Setup::shaped(HELIO) };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
-    let (mut accepted, mut stayed_out, mut found) = (0, 0, LedgerFindings::default());
+    let mut accepted = 0;
+    let mut stayed_out = 0;
+    let mut found = LedgerFindings::default();
     for round in 0..rounds {
         let mut report = Report::default();
-        let outcome = run_one(&mut cluster, random, (round, sector_bytes), &mut report);
+        let outcome = run_one(&mut cluster, random, round, sector_bytes, &mut report);
         accepted += report.accepted;
         stayed_out += u64::from(report.is_refused);
         let is_wrong = outcome.is_err() || report.findings.wrong() > 0;
@@ -63,7 +66,8 @@ struct Report {
 fn run_one(
     cluster: &mut Cluster,
     random: &mut Random,
-    (round, sector_bytes): (u64, u64),
+    round: u64,
+    sector_bytes: u64,
     report: &mut Report,
 ) -> Result<(), Problem> {
     // Each round has new receivers: images under way at the last kill may still come to the old ones.
@@ -73,13 +77,15 @@ fn run_one(
     report.accepted = ledger.sent().iter().filter(|sent| sent.accepted.is_some()).count();
     let victim = random.one(&cluster.numbers());
     let data = cluster.data_path(victim);
-    let before = Template::capture((victim, cluster.numbers().len() as u64), &data)?;
+    let before = Template::capture(Member { node: victim, nodes: cluster.numbers().len() as u64 }, &data)?;
     let damage = Damage::draw(random, &before, sector_bytes);
     report.damage = format!("node {victim}: {damage}");
     damage.apply(&data).map_err(problem(&damage))?;
     report.is_refused = verify(&data)?.judgement() == "refuses";
     if report.is_refused {
-        cluster.numbers().into_iter().filter(|number| *number != victim).try_for_each(|n| cluster.start_node(n))?;
+        for n in cluster.numbers().into_iter().filter(|number| *number != victim) {
+            cluster.start_node(n)?;
+        }
     } else {
         cluster.start_all()?;
     }

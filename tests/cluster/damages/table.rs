@@ -35,11 +35,15 @@ impl Table {
     pub fn print(&self) {
         for (title, rows) in [("damaged file", &self.by_file), ("damage", &self.by_damage)] {
             print!("{title:<16}");
-            COLUMNS.iter().for_each(|column| print!("{column:>10}"));
+            for column in COLUMNS.iter() {
+                print!("{column:>10}");
+            }
             println!("{:>10}", "all");
             for (name, counts) in rows {
                 print!("{name:<16}");
-                counts.iter().for_each(|count| print!("{count:>10}"));
+                for count in counts.iter() {
+                    print!("{count:>10}");
+                }
                 println!("{:>10}", counts.iter().sum::<usize>());
             }
         }

@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::ledger::bytes_of;
 use cluster::nodes::READY_TIMEOUT;
@@ -109,7 +108,8 @@ impl Stored {
             let from = offset.max(*start);
             let to = (offset + length as u64).min(start + piece.len() as u64);
             if from < to {
-                let (target, source) = ((from - offset) as usize, (from - start) as usize);
+                let target = (from - offset) as usize;
+                let source = (from - start) as usize;
                 let count = (to - from) as usize;
                 bytes[target..target + count].copy_from_slice(&piece[source..source + count]);
             }
@@ -129,27 +129,33 @@ impl Stored {
     }
 }
 
+/// The node that a data directory belongs to.
+#[derive(Clone, Copy, Debug)]
+pub struct Member {
+    pub node: u64,
+    /// The size of its cluster.
+    pub nodes: u64,
+}
+
 /// A whole data directory.
 #[derive(Clone, Debug)]
 pub struct Template {
-    /// The node that it belongs to.
-    pub node: u64,
-    /// Nodes of its cluster.
-    pub nodes: u64,
+    pub member: Member,
     /// Its files, by path.
     pub files: Vec<Stored>,
 }
 
 impl Template {
     /// Reads a directory that nobody uses.
-    pub fn capture((node, nodes): (u64, u64), directory: &Path) -> Result<Template, Problem> {
+    pub fn capture(member: Member, directory: &Path) -> Result<Template, Problem> {
         let mut files = Vec::new();
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
             let entries = fs::read_dir(directory.join(&folder)).map_err(problem("cannot list a data directory"))?;
             for entry in entries {
                 let entry = entry.map_err(problem("cannot list a data directory"))?;
-                let (path, full) = (folder.join(entry.file_name()), entry.path());
+                let path = folder.join(entry.file_name());
+                let full = entry.path();
                 if full.is_dir() {
                     folders.push(path);
                     continue;
@@ -159,7 +165,7 @@ impl Template {
             }
         }
         files.sort_by(|one, other| one.path.cmp(&other.path));
-        Ok(Template { node, nodes, files })
+        Ok(Template { member, files })
     }
 
     /// Writes all files below `directory`, and replaces old ones.
@@ -194,7 +200,7 @@ pub fn make(folder: &Path, random: &mut Random, nodes: u64, moments: u64) -> Res
         strain(&cluster, random, moment, &receivers)?;
         cluster.kill_together(&cluster.numbers())?;
         for number in cluster.numbers() {
-            templates.push(Template::capture((number, nodes), &cluster.data_path(number))?);
+            templates.push(Template::capture(Member { node: number, nodes }, &cluster.data_path(number))?);
         }
     }
     Ok(templates)

@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use crate::HELIO;
 use crate::damage::Damage;
+use crate::template::Member;
 use crate::template::{FileKind, Template};
 
 const POLL: Duration = Duration::from_millis(1);
@@ -71,16 +72,17 @@ impl TrialFolder {
         damage.apply(&data).map_err(problem(damage))
     }
 
-    /// Verifies the directory, starts node `who.0` of `who.1` with it, ends the node, and verifies again.
-    pub fn run(&self, who: (u64, u64), random: &mut Random, damage: Option<&Damage>) -> Result<Outcome, Problem> {
+    /// Verifies the directory, starts the node with it, ends the node, and verifies again.
+    pub fn run(&self, member: Member, random: &mut Random, damage: Option<&Damage>) -> Result<Outcome, Problem> {
         let mut prediction = verify(&self.data())?;
         // Checked now, because a start that is killed may remove the evidence.
         let is_state_lost = prediction.is_state_lost();
-        let is_lone = who.1 == 1;
+        let is_lone = member.nodes == 1;
         let mut wrong = None;
         if random.percent(30) {
             // Killed in the middle of its repairs, or of its first writes.
-            let seen = self.start(who, Ending::Early(Duration::from_micros(random.between(1_000, 25_000))), false)?;
+            let seen =
+                self.start(member, Ending::Early(Duration::from_micros(random.between(1_000, 25_000))), false)?;
             let after = verify(&self.data())?;
             wrong = compare_early(&prediction, &after, &seen, is_lone)
                 .map(|wrong| format!("after an early kill: {wrong}: {}; before: {}", after.text, prediction.text));
@@ -94,7 +96,7 @@ impl TrialFolder {
             prediction = after;
         }
         let ending = if random.percent(50) { Ending::Kill } else { Ending::Stop };
-        let seen = self.start(who, ending, is_state_lost)?;
+        let seen = self.start(member, ending, is_state_lost)?;
         let after = verify(&self.data())?;
         let wrong = wrong
             .or_else(|| compare(&prediction, &seen, damage, is_lone))
@@ -112,16 +114,16 @@ impl TrialFolder {
     }
 
     /// Starts the node alone: nothing listens at the addresses of the others.
-    fn start(&self, who: (u64, u64), ending: Ending, is_state_lost: bool) -> Result<Observation, Problem> {
+    fn start(&self, member: Member, ending: Ending, is_state_lost: bool) -> Result<Observation, Problem> {
         let log = self.folder.join("node.log");
-        let seen = self.run_node(who, ending, is_state_lost, &log)?;
+        let seen = self.run_node(member, ending, is_state_lost, &log)?;
         discards::check(&log)?;
         Ok(seen)
     }
 
     fn run_node(
         &self,
-        who: (u64, u64),
+        member: Member,
         ending: Ending,
         is_state_lost: bool,
         log: &Path,
@@ -129,7 +131,7 @@ impl TrialFolder {
         if log.exists() {
             fs::remove_file(log).map_err(problem("cannot remove the last log"))?;
         }
-        let mut process = NodeProcess::start(&mut self.command(who), log).map_err(problem("cannot start a node"))?;
+        let mut process = NodeProcess::start(&mut self.command(member), log).map_err(problem("cannot start a node"))?;
         let mut seen = Observation::default();
         if let Ending::Early(after) = ending {
             thread::sleep(after);
@@ -169,7 +171,8 @@ impl TrialFolder {
         Ok(seen)
     }
 
-    fn command(&self, (node, nodes): (u64, u64)) -> Command {
+    fn command(&self, member: Member) -> Command {
+        let Member { node, nodes } = member;
         let ip = &self.ip;
         let mut command = cluster::command(HELIO);
         command.args(node_arguments(node, self.cores, self.data())).arg("--exit-with-parent");
@@ -332,7 +335,10 @@ fn compare(prediction: &Prediction, seen: &Observation, damage: Option<&Damage>,
     if heals && is_lone && seen.is_healing == Ok(false) {
         return None; // A lone node is healed as soon as it leads.
     }
-    (seen.is_healing != Ok(heals)).then(|| format!("asked whether its log heals, it said {:?}", seen.is_healing))
+    if seen.is_healing != Ok(heals) {
+        return Some(format!("asked whether its log heals, it said {:?}", seen.is_healing));
+    }
+    None
 }
 
 /// Whether the node is right to refuse in other words than `log verify`.
@@ -351,13 +357,19 @@ fn explains_other_reason(damage: &Damage, prediction: &Prediction, seen: &Observ
 /// Checks the directory after a start that went as expected.
 fn compare_after(prediction: &Prediction, after: &Prediction, is_lone: bool) -> Option<String> {
     if prediction.judgement() == "refuses" {
-        return (prediction.value != after.value).then(|| "a node that refused to start changed something".to_owned());
+        if prediction.value != after.value {
+            return Some("a node that refused to start changed something".to_owned());
+        }
+        return None;
     }
     if !after.repairs().is_empty() {
         return Some("something still has to be repaired".to_owned());
     }
     let expected = may_follow(prediction.judgement(), is_lone);
-    (!expected.contains(&after.judgement())).then(|| format!("expected {expected:?}, found {:?}", after.judgement()))
+    if !expected.contains(&after.judgement()) {
+        return Some(format!("expected {expected:?}, found {:?}", after.judgement()));
+    }
+    None
 }
 
 /// Checks the directory after `log repair --yes`.
@@ -378,7 +390,10 @@ fn compare_early(prediction: &Prediction, after: &Prediction, seen: &Observation
         return Some("a panic".to_owned());
     }
     if prediction.judgement() == "refuses" {
-        return (prediction.value != after.value).then(|| "a node that refused to start changed something".to_owned());
+        if prediction.value != after.value {
+            return Some("a node that refused to start changed something".to_owned());
+        }
+        return None;
     }
     // A log that heals may have lost segments, so that another one is the last.
     let heals = matches!(prediction.judgement(), "rot" | "uncertain");
@@ -386,7 +401,10 @@ fn compare_early(prediction: &Prediction, after: &Prediction, seen: &Observation
         return Some("there is more to repair".to_owned());
     }
     let expected = may_follow(prediction.judgement(), is_lone);
-    (!expected.contains(&after.judgement())).then(|| format!("expected {expected:?}, found {:?}", after.judgement()))
+    if !expected.contains(&after.judgement()) {
+        return Some(format!("expected {expected:?}, found {:?}", after.judgement()));
+    }
+    None
 }
 
 /// A kill in the middle of a repair may leave a file at any length between the damaged and the right one.

@@ -197,7 +197,8 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     // Without history, all bytes that stay are those of unfinished images.
     cluster.stop_retaining()?;
     register(&cluster, &["gallery".to_owned()])?;
-    let (sent, out) = (case.path("sent"), case.path("received"));
+    let sent = case.path("sent");
+    let out = case.path("received");
     for folder in [&sent, &out] {
         fs::create_dir_all(folder).map_err(problem("cannot make a folder"))?;
     }
@@ -280,7 +281,9 @@ pub fn read_folder(folder: &Path) -> Result<Vec<ArrivedImage>, Problem> {
         let parts = file.split_once('-').and_then(|(place, name)| Some((place.parse().ok()?, name.to_owned())));
         let (place, name) = parts.ok_or_else(|| Problem(format!("a file {file:?} among the received ones")))?;
         let bytes = fs::read(&path).map_err(problem(format!("reading {}", path.display())))?;
-        let (seq, image, at) = (InboxSeq(place), ImageId::default(), Instant::now());
+        let seq = InboxSeq(place);
+        let image = ImageId::default();
+        let at = Instant::now();
         received.push(ArrivedImage { seq, image, name, bytes, at });
     }
     received.sort_by_key(|received| received.seq);

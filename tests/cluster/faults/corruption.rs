@@ -97,7 +97,8 @@ fn store(cluster: &Cluster, backlog: &mut Ledger, round: usize, case: &mut Case)
     let mut in_flight = Vec::new();
     for image in 0..8 {
         let bytes = bytes_of(case.random.number(), case.random.between(1, 2_500_000) as usize);
-        let (name, receivers) = (format!("kept-{round}-{image}"), vec![BACKLOG.to_owned()]);
+        let name = format!("kept-{round}-{image}");
+        let receivers = vec![BACKLOG.to_owned()];
         let number = backlog.begin(&name, &receivers, bytes.clone());
         let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
         in_flight.push((number, pending.map_err(problem("an image for the shelf"))?));

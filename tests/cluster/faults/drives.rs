@@ -51,7 +51,9 @@ impl Fixture {
         let mut fixture = Fixture { cluster: Cluster::prepare(setup)?, volume: None, folder, sent: 0 };
         fixture.cluster.keep_folder();
         fixture.mount(true)?;
-        (2..=nodes).try_for_each(|number| fixture.cluster.start_node(number))?;
+        for number in 2..=nodes {
+            fixture.cluster.start_node(number)?;
+        }
         fixture.start(&[])?;
         helio(&fixture.cluster, &["register", "archive"])?;
         Ok(fixture)
@@ -82,7 +84,9 @@ impl Fixture {
     fn start(&mut self, flags: &[&str]) -> Result<(), Problem> {
         let drive = format!("--drive={}", self.path().display());
         let mut flags = flags.to_vec();
-        flags.extend((self.cluster.data_path(1) != self.path()).then_some(drive.as_str()));
+        if self.cluster.data_path(1) != self.path() {
+            flags.push(drive.as_str());
+        }
         self.cluster.start_node_with(1, &flags)?;
         self.cluster.wait_ready(LONG_TIMEOUT).map(drop)
     }
@@ -300,7 +304,9 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     setup.drives = 1;
     let mut cluster = case.start(setup)?;
     helio(&cluster, &["register", "archive"])?;
-    (0..PICTURES).step_by(BATCH as usize).try_for_each(|first| send(&cluster, first))?;
+    for first in (0..PICTURES).step_by(BATCH as usize) {
+        send(&cluster, first)?;
+    }
     let restart = |cluster: &mut Cluster| {
         cluster.kill(1)?;
         cluster.start_node(1)?;

@@ -94,7 +94,9 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
         for (number, ((kind, _), point)) in (1..).zip(kinds.iter().zip(&points)) {
             let drives = cluster.drive_paths(number);
             std::fs::create_dir(&aside).map_err(problem("cannot make a folder"))?;
-            drives.iter().try_for_each(|drive| copy(drive, &aside))?;
+            for drive in drives.iter() {
+                copy(drive, &aside)?;
+            }
             drop(disks.remove(0));
             disks.push(Disk::new(kind, sector_bytes, point)?);
             copy(&aside.join("."), point)?;
@@ -134,7 +136,8 @@ fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {
 }
 
 fn check_log(data: &Path) -> Result<(), Problem> {
-    let (verify, repair) = (&["log", "verify"][..], &["log", "repair", "--yes"][..]);
+    let verify = &["log", "verify"][..];
+    let repair = &["log", "repair", "--yes"][..];
     for (command, expected) in [(verify, &AFTER_A_KILL[..]), (repair, &[0]), (verify, &[0, 12])] {
         let (code, said) = helio(command, data)?;
         if !expected.contains(&code) {

@@ -112,7 +112,9 @@ impl Load {
             is_dropped: AtomicBool::new(false),
         });
         let senders = (0..plan.senders).map(|number| {
-            let (shared, names, random) = (shared.clone(), names.clone(), Random::new(random.number(), "sender"));
+            let shared = shared.clone();
+            let names = names.clone();
+            let random = Random::new(random.number(), "sender");
             // Senders take turns with the ways of choosing a node.
             let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], LONG_TIMEOUT);
             let count = options.nodes.len();
@@ -122,7 +124,8 @@ impl Load {
         });
         let senders = senders.collect();
         let receivers = names.iter().enumerate().map(|(number, name)| {
-            let (shared, name) = (shared.clone(), name.clone());
+            let shared = shared.clone();
+            let name = name.clone();
             let options = cluster.options(Routing::Any, SHORT_TIMEOUT);
             thread::spawn(move || shared.receive_all(number, &name, &options))
         });
@@ -249,7 +252,9 @@ impl Shared {
     fn note(&self, number: usize, delivery: heliograph::Delivery) {
         let mut received = self.received[number].lock().unwrap_or_else(PoisonError::into_inner);
         let head = delivery.head;
-        let (seq, name, image) = (head.seq, head.name, head.image);
+        let seq = head.seq;
+        let name = head.name;
+        let image = head.image;
         let is_same =
             |before: &ArrivedImage| before.seq == seq && before.image == image && before.bytes == delivery.bytes;
         let is_before = received.last().is_some_and(|last| last.seq >= seq);
@@ -278,7 +283,8 @@ impl Shared {
         let acceptance = accepted.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
         let by_name: HashMap<&str, Instant> =
             ledger.sent().iter().filter_map(|sent| Some((&*sent.name, sent.accepted?))).collect();
-        let (mut delivery, mut slowest) = (Duration::ZERO, String::new());
+        let mut delivery = Duration::ZERO;
+        let mut slowest = String::new();
         for (name, received) in names.iter().zip(&self.received) {
             for image in received.lock().unwrap_or_else(PoisonError::into_inner).iter() {
                 let accepted = by_name.get(&*image.name).copied().unwrap_or(image.at);

@@ -146,7 +146,8 @@ fn store(case: &mut Case, cluster: &Cluster, backlog: &mut Ledger, names: &[Stri
     for image in 0..case.scale(10_000, 500) {
         let length = if image % 50 == 0 { 2_500_000 } else { 40_000 };
         let bytes = bytes_of(case.random.number(), case.random.between(1, length) as usize);
-        let (name, receivers) = (format!("kept-{image}"), vec![names[image % names.len()].clone()]);
+        let name = format!("kept-{image}");
+        let receivers = vec![names[image % names.len()].clone()];
         let number = backlog.begin(&name, &receivers, bytes.clone());
         let pending = sender
             .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))

@@ -1,8 +1,6 @@
 //! The network between the nodes is cut: into two sides, in one direction, or completely. Five nodes have networks of their
 //! own. Clients always reach all of them, even nodes that cannot serve them.
 
-use std::time::Duration;
-
 use cluster::network::Network;
 use cluster::timeout::LONG_TIMEOUT;
 use cluster::timeout::TIMEOUT;

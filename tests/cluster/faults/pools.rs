@@ -47,7 +47,8 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
     let is_over = AtomicBool::new(false);
     let results = thread::scope(|scope| {
         let start = |first: usize| {
-            let (options, is_over) = (options.clone(), &is_over);
+            let options = options.clone();
+            let is_over = &is_over;
             scope.spawn(move || send(options, (first..images).step_by(SENDERS).map(text_of), is_over))
         };
         let senders: Vec<_> = (0..SENDERS).map(start).collect();
@@ -58,7 +59,9 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
         }
         is_over.store(true, Ordering::Release);
         struck?;
-        senders.into_iter().try_for_each(|sender| sender.join().expect("a sender returns its errors"))?;
+        for sender in senders {
+            sender.join().expect("a sender returns its errors")?;
+        }
         receiver.join().expect("the receiver returns its errors")
     })?;
     cluster.wait_for("only failed images are left", LONG_TIMEOUT, |_| {
@@ -152,7 +155,9 @@ fn send(options: Options, texts: impl Iterator<Item = String>, is_over: &AtomicB
 /// How often each result came, once `count` have.
 fn receive(options: Options, count: usize, is_over: &AtomicBool) -> Result<BTreeMap<String, usize>, Problem> {
     let mut inbox = Inbox::open(options, "final").map_err(problem("receiver"))?;
-    let (mut results, mut last, mut came_at) = (BTreeMap::new(), InboxSeq(0), Instant::now());
+    let mut results = BTreeMap::new();
+    let mut last = InboxSeq(0);
+    let mut came_at = Instant::now();
     while last.0 < count as u64 && !is_over.load(Ordering::Acquire) {
         match inbox.receive(std::time::Duration::from_millis(200)).map_err(problem("receiver"))? {
             Some(delivery) => {

@@ -102,7 +102,9 @@ impl Machines {
         }
         case.count(if victims.len() == 1 { "power cut of one node" } else { "power cut of all nodes at once" });
         self.cluster.kill_together(&victims)?;
-        victims.iter().try_for_each(|&number| self.switch_on(case, number))?;
+        for &number in victims.iter() {
+            self.switch_on(case, number)?;
+        }
         case.wait_back(&mut self.cluster, "its power was cut")
     }
 
@@ -133,7 +135,8 @@ impl Machines {
 
 fn mount(case: &Case, generation: u64, number: u64) -> Result<Volume, Problem> {
     let base = case.path(&format!("drive-{generation}-{number}"));
-    let (point, mounted) = (case.path(&format!("point-{number}")), case.path(&format!("mounted-{number}")));
+    let point = case.path(&format!("point-{number}"));
+    let mounted = case.path(&format!("mounted-{number}"));
     let sector_bytes = if number > 1 { 4096 } else { 512 };
     Volume::mount_with_sectors(&base, &point, &mounted, sector_bytes)
 }
@@ -187,7 +190,8 @@ fn repeat_on_new_clusters(
         case.outcome.not_run.push(format!("{what}: {reason}"));
         return Ok(());
     }
-    let ((mut left, at_most), images) = (case.scale(full, short), case.scale(300, 100));
+    let (mut left, at_most) = case.scale(full, short);
+    let images = case.scale(300, 100);
     for generation in 0.. {
         let mut machines = Machines::start(case, generation)?;
         let load = case.load(&machines.cluster, Plan { bytes_max: 1 << 20, ..Plan::usual(60) })?;

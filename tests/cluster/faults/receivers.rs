@@ -83,7 +83,8 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.any_cluster()?;
     register(&cluster, &[RECEIVER.to_owned()])?;
     let mut machine = Machine::new(case)?;
-    let (mut ledger, mut tally) = (Ledger::new(), Tally::default());
+    let mut ledger = Ledger::new();
+    let mut tally = Tally::default();
     copied(case, &mut cluster, &mut machine, &mut ledger, &mut tally)?;
     for _ in 0..case.scale(100, 15) {
         case.check_interrupt()?;
@@ -130,7 +131,9 @@ fn copied(
     let saved = |drive: &Path| drive.with_extension("saved");
     let copy = |from: &Path, to: &Path| run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()]);
     cluster.stop_all()?;
-    drives.iter().try_for_each(|drive| copy(drive, &saved(drive)))?;
+    for drive in drives.iter() {
+        copy(drive, &saved(drive))?;
+    }
     cluster.start_all()?;
     cluster.wait_ready(LONG_TIMEOUT)?;
     receive(cluster, &original)?;

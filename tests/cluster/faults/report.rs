@@ -36,9 +36,9 @@ pub fn judge(outcome: &Outcome) -> Result<Completion, Problem> {
 }
 
 fn counts(findings: &LedgerFindings) -> String {
-    let LedgerFindings { lost, twice, out_of_order, wrong_bytes, wrong_ids, gaps, strange, .. } = findings;
+    let LedgerFindings { lost, duplicates, out_of_order, wrong_bytes, wrong_ids, gaps, unexpected, .. } = findings;
     format!(
-        "lost {lost}, duplicates {twice}, out of order {out_of_order}, wrong bytes {wrong_bytes}, wrong ids {wrong_ids}, gaps \
-         {gaps}, never sent {strange}"
+        "lost {lost}, duplicates {duplicates}, out of order {out_of_order}, wrong bytes {wrong_bytes}, wrong ids {wrong_ids}, gaps \
+         {gaps}, never sent {unexpected}"
     )
 }

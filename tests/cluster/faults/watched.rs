@@ -18,7 +18,7 @@ use heliograph::{Client, Routing};
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::writers::{self, SETTLE, Way, Written};
+use crate::writers::{self, SETTLE, Way, WritePlan, Written};
 
 /// Of the watcher's host in the network.
 const WATCHER: u64 = 4;
@@ -38,10 +38,13 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
     let mut places = network.places();
     let host = places.pop().expect("there are four").prefix;
     let mut cluster = start_cluster(case, 3, places)?;
-    let (work, source) = (case.path("work"), case.path("source"));
+    let work = case.path("work");
+    let source = case.path("source");
     [&work, &source].into_iter().try_for_each(fs::create_dir).map_err(problem("folder"))?;
     let _ftp = writers::start_ftp(&work, &source)?;
-    let (nodes, journal, log) = (cluster.client_addresses().join(","), case.path("journal"), case.path("watcher.txt"));
+    let nodes = cluster.client_addresses().join(",");
+    let journal = case.path("journal");
+    let log = case.path("watcher.txt");
     let watch = || {
         let mut command = cluster::command_at(&host[0], &nodes);
         command.args(&host[1..]).args([
@@ -61,12 +64,16 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
     let mut receiving = command(&cluster, &["inbox", "archive", "--keep-paths", "--follow", "--out"]);
     let receiver = NodeProcess::start(receiving.arg(case.path("target")), &case.path("receiver.txt"))
         .map_err(problem("helio inbox"))?;
-    let (kills, plan) = case.scale((50, (40, 100, Duration::from_secs(4))), (8, (3, 40, Duration::from_secs(4))));
-    let (mut watcher, is_over) = (watch()?, AtomicBool::new(false));
+    let kills = case.scale(50, 8);
+    let plan = WritePlan { rounds: case.scale(40, 3), count: case.scale(100, 40), pause: Duration::from_secs(4) };
+    let mut watcher = watch()?;
+    let is_over = AtomicBool::new(false);
     let written = thread::scope(|scope| {
-        let (folders, is_over) = ((&*work, &*source), &is_over);
+        let work = &*work;
+        let source = &*source;
+        let is_over = &is_over;
         let writers = [Way::Cp, Way::Rsync, Way::Ftp, Way::Reopening, Way::Reusing]
-            .map(|way| scope.spawn(move || way.write(folders, plan, is_over)));
+            .map(|way| scope.spawn(move || way.write(work, source, plan, is_over)));
         let mut strike = |number: u64| {
             wait_until_sending(case, &log)?;
             if number == kills / 2 {
@@ -123,9 +130,14 @@ pub fn drives(case: &mut Case) -> Result<(), Problem> {
 fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Problem> {
     let parts =
         ["card", "state"].map(|name| ["drive", "point", "mounted"].map(|part| case.path(&format!("{name}-{part}"))));
-    parts.iter().try_for_each(|[base, ..]| Volume::format(base, 64 << 20))?;
-    let (source, journal, log) = (parts[0][2].join("in"), parts[1][2].join("journal"), case.path("watcher.txt"));
-    let (cuts, mut written) = (case.scale(30, 4), Vec::new());
+    for [base, ..] in parts.iter() {
+        Volume::format(base, 64 << 20)?;
+    }
+    let source = parts[0][2].join("in");
+    let journal = parts[1][2].join("journal");
+    let log = case.path("watcher.txt");
+    let cuts = case.scale(30, 4);
+    let mut written = Vec::new();
     for boot in 0..=cuts {
         let volumes = parts
             .iter()
@@ -156,7 +168,9 @@ fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Pr
 
 /// The files are written behind the back of the FUSE filesystem, and stay.
 fn without_events(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Problem> {
-    let (behind, source, log) = (case.path("behind"), case.path("fuse"), case.path("fuse.txt"));
+    let behind = case.path("behind");
+    let source = case.path("fuse");
+    let log = case.path("fuse.txt");
     let mut written = write(&behind, "fuse", 0..20)?;
     fs::create_dir(&source).map_err(problem("folder"))?;
     let mount = |cluster: &mut Cluster| {
@@ -237,7 +251,8 @@ fn watch(cluster: &Cluster, source: &Path, journal: &Path, flags: &[&str], log: 
 fn write(root: &Path, folder: &str, numbers: std::ops::Range<u64>) -> Result<Vec<Written>, Problem> {
     fs::create_dir_all(root.join(folder)).map_err(problem(folder))?;
     let one = |number| {
-        let (path, bytes) = (format!("{folder}/{number}.jpg"), bytes_of(number, 3000));
+        let path = format!("{folder}/{number}.jpg");
+        let bytes = bytes_of(number, 3000);
         fs::write(root.join(&path), &*bytes).map_err(problem(&path))?;
         Ok(Written::new(path, &bytes, None))
     };
@@ -247,7 +262,8 @@ fn write(root: &Path, folder: &str, numbers: std::ops::Range<u64>) -> Result<Vec
 /// Until the watcher reports an image, so that a fault meets others that are under way; at most for 4 s.
 fn wait_until_sending(case: &mut Case, log: &Path) -> Result<(), Problem> {
     let count = || fs::read_to_string(log).unwrap_or_default().matches("accepted as").count();
-    let (before, since) = (count(), std::time::Instant::now());
+    let before = count();
+    let since = std::time::Instant::now();
     while count() == before && since.elapsed() < Duration::from_secs(4) {
         case.pass(2, 2)?;
     }

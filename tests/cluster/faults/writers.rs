@@ -62,19 +62,30 @@ pub fn start_ftp(work: &Path, root: &Path) -> Result<NodeProcess, Problem> {
         .map_err(problem("vsftpd"))
 }
 
+/// `count` files in each of `rounds`, and at most one round in `pause`.
+#[derive(Clone, Copy)]
+pub struct WritePlan {
+    pub rounds: u64,
+    pub count: u64,
+    pub pause: Duration,
+}
+
 impl Way {
-    /// Writes `count` files in each of `rounds`, at most one round in `pause`.
     pub fn write(
         self,
-        (work, root): (&Path, &Path),
-        (rounds, count, pause): (u64, u64, Duration),
+        work: &Path,
+        root: &Path,
+        plan: WritePlan,
         is_over: &AtomicBool,
     ) -> Result<Vec<Written>, Problem> {
+        let WritePlan { rounds, count, pause } = plan;
         let mut written = Vec::new();
         for round in (0..rounds).take_while(|_| !is_over.load(Ordering::Acquire)) {
-            let (since, is_reusing) = (Instant::now(), self == Way::Reusing);
+            let since = Instant::now();
+            let is_reusing = self == Way::Reusing;
             let folder = format!("{self:?}-{}", if is_reusing { 0 } else { round });
-            let (staged, target) = (work.join(&folder), root.join(&folder));
+            let staged = work.join(&folder);
+            let target = root.join(&folder);
             let file = |number: u64| {
                 let length = if is_reusing {
                     5000
@@ -106,7 +117,8 @@ impl Way {
                     .map_err(problem(name))?;
                 written.push(Written::new(format!("{folder}/{name}"), bytes, modified));
             }
-            let (from, to) = (staged.to_string_lossy(), root.to_string_lossy());
+            let from = staged.to_string_lossy();
+            let to = root.to_string_lossy();
             match self {
                 Way::Cp => run("cp", &["-rp", &from, &to])?,
                 Way::Rsync => run("rsync", &["-a", &from, &to])?,
@@ -131,7 +143,8 @@ impl Way {
 
 /// The first file may stall half-way, for longer than files settle.
 fn upload(from: &str, folder: &str, first: &[u8], count: u64, stalls: bool) -> Result<(), Problem> {
-    let (url, rest) = (format!("ftp://{FTP}/{folder}/"), format!("{from}/[1-{}].jpg", count - 1));
+    let url = format!("ftp://{FTP}/{folder}/");
+    let rest = format!("{from}/[1-{}].jpg", count - 1);
     let flags = ["-sS", "--noproxy", "*", "--retry", "5", "--retry-connrefused", "--ftp-create-dirs", "-T"];
     // Some versions of curl rest for up to a second before each file.
     run(
@@ -139,7 +152,8 @@ fn upload(from: &str, folder: &str, first: &[u8], count: u64, stalls: bool) -> R
         &[&["--parallel", "--parallel-immediate", "--parallel-max", "25"], &flags[..], &[&rest, &url]].concat(),
     )?;
     let curl = Command::new("curl").args(flags).args(["-", &format!("{url}0.jpg")]).stdin(Stdio::piped()).spawn();
-    let (mut curl, (half, rest)) = (curl.map_err(problem("curl"))?, first.split_at(first.len() / 2));
+    let mut curl = curl.map_err(problem("curl"))?;
+    let (half, rest) = first.split_at(first.len() / 2);
     let mut input = curl.stdin.take().expect("it is piped");
     input.write_all(half).map_err(problem("curl"))?;
     sleep(if stalls { SETTLE + Duration::from_secs(2) } else { Duration::ZERO });

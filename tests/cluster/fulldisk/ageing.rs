@@ -54,7 +54,8 @@ fn crowd(folder: &Path) {
 pub fn making_way(folder: &Path) {
     let large = tempfile::tempdir().unwrap();
     let (mut cluster, http) = start(folder, Some(large.path()));
-    let (camera, mut ledger) = (camera(&cluster), Ledger::new());
+    let camera = camera(&cluster);
+    let mut ledger = Ledger::new();
     while cluster.status(1).unwrap().drives[0].image_bytes < 150 << 20 {
         let name = ledger.sent().len().to_string();
         send(&camera, &mut ledger, &name, &["kept"], 8 << 20);
@@ -78,7 +79,8 @@ pub fn making_way(folder: &Path) {
 
 pub fn shown_free_bytes(folder: &Path) {
     let (mut cluster, http) = start(folder, None);
-    let (camera, mut ledger) = (camera(&cluster), Ledger::new());
+    let camera = camera(&cluster);
+    let mut ledger = Ledger::new();
     // A fifth becomes free. Only one gap fits a large chunk.
     send(&camera, &mut ledger, "first", &["brief"], 1 << 20);
     let is_refused = |number: usize| {
@@ -102,7 +104,8 @@ pub fn restart(folder: &Path) {
     // This leaves one chunk file.
     fs::write(folder.join("other"), vec![1; 140 << 20]).unwrap();
     let (mut cluster, _) = start(folder, None);
-    let (camera, mut ledger) = (camera(&cluster), Ledger::new());
+    let camera = camera(&cluster);
+    let mut ledger = Ledger::new();
     for round in 0..62 {
         let in_flight =
             (0..256).map(|number| hand_over(&camera, &mut ledger, &format!("{round}.{number}"), &["brief"], 3000));
@@ -136,7 +139,8 @@ pub fn full_core(folder: &Path) {
     let mut cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["kept"]);
     cluster.kill(3).unwrap();
-    let (camera, mut ledger) = (camera(&cluster), Ledger::new());
+    let camera = camera(&cluster);
+    let mut ledger = Ledger::new();
     (0..100).for_each(|number| _ = send(&camera, &mut ledger, &number.to_string(), &["kept"], 1 << 20));
     cluster.bring_up(3, &[]);
     helio_words(&cluster.address(1).client, "cluster set --copies 3").ok();

@@ -57,7 +57,9 @@ pub fn run(folder: &Path) {
             }
         }
     }
-    names[1..].iter().for_each(|name| receive_and_check(&cluster, &later, name));
+    for name in names[1..].iter() {
+        receive_and_check(&cluster, &later, name);
+    }
     let review = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "review", first.due("review"), TIMEOUT);
     first.check("review", &review.unwrap()).unwrap();
     cluster.check_alive().unwrap();

@@ -50,6 +50,8 @@ pub fn inodes(folder: &Path) {
     let others = (0..64).map(|number| folder.join(number.to_string()));
     let others: Vec<_> = others.take_while(|path| fs::write(path, "").is_ok()).collect();
     wait(true);
-    others.iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in others.iter() {
+        fs::remove_file(path).unwrap();
+    }
     wait(false);
 }

@@ -41,7 +41,8 @@ pub fn run(path: &Path) {
         drop(dir);
         // A directory still opens when the disk is full to the last byte. A file that cannot get its length back takes
         // no space.
-        let (chunk_file, segment) = (path.join("core-0/0000000000000001.chk"), path.join("log/0000000000000003.seg"));
+        let chunk_file = path.join("core-0/0000000000000001.chk");
+        let segment = path.join("log/0000000000000003.seg");
         fs::write(&chunk_file, [0; 5_000]).unwrap();
         let mut ballast = fs::File::create(path.join("log/ballast")).unwrap();
         while ballast.write(&[1; 100]).is_ok_and(|written| written > 0) {}

@@ -119,7 +119,9 @@ pub fn passing(folder: &Path) {
 
 pub fn yielding(folder: &Path) {
     let mut fixture = Fixture::new(folder);
-    (0..fixture.volume_images / 10).for_each(|_| fixture.pass(1).unwrap());
+    for _ in 0..fixture.volume_images / 10 {
+        fixture.pass(1).unwrap();
+    }
     assert!(fixture.retained() > 1);
     fixture.until_full(|fixture, number| {
         let receiver = ["absent", "away", "offline"][number as usize % 3];
@@ -137,7 +139,9 @@ pub fn kept(folder: &Path) {
     fixture.cluster.kill(1).unwrap();
     fixture.cluster.bring_up(1, &[]);
     fixture.until_full(|fixture, _| fixture.pass(1));
-    (1..=fixture.passed).for_each(|place| fixture.check_retained(place));
+    for place in 1..=fixture.passed {
+        fixture.check_retained(place);
+    }
 
     let gallery = fixture.client.inbox("gallery").unwrap();
     assert_eq!(fixture.client.delete_retained(&gallery, InboxSeq(fixture.passed)).unwrap(), fixture.passed);

@@ -33,7 +33,9 @@ pub fn run(folder: &Path) {
     let mut command = fixture.command(&format!("{ALONE} work pool --follow -- sh -c 'sleep 0.1 &'"));
     let log = folder.join("worker.txt");
     let mut worker = NodeProcess::start(&mut command, &log).unwrap();
-    (0..3).for_each(|_| fixture.send("pool"));
+    for _ in 0..3 {
+        fixture.send("pool");
+    }
     until("all jobs are done", &log, || fixture.waiting("pool") == 0);
     let first = children(worker.id())[0];
     until("the orphans are collected", &log, || children(first).len() == 1);

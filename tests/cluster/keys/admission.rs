@@ -40,7 +40,9 @@ fn http(fixture: &Fixture) -> Result<usize, Problem> {
     let gateway = fixture.gateway(fixture.options(&fixture.file("node-1.pem")))?;
     let key = |name: &str| fixture.bearer(name);
     fixture.client("reader", &["--receive", "gallery"])?;
-    let (camera, gallery, former) = (key("camera")?, key("reader")?, key("former")?);
+    let camera = key("camera")?;
+    let gallery = key("reader")?;
+    let former = key("former")?;
     let send = |to: &str| format!("POST /v1/images?from=camera&to={to}");
     let cases = [
         ("", send("gallery"), 401),

@@ -59,7 +59,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
     let sender =
         Sender::connect(fixture.options(&fixture.file("victim.pem")), "victim").map_err(problem("the victim"))?;
     prepare(&fixture)?;
-    let (mut said, mut worst) = (Vec::new(), Ok(()));
+    let mut said = Vec::new();
+    let mut worst = Ok(());
     for (what, attack) in ATTACKS {
         let before = watch(&sender)?;
         let memory = memory(&fixture)?;
@@ -73,7 +74,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
             is_on.store(false, Ordering::Relaxed);
             (during, attacking.join().map_err(|_| Problem("the attacker panicked".into())))
         });
-        let (during, reached) = (during?, reached??);
+        let during = during?;
+        let reached = reached??;
         let grown = self::memory(&fixture)?.saturating_sub(memory) >> 20;
         let line = format!(
             "{what}: {reached}; the victim's p99 {:.1} ms, before {:.1} ms; nodes grew by {grown} MiB",
@@ -99,7 +101,8 @@ fn give_way() -> Result<(), Problem> {
 
 /// The 99th percentile of the time that an image takes to be accepted.
 fn watch(sender: &Sender) -> Result<Duration, Problem> {
-    let (start, mut times) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut times = Vec::new();
     while start.elapsed() < WATCH {
         let begun = Instant::now();
         let source = Arc::new(MemorySource(Arc::new(vec![5; 1000])));
@@ -137,7 +140,8 @@ fn flood(
     is_on: &AtomicBool,
     mut next: impl FnMut(u64, &Welcome) -> ClientRequest,
 ) -> Result<BTreeMap<&'static str, u64>, Problem> {
-    let (mut answers, mut sent) = (BTreeMap::new(), 0);
+    let mut answers = BTreeMap::new();
+    let mut sent = 0;
     while is_on.load(Ordering::Relaxed) {
         let (mut connection, welcome) = connect(fixture, 1 + sent % 3)?;
         let mut body = Vec::new();
@@ -229,7 +233,8 @@ fn wires(fixture: &Fixture, is_on: &AtomicBool, count: usize, then: &[u8]) -> Re
     let mut bytes = Vec::new();
     encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);
     bytes.extend_from_slice(then);
-    let (mut open, mut refused) = (Vec::new(), 0);
+    let mut open = Vec::new();
+    let mut refused = 0;
     for number in 0..count {
         if !is_on.load(Ordering::Relaxed) {
             break;
@@ -271,7 +276,8 @@ fn hoarders() -> Vec<String> {
 
 /// Something to receive for all of them.
 fn prepare(fixture: &Fixture) -> Result<(), Problem> {
-    let (names, mut administrator) = (hoarders(), fixture.administrator()?);
+    let names = hoarders();
+    let mut administrator = fixture.administrator()?;
     for name in &names {
         administrator.register(name).map_err(problem("register"))?;
     }
@@ -344,7 +350,8 @@ fn fill_inbox(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> 
 
 /// Sends tiny images, many at a time, until it is enough. Returns how many were accepted and refused.
 fn fill(sender: &Sender, is_enough: impl Fn(usize) -> bool) -> Result<(usize, usize), Problem> {
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     while !is_enough(refused) {
         let submit = |_| sender.start(Image::from_bytes(vec![1], "a.png").to(["attacker"]));
         let in_flight: Result<Vec<_>, _> = (0..256).map(submit).collect();

@@ -43,7 +43,9 @@ fn marked(options: Options, purpose: &str, keys: Option<&Keys>) -> Result<usize,
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let listening = scope.spawn(|| {
-            let (mut found, mut frame, mut ends) = (0, vec![0; 256 << 10], None);
+            let mut found = 0;
+            let mut frame = vec![0; 256 << 10];
+            let mut ends = None;
             // Nodes always talk. What was sent before the end is in the queue of the socket.
             while ends.is_none_or(|ends| Instant::now() < ends) {
                 if is_over.load(Ordering::Relaxed) {

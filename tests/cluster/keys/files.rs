@@ -42,12 +42,15 @@ fn wait_logged(cluster: &mut Cluster, number: u64, expected: &str, count: usize)
 }
 
 fn renewed_for_a_node(fixture: &mut Fixture) -> Result<(), Problem> {
-    let (path, beside, authority) = (fixture.file("node-1.pem"), fixture.file("beside"), fixture.file("authority.pem"));
+    let path = fixture.file("node-1.pem");
+    let beside = fixture.file("beside");
+    let authority = fixture.file("authority.pem");
     let moved = |new: &str| write(&beside, new).and_then(|()| fs::rename(&beside, &path));
     let linked = |new: &str, target: &Path| {
         write(target, new).and_then(|()| symlink(target, &beside)).and_then(|()| fs::rename(&beside, &path))
     };
-    let (first, second) = (fixture.file("first"), fixture.file("second"));
+    let first = fixture.file("first");
+    let second = fixture.file("second");
     let mut refused = 0;
     for way in ["mv, older", "mv, same time", "cp -p", "link", "another link", "in two steps", "after an expired one"] {
         let new = dated_key(&authority, "node-1.heliograph", 4)?;
@@ -105,7 +108,9 @@ fn renewed_for_a_receiver(fixture: &Fixture) -> Result<(), Problem> {
 /// Each kind of secret: no warning while only its group may read it, and one when everybody may. Those that allow
 /// everything are refused then.
 fn public(fixture: &mut Fixture) -> Result<(), Problem> {
-    let (folder, seal_key, inbox) = (fixture.file(""), fixture.file("gallery.seal-key"), fixture.file("inbox"));
+    let folder = fixture.file("");
+    let seal_key = fixture.file("gallery.seal-key");
+    let inbox = fixture.file("inbox");
     let cases: [(&str, &str, &[&str]); 5] = [
         ("admin.pem", "admin.pem", &["status"]),
         ("gallery.pem", "gallery.pem", &["list"]),
@@ -134,7 +139,8 @@ fn public(fixture: &mut Fixture) -> Result<(), Problem> {
 }
 
 fn not_valid_at_the_start(fixture: &mut Fixture) -> Result<(), Problem> {
-    let (path, authority) = (fixture.file("node-3.pem"), fixture.file("authority.pem"));
+    let path = fixture.file("node-3.pem");
+    let authority = fixture.file("authority.pem");
     let valid = fs::read_to_string(&path).map_err(problem("read"))?;
     let foreign_keys = crate::fixture::folder()?;
     helio(&["keys", "init", "--nodes", "3", "--dir", text(foreign_keys.path())])?;
@@ -162,8 +168,8 @@ fn not_valid_at_the_start(fixture: &mut Fixture) -> Result<(), Problem> {
 
 /// A gateway that knows a token from before connects to nodes whose keys a new authority has signed.
 fn new_authority_for_a_gateway(fixture: &mut Fixture) -> Result<(), Problem> {
-    let (gateway, bearer) =
-        (fixture.gateway(fixture.options(&fixture.file("node-1.pem")))?, fixture.bearer("gallery")?);
+    let gateway = fixture.gateway(fixture.options(&fixture.file("node-1.pem")))?;
+    let bearer = fixture.bearer("gallery")?;
     let ask = |line: &str, expected: u16| {
         let answer = cluster::http::ask(gateway.address(), line, &[("Authorization", &bearer)], b"picture")?;
         ensure(answer.status == expected, || format!("{line}: {}", String::from_utf8_lossy(&answer.body)))

@@ -147,7 +147,8 @@ pub fn helio(arguments: &[&str]) -> Result<String, Problem> {
 pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Problem> {
     let text = fs::read_to_string(authorities).map_err(problem("read the authority"))?;
     let at = text.find("-----BEGIN PRIVATE").ok_or_else(|| Problem("no private key".into()))?;
-    let (certificate, private) = (&text[text.find("-----BEGIN").unwrap_or(0)..at], &text[at..]);
+    let certificate = &text[text.find("-----BEGIN").unwrap_or(0)..at];
+    let private = &text[at..];
     let signs = KeyPair::from_pem(private).map_err(problem("private key"))?;
     let issuer = Issuer::from_ca_cert_pem(certificate, signs).map_err(problem("authority"))?;
     let names = vec![name.to_owned(), "node.heliograph".to_owned()];

@@ -45,7 +45,8 @@ fn without_leader(fixture: &mut Fixture, number: u64) -> Result<(), Problem> {
     // Those who ask now get their answer once there is a leader.
     let only = fixture.cluster.options_of(number, TIMEOUT);
     let camera = Options { key: Some(KeySource::File(fixture.file("camera.pem"))), ..only.clone() };
-    let (gateway, bearer) = (fixture.gateway(only)?, fixture.bearer("camera")?);
+    let gateway = fixture.gateway(only)?;
+    let bearer = fixture.bearer("camera")?;
     let address = gateway.address();
     thread::scope(|scope| {
         let native = scope.spawn(|| Client::new(camera)?.register("camera"));

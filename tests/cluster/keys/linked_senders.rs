@@ -14,7 +14,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
     fixture.client("west", &["--link", "--send-to", "gallery"])?;
     fs::write(fixture.file("a.png"), "picture").map_err(problem("write"))?;
     let west = Cluster::start(Setup { nodes: 1, ..Setup::shaped(HELIO) })?;
-    let (access, picture) = (fixture.file("west.pem"), fixture.file("a.png"));
+    let access = fixture.file("west.pem");
+    let picture = fixture.file("a.png");
     for words in [
         &["link", "add", "east", &fixture.cluster.address(1).client, "--access", text(&access)][..],
         &["register", "gallery@east"],

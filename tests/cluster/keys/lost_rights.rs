@@ -72,8 +72,12 @@ pub fn run(_: bool) -> Result<String, Problem> {
     site.fixture.run("admin", "keys revoke --file lost.pem")?;
     let contents = || site.fixture.run("admin", "find --everywhere --sender camera --json");
     let before = contents()?;
-    losers.iter_mut().try_for_each(|loser| loser.begin_requests(&site))?;
-    losers.iter().try_for_each(|loser| loser.lose(&site))?;
+    for loser in losers.iter_mut() {
+        loser.begin_requests(&site)?;
+    }
+    for loser in losers.iter() {
+        loser.lose(&site)?;
+    }
     // The time is the subject here: the keys must be refused at the first try.
     thread::sleep(2 * PROMISE);
 

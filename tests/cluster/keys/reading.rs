@@ -32,7 +32,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
         let listed = http::ask(gateway.address(), &format!("GET /v1/inboxes/{name}"), &headers, b"")?;
         serde_json::from_slice::<serde_json::Value>(&listed.body).map_err(problem("the list"))
     };
-    let (detect, gallery) = (list("detect")?, list("gallery")?);
+    let detect = list("detect")?;
+    let gallery = list("gallery")?;
     let pool = detect["inbox"].as_str().unwrap_or_default();
     let acknowledgement = gallery["images"][0]["ack"].as_str().unwrap_or_default();
     for bearer in [fixture.bearer("auditor")?, format!("Bearer {}", derived.reveal())] {

@@ -25,7 +25,8 @@ pub fn run(is_full: bool) -> Result<String, Problem> {
     let camera = fixture.client("camera", &["--send-to", "gallery"])?;
     fixture.client("gallery", &[])?;
     fixture.administrator()?.register("gallery").map_err(problem("register"))?;
-    let (ledger, is_over) = (Mutex::new(Ledger::new()), AtomicBool::new(false));
+    let ledger = Mutex::new(Ledger::new());
+    let is_over = AtomicBool::new(false);
     let sent = thread::scope(|scope| {
         let sending = scope.spawn(|| {
             let mut number = 0;
@@ -60,7 +61,8 @@ pub fn run(is_full: bool) -> Result<String, Problem> {
 type InFlight = (usize, heliograph::PendingImage);
 
 fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<InFlight, Problem> {
-    let (name, bytes) = (format!("{number}.png"), bytes_of(number as u64, 100 + number * 7919 % 60_000));
+    let name = format!("{number}.png");
+    let bytes = bytes_of(number as u64, 100 + number * 7919 % 60_000);
     let receivers = ["gallery".to_owned()];
     let place = ledger.lock().unwrap_or_else(PoisonError::into_inner).begin(&name, &receivers, bytes.clone());
     let pending = sender

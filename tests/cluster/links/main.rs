@@ -96,7 +96,8 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
             let targets = topology.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
             let sender =
                 Sender::connect(clusters[from].options(Routing::Home, DELIVERY_TIMEOUT), &format!("camera{from}"));
-            let (ledger, is_over) = (ledgers[from].clone(), is_over.clone());
+            let ledger = ledgers[from].clone();
+            let is_over = is_over.clone();
             let sender = sender.map_err(problem("connect a sender"))?;
             Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
         })
@@ -156,7 +157,8 @@ fn send(
     let mut count = 0;
     while !is_over.load(Ordering::Relaxed) {
         let length = if count % 40 == 39 { 3 << 20 } else { 100 + count * 7919 % 120_000 };
-        let (name, bytes) = (format!("{from}-{count}"), bytes_of((from * 1_000_000 + count) as u64, length));
+        let name = format!("{from}-{count}");
+        let bytes = bytes_of((from * 1_000_000 + count) as u64, length);
         let number = lock(ledger).begin(&name, &keys, bytes.clone());
         let pending = sender
             .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
@@ -174,7 +176,9 @@ fn send(
 /// Kills nodes and starts them again. At the end all run.
 fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Problem> {
     let mut random = Random::new(std::process::id().into(), topology.name);
-    let (start, mut kills, mut outages) = (Instant::now(), 0, 0);
+    let start = Instant::now();
+    let mut kills = 0;
+    let mut outages = 0;
     while start.elapsed() < topology.time {
         let at = random.between(0, clusters.len() as u64 - 1) as usize;
         let cluster = &mut clusters[at];
@@ -220,7 +224,9 @@ fn judge(ledgers: &[Arc<Mutex<Ledger>>], key: &str, received: Vec<ArrivedImage>)
     for (from, ledger) in ledgers.iter().enumerate() {
         let mut images = by_sender.remove(&from.to_string()).unwrap_or_default();
         // The places between those of one sender belong to others.
-        images.iter_mut().zip(0..).for_each(|(image, place)| image.seq.0 = place);
+        for (image, place) in images.iter_mut().zip(0..) {
+            image.seq.0 = place;
+        }
         found.add(lock(ledger).findings(key, &images));
     }
     found.gaps += gaps;

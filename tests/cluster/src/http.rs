@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use crate::timeout::TIMEOUT;
 use crate::{Problem, keyring, problem};

@@ -57,8 +57,10 @@ impl Network {
 
     fn join(&self, number: u64) -> Result<(), Problem> {
         let keeper = self.keeper(number).to_string();
-        let (outer, inner) = (format!("helio{number}"), format!("node{number}"));
-        let (ip, router) = (ip(number), Ipv4Addr::new(10, 86, number as u8, 1));
+        let outer = format!("helio{number}");
+        let inner = format!("node{number}");
+        let ip = ip(number);
+        let router = Ipv4Addr::new(10, 86, number as u8, 1);
         run("ip", &["link", "add", &outer, "type", "veth", "peer", "name", &inner, "netns", &keeper])?;
         run("ip", &["addr", "add", &format!("{router}/24"), "dev", &outer])?;
         run("ip", &["link", "set", &outer, "up"])?;
@@ -170,7 +172,8 @@ impl Network {
         assert!(from != to, "node {from} reaches itself");
         if self.cuts.insert((from, to)) {
             let preference = preference(from, to);
-            let (from, to) = (ip(from).to_string(), ip(to).to_string());
+            let from = ip(from).to_string();
+            let to = ip(to).to_string();
             run("ip", &["rule", "add", "pref", &preference, "from", &from, "to", &to, "blackhole"])?;
         }
         Ok(())

@@ -214,7 +214,9 @@ impl Cluster {
             folder: Some(folder),
             path,
         };
-        cluster.numbers().into_iter().try_for_each(|number| cluster.write_config(number))?;
+        for number in cluster.numbers() {
+            cluster.write_config(number)?;
+        }
         Ok(cluster)
     }
 

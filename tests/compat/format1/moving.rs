@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::Duration;
 
 use cluster::timeout::TIMEOUT;
 use cluster::{Cluster, Problem, Setup};
@@ -52,9 +51,12 @@ fn kill_after(fixture: &Fixture, words: &str, images: usize) {
 
 #[test]
 fn thousand_images_arrive_once_and_in_order_with_a_node_lost_and_the_migration_killed_twice() {
-    let (fixture, cluster) = (Fixture::unpack(), Cluster::start(Setup::new(HELIO)).unwrap());
+    let fixture = Fixture::unpack();
+    let cluster = Cluster::start(Setup::new(HELIO)).unwrap();
     fs::remove_dir_all(fixture.path("d2")).unwrap();
-    ["d1", "d3"].iter().for_each(|name| fixture.set_writable(name, false));
+    for name in ["d1", "d3"].iter() {
+        fixture.set_writable(name, false);
+    }
     let before = [fixture.picture("d1"), fixture.picture("d3")];
     let words = format!("migrate d1 d3 --timeout 60 --nodes {}", cluster.client_addresses().join(","));
     let waiting = fixture.waiting();

@@ -23,7 +23,9 @@ fn any_majority_has_every_image_and_nothing_of_the_deposed_leader() {
     let ran = check(&fixture, "migrate --dry-run d1 d2", 0, "late");
     assert!(!ran.stdout.contains("never") && ran.stderr.lines().all(|line| !line.contains("warning")), "{ran:?}");
     // Now only a snapshot has the first images.
-    ["d1", "d2"].iter().for_each(|name| overwrite(&fixture.files(name, "seg")[0], 512, &vec![0; 400_000]));
+    for name in ["d1", "d2"].iter() {
+        overwrite(&fixture.files(name, "seg")[0], 512, &vec![0; 400_000]);
+    }
     check_all_found(&fixture, "d1 d2", "");
 }
 
@@ -46,13 +48,17 @@ fn damage_in_one_copy_is_made_up_from_another() {
     assert_eq!(fixture.damage("d2", "chk", "last-07.png") + fixture.damage("d3", "chk", "last-08.png"), 2);
     for directory in ["d1", "d2", "d3"] {
         overwrite(fixture.files(directory, "snap").last().unwrap(), 600, b"damage");
-        fixture.files(directory, "seg").iter().for_each(|segment| overwrite(segment, 0, &[0; 512]));
+        for segment in fixture.files(directory, "seg").iter() {
+            overwrite(segment, 0, &[0; 512]);
+        }
     }
     check_all_found(&fixture, "d2 d3", "is damaged, and not used");
     fs::remove_file(fixture.path("d1/identity")).unwrap();
     check(&fixture, "migrate --dry-run d1 d2 d3", 5, "d1: is not the data directory");
     // Without their slots, chunks are found by their own headers.
-    fixture.files("d3", "chk").iter().for_each(|file| overwrite(file, 0, &vec![0; 1 << 20]));
+    for file in fixture.files("d3", "chk").iter() {
+        overwrite(file, 0, &vec![0; 1 << 20]);
+    }
     check_all_found(&fixture, "d2 d3", "");
 }
 
@@ -62,7 +68,8 @@ fn image_without_a_copy_is_named_and_the_others_are_found() {
     assert_eq!(fixture.damage("", "chk", "last-07.png"), 2);
     let ran =
         check(&fixture, "migrate --dry-run --json d1 d2 d3", 16, "lost for backup: \"last-07.png\" from camera-2");
-    let (mut rest, lost) = (fixture.waiting(), ("camera-2".to_owned(), 200, "last-07.png".to_owned()));
+    let mut rest = fixture.waiting();
+    let lost = ("camera-2".to_owned(), 200, "last-07.png".to_owned());
     rest.get_mut("backup").unwrap().retain(|image| *image != lost);
     assert_eq!(listed(&ran, "lost"), Inboxes::from([("backup".to_owned(), vec![lost])]));
     assert!(listed(&ran, "intact") == rest);
@@ -88,7 +95,8 @@ fn log_that_lost_entries_never_passes_for_whole() {
 #[test]
 fn inboxes_are_those_that_the_old_program_delivers_after_nodes_rejoined() {
     let fixture = Fixture::rejoined();
-    let (mut intact, mut lost) = (Inboxes::new(), Inboxes::new());
+    let mut intact = Inboxes::new();
+    let mut lost = Inboxes::new();
     for file in fs::read_dir(fixture.path("delivered")).unwrap().map(Result::unwrap) {
         for line in fs::read_to_string(file.path()).unwrap().lines() {
             let image: Value = serde_json::from_str(line).unwrap();

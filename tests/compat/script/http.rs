@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
-use super::{Outcome, TIMEOUT};
+use super::{LONG_TIMEOUT, Outcome};
 
 /// `target` is an address and a path. Of a stream of events, the first one counts: its data is the body, and its other
 /// fields are added to the head.
@@ -17,12 +17,14 @@ pub fn ask(method: &str, target: &str, headers: &[&str], body: &[u8]) -> io::Res
     let request =
         format!("{method} /{path} HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n{request}\r\n");
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(LONG_TIMEOUT))?;
+    stream.set_write_timeout(Some(LONG_TIMEOUT))?;
     // A server that refuses a body may close before it has read all of it.
     let _ = stream.write_all(&[request.as_bytes(), body].concat());
 
-    let (mut stream, mut head, mut output) = (BufReader::new(stream), String::new(), Vec::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
+    let mut output = Vec::new();
     while stream.read_line(&mut head)? > 2 {}
     let code = head.get(9..12).and_then(|status| status.parse().ok());
     let has_events = header(&head, "content-type") == Some("text/event-stream");

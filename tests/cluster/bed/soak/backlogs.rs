@@ -33,7 +33,8 @@ pub struct Backlogs<'a> {
 
 impl<'a> Backlogs<'a> {
     pub fn fill(nodes: &mut Nodes<'a>, site: &Site, meter: &Meter) -> Result<Backlogs<'a>, Problem> {
-        let (user, ring) = (nodes.user(&site.host()?, "archive")?, nodes.wait_ready()?.ring);
+        let user = nodes.user(&site.host()?, "archive")?;
+        let ring = nodes.wait_ready()?.ring;
         let mut backlogs = Backlogs { user, ring, backlogs: Vec::new() };
         for node in nodes.numbers() {
             backlogs.backlogs.push(Arc::new(Mutex::new(backlogs.make(meter, "first-shelf", node)?)));

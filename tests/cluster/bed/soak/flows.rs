@@ -68,12 +68,17 @@ pub fn prepare<'a>(
     let ring = west.wait_ready()?.ring;
     let mut flows = Vec::new();
     for node in west.numbers() {
-        let (host, key) = (site.host()?, format!("clients-{node}"));
-        let (user, abroad) = (west.user(&host, &key)?, east.user(&host, &key)?);
+        let host = site.host()?;
+        let key = format!("clients-{node}");
+        let user = west.user(&host, &key)?;
+        let abroad = east.user(&host, &key)?;
         let inboxes = |stem: &str| [0, 2].map(|rank| name_at(&ring, &format!("{stem}-{node}"), rank, node));
-        let (native, http) = (inboxes("native"), inboxes("http"));
-        let (outgoing, incoming) = (format!("outgoing-{node}"), name_at(&ring, "incoming", 0, node));
-        let (to_east, to_west) = (format!("{outgoing}@east"), format!("{incoming}@west"));
+        let native = inboxes("native");
+        let http = inboxes("http");
+        let outgoing = format!("outgoing-{node}");
+        let incoming = name_at(&ring, "incoming", 0, node);
+        let to_east = format!("{outgoing}@east");
+        let to_west = format!("{incoming}@west");
         west.administrator().register(&[&native[..], &http, &[incoming]].concat())?;
         east.administrator().register(&[outgoing, to_west.clone()])?;
         west.administrator().register(std::slice::from_ref(&to_east))?;
@@ -115,7 +120,7 @@ impl Flow<'_> {
         match &self.kind {
             Kind::Native { inboxes } => self.native(meter, inboxes),
             Kind::Http { inboxes } => self.http(meter, inboxes),
-            Kind::Link { route, from, to, receiver } => self.link(meter, *route, (from, to), receiver),
+            Kind::Link { route, from, to, receiver } => self.link(meter, *route, from, to, receiver),
             Kind::Browse { backlog } => self.browse(meter, backlog),
         }
     }
@@ -126,7 +131,8 @@ impl Flow<'_> {
         let receivers = inboxes.iter().map(|(name, home)| Receiver::open(&self.user, name, Route::Receive, *home));
         let mut receivers = receivers.collect::<Result<Vec<_>, _>>()?;
         self.rounds(meter, &inboxes[0].0, |round, lengths| {
-            let (receiver, route) = (&mut receivers[round % 2], [Route::Peek, Route::PeekFar][round % 2]);
+            let receiver = &mut receivers[round % 2];
+            let route = [Route::Peek, Route::PeekFar][round % 2];
             let note = |since, _: &_| meter.note(Route::Send, self.node, since);
             let ledger = routes::send(meter, &sender, &receiver.name, lengths, note)?;
             let mut copies = Vec::new();
@@ -144,7 +150,8 @@ impl Flow<'_> {
         let web = Web::new(&self.user, self.node)?;
         let mut places = [InboxSeq(0); 2];
         self.rounds(meter, &inboxes[0], |round, lengths| {
-            let (name, upto) = (&inboxes[round % 2], &mut places[round % 2]);
+            let name = &inboxes[round % 2];
+            let upto = &mut places[round % 2];
             let ledger = web.send(meter, name, lengths)?;
             let route = [Route::HttpRead, Route::HttpReadFar][round % 2];
             let (received, link) = web.read(meter, route, name, *upto, 2 * ROUND_IMAGES_MAX)?;
@@ -154,7 +161,7 @@ impl Flow<'_> {
         })
     }
 
-    fn link(&self, meter: &Meter, route: Route, (from, to): (&str, &str), receiver: &User<'_>) -> Result<(), Problem> {
+    fn link(&self, meter: &Meter, route: Route, from: &str, to: &str, receiver: &User<'_>) -> Result<(), Problem> {
         let sender = Sender::connect(self.user.options(Routing::Home), from).map_err(problem(from))?;
         let mut receiver = Receiver::open(receiver, to.split('@').next().unwrap_or(to), route, self.node)?;
         self.rounds(meter, to, |_, lengths| {
@@ -193,7 +200,8 @@ impl Flow<'_> {
     ) -> Result<(), Problem> {
         let mut random = Random::new(self.node, purpose);
         let bytes_per_second = self.plan.bytes as f64 / self.plan.length.as_secs_f64() / SENDING_FLOWS * PACE_MARGIN;
-        let (start, mut sent) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut sent = 0;
         for number in (0..).take_while(|_| !meter.is_stopped()) {
             let begun = Instant::now();
             let due = ((start.elapsed() + ROUND).as_secs_f64() * bytes_per_second) as usize;

@@ -78,7 +78,8 @@ impl Meter {
     }
 
     pub fn note_many(&self, route: Route, node: u64, since: Instant, count: u64) {
-        let (now, mut seen) = (Instant::now(), self.seen());
+        let now = Instant::now();
+        let mut seen = self.seen();
         let stall = match seen.downs.get(&node).filter(|_| route != Route::Recopy) {
             // Only the time before the node went down, or after it came back.
             Some(&(down, up)) => {
@@ -151,7 +152,8 @@ impl Meter {
 
     /// Prints the table, and returns the bars that are missed.
     pub fn report(&self, bytes_min: u64) -> Vec<String> {
-        let (seen, mut missed) = (self.seen(), Vec::new());
+        let seen = self.seen();
+        let mut missed = Vec::new();
         println!(
             "\n{:<18}{}",
             "uses, longest stall",
@@ -170,14 +172,20 @@ impl Meter {
             }
             println!();
         }
-        let LedgerFindings { lost, twice, out_of_order, .. } = seen.findings;
-        let otherwise = seen.findings.wrong() - lost - twice - out_of_order;
-        let (images, megabytes, errors) = (seen.sent_images, seen.sent_bytes / 1_000_000, seen.errors);
+        let LedgerFindings { lost, duplicates, out_of_order, .. } = seen.findings;
+        let otherwise = seen.findings.wrong() - lost - duplicates - out_of_order;
+        let images = seen.sent_images;
+        let megabytes = seen.sent_bytes / 1_000_000;
+        let errors = seen.errors;
         println!("\nsent {images} images, {megabytes} MB; errors {errors}");
-        println!("lost {lost}, duplicates {twice}, out of order {out_of_order}, otherwise wrong {otherwise}");
+        println!("lost {lost}, duplicates {duplicates}, out of order {out_of_order}, otherwise wrong {otherwise}");
         missed.extend(seen.findings.first.clone());
-        missed.extend((errors > 0).then(|| format!("{errors} errors, see above")));
-        missed.extend((seen.sent_bytes < bytes_min).then(|| format!("less than {} MB", bytes_min / 1_000_000)));
+        if errors > 0 {
+            missed.push(format!("{errors} errors, see above"));
+        }
+        if seen.sent_bytes < bytes_min {
+            missed.push(format!("less than {} MB", bytes_min / 1_000_000));
+        }
         missed
     }
 

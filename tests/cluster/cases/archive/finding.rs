@@ -36,7 +36,9 @@ const BORDERLINE: &str = "--sender lef|--origin again|--label n=7.5|--label n=7.
 fn found(fixture: &Fixture, words: &str) -> Vec<Value> {
     let mut images = fixture.json(&format!("helio find {words}"));
     for field in ["object", "state", "index", "since_ms", "attempts", "worker"] {
-        images.iter_mut().for_each(|image| image[field] = Value::Null);
+        for image in images.iter_mut() {
+            image[field] = Value::Null;
+        }
     }
     images
 }

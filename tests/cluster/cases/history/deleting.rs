@@ -39,7 +39,9 @@ fn retained_images_go_only_with_consent_and_one_limit_leaves_the_other() {
 fn dropping_retains_nothing_and_default_history_holds_up_no_script() {
     let user = User::new();
     user.helio("send a b c --to gallery,pool; helio drop pool 2 --yes").ok();
-    ["gallery", "pool"].into_iter().for_each(|name| user.receive(name));
+    for name in ["gallery", "pool"] {
+        user.receive(name);
+    }
     user.hears("drop gallery 2", &["would delete 2 retained", "0 images"]);
     user.helio("send a b c --to gallery").ok();
     user.helio("drop gallery 4").fails(3, "--yes");

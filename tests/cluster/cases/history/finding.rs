@@ -36,7 +36,9 @@ fn images_are_found_by_every_filter_and_saved_without_replacing_a_file() {
     user.fixture.shell("TZ=Europe/Nowhere helio find gallery --since today").fails(2, "TZ=");
 
     user.fixture.shell("mkdir found; printf x >found/000000000001-a; ln -s ../outside found/000000000002-b").ok();
-    (0..2).for_each(|_| user.hears("find gallery --out found", &["3 of 3 images saved"]));
+    for _ in 0..2 {
+        user.hears("find gallery --out found", &["3 of 3 images saved"]);
+    }
     assert_eq!(
         ["1-a", "1~2-a", "2~2-b", "3-c"].map(|name| user.read(&format!("found/00000000000{name}"))),
         ["x", "a", "b", "c"]

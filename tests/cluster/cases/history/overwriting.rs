@@ -89,6 +89,8 @@ fn free_blocks_are_overwritten_although_the_node_is_killed_after_the_erasure() {
     cluster.helio("erase --everywhere --label customer=acme --yes").ok();
     cluster.kill(1).unwrap();
     cluster.bring_up(1, &[]);
-    ["acme", "gone"].into_iter().for_each(|customer| wait_overwritten(&mut cluster, customer));
+    for customer in ["acme", "gone"] {
+        wait_overwritten(&mut cluster, customer);
+    }
     check_intact(&mut cluster, "records", "bolt");
 }

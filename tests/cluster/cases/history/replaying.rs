@@ -51,7 +51,9 @@ fn finished_replay_is_repeated_unless_it_has_a_key() {
     user.receive("gallery");
     user.hears("replay gallery --to pool --dry-run", &["2 images (2 bytes) would be"]);
     user.helio("replay gallery --to nobody --dry-run").fails(3, "nobody");
-    (0..2).for_each(|_| user.hears("replay gallery --to pool --from operator", &["2 images replayed"]));
+    for _ in 0..2 {
+        user.hears("replay gallery --to pool --from operator", &["2 images replayed"]);
+    }
     let worked =
         user.helio("work pool -- sh -c 'cat; echo $HELIO_IMAGE_SENDER $HELIO_IMAGE_ORIGIN $HELIO_IMAGE_LABELS'").ok();
     assert_eq!(

@@ -18,7 +18,9 @@ pub struct User {
 impl User {
     pub fn new() -> User {
         let home = tempfile::tempdir().unwrap();
-        ["a", "b", "c"].into_iter().for_each(|name| fs::write(home.path().join(name), name).unwrap());
+        for name in ["a", "b", "c"] {
+            fs::write(home.path().join(name), name).unwrap();
+        }
         // The tests search at once for what they sent, and a follower might lag.
         let cluster = start(Setup { nodes: 1, has_history: true, ..shaped() }, &[]);
         User { fixture: Fixture::on(cluster, home.path()), home }

@@ -76,7 +76,9 @@ impl Gallery {
 
     /// Reads an answer without an end, until it has that text.
     pub fn hear(&self, line: &str, headers: &str, until: &str) -> String {
-        let (mut stream, mut heard, mut piece) = (self.begin(line, headers, b""), Vec::new(), [0; 4096]);
+        let mut stream = self.begin(line, headers, b"");
+        let mut heard = Vec::new();
+        let mut piece = [0; 4096];
         while !String::from_utf8_lossy(&heard).contains(until) {
             let read = stream.read(&mut piece).unwrap();
             assert!(read > 0, "it ended after {}", heard.escape_ascii());
@@ -86,7 +88,7 @@ impl Gallery {
     }
 
     /// Sends a body in chunks of that size.
-    pub fn chunked(&self, headers: &str, (body, size): (&[u8], usize), trailers: &str) -> Answer {
+    pub fn chunked(&self, headers: &str, body: &[u8], size: usize, trailers: &str) -> Answer {
         let mut bytes: Vec<u8> = body.chunks(size).flat_map(chunk).collect();
         bytes.extend(format!("0\r\n{trailers}\r\n").bytes());
         answer_of(self.begin(SEND, &format!("{headers}Transfer-Encoding: chunked\r\n"), &bytes))
@@ -99,7 +101,8 @@ pub fn chunk(bytes: &[u8]) -> Vec<u8> {
 
 /// Reads up to the empty line.
 pub fn head_of(stream: &mut TcpStream) -> String {
-    let (mut head, mut byte) = (String::new(), [0]);
+    let mut head = String::new();
+    let mut byte = [0];
     while !head.ends_with("\r\n\r\n") {
         stream.read_exact(&mut byte).unwrap();
         head.push(char::from(byte[0]));
@@ -167,14 +170,15 @@ fn digests_are_checked() {
     let both = [("Content-Digest", &*sha512), ("Content-Digest", &sha256(b"other"))];
     gallery.ask(SEND, &both, b"abc").fails(400, "do not have the digest");
 
-    let (announced, right) = ("Trailer: Content-Digest\r\n", format!("Content-Digest: {}\r\n", sha256(b"abc")));
-    gallery.chunked(announced, (b"abd", 2), &right).fails(400, "do not have the digest");
-    gallery.chunked("", (b"abc", 2), &right).fails(400, "announce it");
-    gallery.chunked("", (b"abc", 2), "Content-Encoding: gzip\r\n").fails(400, "too late");
-    assert_eq!(gallery.chunked(announced, (b"abc", 2), &right).status, 201);
+    let announced = "Trailer: Content-Digest\r\n";
+    let right = format!("Content-Digest: {}\r\n", sha256(b"abc"));
+    gallery.chunked(announced, b"abd", 2, &right).fails(400, "do not have the digest");
+    gallery.chunked("", b"abc", 2, &right).fails(400, "announce it");
+    gallery.chunked("", b"abc", 2, "Content-Encoding: gzip\r\n").fails(400, "too late");
+    assert_eq!(gallery.chunked(announced, b"abc", 2, &right).status, 201);
     gallery.has(&[("", b"abc")]);
 
-    let unchecked = gallery.chunked(announced, (b"abc", 2), "").json();
+    let unchecked = gallery.chunked(announced, b"abc", 2, "").json();
     assert!(unchecked["notes"][0].as_str().unwrap().contains("not checked"), "{unchecked}");
 
     let ack = "POST /v1/inboxes/gallery/ack";
@@ -210,7 +214,7 @@ fn what_cannot_be_honoured_is_refused() {
         gallery.ask(SEND, &[(name, "a"), (name, "b")], b"abc").fails(400, "twice");
     }
     gallery.ask(&format!("{SEND}&to=other"), &[], b"abc").fails(400, "duplicate");
-    gallery.chunked("Transfer-Encoding: gzip\r\n", (&gzip(b"abc"), 9), "").fails(501, "Content-Encoding");
+    gallery.chunked("Transfer-Encoding: gzip\r\n", &gzip(b"abc"), 9, "").fails(501, "Content-Encoding");
     let cut = gallery.begin(SEND, "Content-Length: 9\r\n", b"abc");
     cut.shutdown(std::net::Shutdown::Write).unwrap();
     answer_of(cut).fails(400, "did not arrive whole");
@@ -243,7 +247,7 @@ fn compressed_bodies_are_stored_as_their_content() {
         assert_eq!(gallery.ask(SEND, &[header[0], ("Content-Digest", &sha256(&body))], &body).status, 201);
         gallery.has(&[("", &cat)]);
     }
-    assert_eq!(gallery.chunked("Content-Encoding: gzip\r\n", (&gzip(&cat[..999]), 1), "").status, 201);
+    assert_eq!(gallery.chunked("Content-Encoding: gzip\r\n", &gzip(&cat[..999]), 1, "").status, 201);
     gallery.has(&[("", &cat[..999])]);
 }
 
@@ -251,7 +255,8 @@ fn compressed_bodies_are_stored_as_their_content() {
 #[test]
 fn bodies_past_the_limit_are_refused_before_they_end() {
     let gallery = Gallery::new();
-    let (chunked, large) = ("Transfer-Encoding: chunked\r\n", vec![0; LIMIT + 1]);
+    let chunked = "Transfer-Encoding: chunked\r\n";
+    let large = vec![0; LIMIT + 1];
     let compressed = format!("Content-Encoding: gzip\r\n{chunked}");
     for (headers, start) in [
         (format!("Content-Length: {}\r\nExpect: 100-continue\r\n", LIMIT + 1), Vec::new()),
@@ -309,7 +314,8 @@ fn place_is_any_whole_number_of_json() {
 #[test]
 fn changed_names_are_reported() {
     let gallery = Gallery::new();
-    let (long, cut) = (format!("{}.jpg", "x".repeat(300)), format!("{}.jpg", "x".repeat(251)));
+    let long = format!("{}.jpg", "x".repeat(300));
+    let cut = format!("{}.jpg", "x".repeat(251));
     for (given, stored) in
         [("2024/may/cat.jpg", "cat.jpg"), (&long, &cut), ("B%E4ume.jpg", "B\u{fffd}ume.jpg"), ("..", "")]
     {

@@ -15,9 +15,10 @@ const CAT: &[u8] = include_bytes!("../../../../tools/images/chelsea.png");
 
 /// A gateway whose thumbnails this command makes.
 fn decoding_with(cluster: &Cluster, program: &str, arguments: &[&str]) -> RunningGateway {
-    let (options, spool) = (cluster.options(Routing::Any, TIMEOUT), cluster.folder().to_owned());
-    let (mut settings, arguments) =
-        (GatewaySettings::new(&options), arguments.iter().map(|word| (*word).to_owned()).collect());
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let spool = cluster.folder().to_owned();
+    let mut settings = GatewaySettings::new(&options);
+    let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
     settings.decoder = Some(ThumbnailDecoder { program: program.into(), arguments, environment: Vec::new() });
     let gateway =
         GatewayConfig { options, spool, names: Vec::new(), report: Arc::new(|| json!({})), node: None, metrics: None };

@@ -30,7 +30,8 @@ fn escaped(text: &str) -> String {
 #[test]
 fn details_in_the_query_are_shown_by_list_image_and_events() {
     let gallery = Gallery::new();
-    let (path, text) = ("写真/a\\b\r\n/<b>&.tif", "<script>\r\nSet-Cookie: a=b&c+d");
+    let path = "写真/a\\b\r\n/<b>&.tif";
+    let text = "<script>\r\nSet-Cookie: a=b&c+d";
     let query = format!(
         "&path={}&modified=2026-03-01T12:30:00.123456789%2B02:00&content_type=image/tiff&label=line=3&label=text={}&label=empty=",
         escaped(path),
@@ -39,7 +40,8 @@ fn details_in_the_query_are_shown_by_list_image_and_events() {
     let line = format!("POST /v1/images/described?from=camera&to=gallery{query}");
     let receipt = gallery.ask(&line, &[("Content-Type", "image/png")], b"II*\0").json();
     assert!(receipt["name"] == "<b>&.tif" && receipt.get("notes").is_none(), "{receipt}");
-    let (time, labels) = ("2026-03-01T10:30:00.123456789Z", json!({ "empty": "", "line": "3", "text": text }));
+    let time = "2026-03-01T10:30:00.123456789Z";
+    let labels = json!({ "empty": "", "line": "3", "text": text });
     let expected = json!(["<b>&.tif", path, time, "image/tiff", labels]);
     assert_eq!(details_of(&gallery.ask(LIST, &[], b"").json()["images"][0]), expected);
 
@@ -162,7 +164,8 @@ fn content_type_of_a_sender_never_makes_a_page_or_a_script() {
 #[test]
 fn longest_details_fit_the_bounds_of_proxies_and_modules() {
     let gallery = Gallery::new();
-    let (path, value) = (vec!["\x01".repeat(255); 4].join("/"), "\x01".repeat(2047));
+    let path = vec!["\x01".repeat(255); 4].join("/");
+    let value = "\x01".repeat(2047);
     let line = format!("{SEND}&path={}&label=a={}", escaped(&path), escaped(&value));
     let body = form(&[file("", b"abc")]);
     assert_eq!(gallery.ask(&line, &[FORM], &body).status, 201);
@@ -172,7 +175,8 @@ fn longest_details_fit_the_bounds_of_proxies_and_modules() {
 
     let files = vec![file(&path, b"abc"); 255];
     assert_eq!(gallery.ask(&format!("{SEND}&label=a={}", escaped(&value)), &[FORM], &form(&files)).status, 201);
-    let (mut after, mut count) = (json!(0), 0);
+    let mut after = json!(0);
+    let mut count = 0;
     while !after.is_null() {
         let answer = gallery.ask(&format!("{LIST}?after={after}"), &[], b"");
         assert!(answer.body.len() < 4 << 20, "{}", answer.body.len());
@@ -190,11 +194,14 @@ fn list_filters_by_label_with_bounded_work_and_continues() {
     let send = |labels: &str| assert_eq!(gallery.ask(&format!("{SEND}&{labels}"), &[], b"abc").status, 201);
     ["label=line=3&label=verdict=bad", "label=line=3", "label=line=33&label=verdict=bad"].into_iter().for_each(send);
     let options = gallery.cluster.options(heliograph::Routing::Any, crate::setup::TIMEOUT);
-    let (sender, to) = (heliograph::Sender::connect(options, "filler").unwrap(), ["gallery".to_owned()]);
+    let sender = heliograph::Sender::connect(options, "filler").unwrap();
+    let to = ["gallery".to_owned()];
     let source = std::sync::Arc::new(heliograph::MemorySource(vec![1].into()));
     let pending: Vec<_> =
         (0..4200).map(|_| sender.start(heliograph::Image::new(source.clone()).to(&to)).unwrap()).collect();
-    pending.into_iter().for_each(|image| drop(image.wait().unwrap()));
+    for image in pending {
+        drop(image.wait().unwrap());
+    }
     send("label=verdict=bad&label=line=3");
 
     let page = |query: &str| {

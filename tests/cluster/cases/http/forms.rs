@@ -24,7 +24,9 @@ pub fn form(parts: &[Vec<u8>]) -> Vec<u8> {
 fn files_of_a_form_arrive_in_order_with_their_names() {
     let gallery = Gallery::new();
     // Together they are past the limit of one image.
-    let (cat, dog, tricky) = (picture(1, LIMIT), picture(2, LIMIT), b"\r\n--a=\r\n\r\n-a=b--\r");
+    let cat = picture(1, LIMIT);
+    let dog = picture(2, LIMIT);
+    let tricky = b"\r\n--a=\r\n\r\n-a=b--\r";
     let body = form(&[
         part("name=from", b"phone"),
         file("trip/Bäume %22alt%22.jpg", &cat),
@@ -46,7 +48,7 @@ fn files_of_a_form_arrive_in_order_with_their_names() {
     let empty = b"--a=b \t\r\nContent-Disposition: form-data; name=empty\r\n\r\n".to_vec();
     let body = form(&[b"A preamble.\r\n".to_vec(), empty, file("a", tricky), file("b", b"\r\n")]);
     for size in [1, 2, 7] {
-        assert_eq!(gallery.chunked(&format!("{}: {}\r\n", FORM.0, FORM.1), (&body, size), "").status, 201);
+        assert_eq!(gallery.chunked(&format!("{}: {}\r\n", FORM.0, FORM.1), &body, size, "").status, 201);
         gallery.has(&[("a", tricky), ("b", b"\r\n")]);
     }
     let comma = (FORM.0, "multipart/form-data, boundary=a=b");
@@ -101,7 +103,8 @@ fn form_with_one_fault_stores_nothing() {
 #[test]
 fn form_that_is_sent_again_stores_each_file_once() {
     let gallery = Gallery::new();
-    let (body, headers) = (form(&[file("a", b"same"), file("a", b"same")]), [FORM, ("Idempotency-Key", "card")]);
+    let body = form(&[file("a", b"same"), file("a", b"same")]);
+    let headers = [FORM, ("Idempotency-Key", "card")];
     let receipt = gallery.ask(SEND, &headers, &body).json();
     assert_eq!(gallery.ask(SEND, &headers, &body).json(), receipt);
     gallery.ask(SEND, &headers, &form(&[file("a", b"same"), file("a", b"other")])).fails(422, "1 before it");
@@ -115,7 +118,8 @@ fn form_that_is_sent_again_stores_each_file_once() {
         seal::seal(std::slice::from_ref(&public), name, (&b"abc"[..], 3), &mut bytes).unwrap();
         bytes
     };
-    let (first, second) = (sealed("a"), sealed("b"));
+    let first = sealed("a");
+    let second = sealed("b");
     let failed = gallery.ask(SEND, &[FORM], &form(&[file("a", &first), file("b", b"abc")]));
     let problem = failed.json();
     failed.fails(409, "the file \"b\" failed");

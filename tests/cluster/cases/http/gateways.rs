@@ -26,7 +26,8 @@ impl Judge for Answer {
     }
 
     fn fails(self, status: u16, part: &str) {
-        let (found, problem) = (self.status, self.json());
+        let found = self.status;
+        let problem = self.json();
         assert!(self.head.contains("application/problem+json"), "{problem}");
         assert!(found == status && problem["detail"].as_str().unwrap().contains(part), "{found} {problem}");
     }
@@ -65,7 +66,9 @@ pub fn options_at(cluster: &Cluster, number: u64) -> Options {
 pub fn gateway(cluster: &Cluster, number: u64) -> RunningGateway {
     let options = options_at(cluster, number);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (spool, names, report) = (cluster.folder().to_owned(), Vec::new(), Arc::new(|| json!({})));
+    let spool = cluster.folder().to_owned();
+    let names = Vec::new();
+    let report = Arc::new(|| json!({}));
     cluster.authorize(listener.local_addr().unwrap()).unwrap();
     serve(listener, GatewayConfig { options, spool, names, report, node: None, metrics: None }).unwrap()
 }

@@ -201,7 +201,9 @@ fn finished_images_are_retained_and_lead_to_their_results() {
     let inbox = fixture.inbox("detect");
     let pool = |path: &str| format!("POST /v1/pools/detect/{path}&{inbox}");
     let lease = |place: u64| fixture.ok(&format!("PUT /v1/pools/detect/leases/{place:016x}?place={place}&worker=gpu"));
-    (1..=4).for_each(|place| drop(lease(place)));
+    for place in 1..=4 {
+        drop(lease(place));
+    }
     fixture.ok(&pool("images/1/done?"));
     let result = succeeded(&fixture.ask(&pool("images/2/result?from=model&to=gallery"), &[], b"box"));
     for place in [3, 4] {
@@ -228,7 +230,9 @@ fn finished_images_are_retained_and_lead_to_their_results() {
     }
 
     let many: Vec<String> = (0..17).map(|number| format!("r{number}")).collect();
-    many.iter().for_each(|name| drop(fixture.ok(&format!("PUT /v1/inboxes/{name}"))));
+    for name in many.iter() {
+        drop(fixture.ok(&format!("PUT /v1/inboxes/{name}")));
+    }
     fixture.ok(&pool(&format!("images/9/forward?from=anna&to={}", many.join(","))));
     assert_eq!(fixture.places("detect", "state=received"), json!([1, 2, 6, 7, 8, 9]));
     assert_eq!(fixture.all("/v1/where?path=b.png", "id").as_array().unwrap().len(), 8 + 5, "inputs and results");

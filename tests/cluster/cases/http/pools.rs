@@ -13,7 +13,8 @@ use crate::setup::cluster;
 #[test]
 fn worker_waits_leases_fails_and_sends_one_result() {
     let cluster = cluster();
-    let (gateways, turn) = ([1, 2].map(|number| gateway(&cluster, number)), AtomicUsize::new(0));
+    let gateways = [1, 2].map(|number| gateway(&cluster, number));
+    let turn = AtomicUsize::new(0);
     let any = |line: &str, body: &[u8]| ask(&gateways[turn.fetch_add(1, Ordering::Relaxed) % 2], line, &[], body);
     let lease = |number: u64, query: &str| any(&format!("PUT /v1/pools/detect/leases/{number:016x}?{query}"), b"");
     assert_eq!(any("PUT /v1/pools/detect?attempts=1", b"").json()["rules"]["attempts"], 1);
@@ -209,7 +210,9 @@ fn bundle(items: &[(Value, &[u8])]) -> Vec<u8> {
         item
     };
     let mut body = format!("{}\n", Value::from_iter(items.iter().map(listed))).into_bytes();
-    items.iter().for_each(|(_, bytes)| body.extend(*bytes));
+    for (_, bytes) in items.iter() {
+        body.extend(*bytes);
+    }
     body
 }
 
@@ -275,7 +278,9 @@ fn no_image_of_a_request_overtakes_one_whose_receiver_is_full() {
     };
     let mut items = ["small", "large"].map(|to| json!({ "key": to, "query": format!("to={to}") }));
     let first = send(&items);
-    (0..2).for_each(|at| items[at]["after"] = first[at]["image"].clone());
+    for at in 0..2 {
+        items[at]["after"] = first[at]["image"].clone();
+    }
     assert_eq!(column(&send(&items), "status"), json!([507]));
     any("PUT /v1/pools/small?max_images=2", b"");
     items[0] = json!({ "key": "new", "query": "to=small" });

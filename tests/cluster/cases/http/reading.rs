@@ -23,7 +23,8 @@ fn conditions_and_ranges_are_honoured() {
     let head = gallery.ask(READ, &[], b"").head;
     assert!(head.contains("filename*=UTF-8''a%20%22%0D%0A%C3%A4.png\r\n"), "{head}");
     let tag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
-    let (weak, range) = (format!("W/{tag}"), ("Range", "bytes=2-3"));
+    let weak = format!("W/{tag}");
+    let range = ("Range", "bytes=2-3");
     let check = |headers: &[(&str, &str)], status, body: &str| {
         let answer = gallery.ask(READ, headers, b"");
         assert!(
@@ -87,7 +88,9 @@ fn readers_that_stall_do_not_stop_others() {
     let cat = picture(1, 7 << 20);
     assert_eq!(gallery.ask(SEND, &[], &cat).status, 201);
     let mut stalled: Vec<TcpStream> = (0..40).map(|_| gallery.begin(READ, "", b"")).collect();
-    stalled.iter_mut().for_each(|stream| drop(head_of(stream)));
+    for stream in stalled.iter_mut() {
+        drop(head_of(stream));
+    }
     assert!(gallery.ask(READ, &[("Range", "bytes=2000000-2199999")], b"").body == cat[2_000_000..2_200_000]);
     assert!(gallery.ask(READ, &[], b"").body == cat);
 }
@@ -105,12 +108,15 @@ fn connect(gallery: &Gallery) -> Connection {
 fn reading_images_and_hearing_of_them_is_not_rationed_like_questions() {
     let gallery = Gallery::new();
     gallery.ask(SEND, &[], b"picture");
-    let (request, name) = (RequestId(1), "gallery".to_owned());
+    let request = RequestId(1);
+    let name = "gallery".to_owned();
     let is_ever_busy = |asked: ClientRequest| {
         let mut node = connect(&gallery);
         // Far faster than 500 a second, even on a crowded machine.
         (0..200).any(|_| {
-            (0..16).for_each(|_| node.send(&asked, &[]).unwrap());
+            for _ in 0..16 {
+                node.send(&asked, &[]).unwrap();
+            }
             node.flush().unwrap();
             let mut replies = (0..16).map(|_| node.receive(&mut Vec::new(), Some(TIMEOUT)).unwrap().unwrap());
             replies.any(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::Busy, .. }))
@@ -129,7 +135,8 @@ fn listing_waits_until_its_inbox_changes_or_its_time_is_up() {
     let mut node = connect(&gallery);
     // The answer to a listing that waits, which must come before that to a question after `change`.
     let mut after_change = |after, change: &dyn Fn()| {
-        let (name, after) = ("gallery".to_owned(), InboxSeq(after));
+        let name = "gallery".to_owned();
+        let after = InboxSeq(after);
         let list = |wait_ms| ClientRequest::Waiting {
             request: RequestId(1),
             name: name.clone(),
@@ -138,7 +145,9 @@ fn listing_waits_until_its_inbox_changes_or_its_time_is_up() {
             wait_ms,
         };
         let mut ask = |requests: &[ClientRequest]| {
-            requests.iter().for_each(|request| node.send(request, &[]).unwrap());
+            for request in requests.iter() {
+                node.send(request, &[]).unwrap();
+            }
             node.flush().unwrap();
             node.receive(&mut Vec::new(), Some(TIMEOUT)).unwrap().unwrap()
         };
@@ -183,7 +192,9 @@ fn same_bytes_at_the_same_place_of_another_inbox_are_not_the_image_that_was_mean
     helio(&gallery.cluster.address(1).client, &["unregister", "gallery", "--yes"]).ok();
     gallery.ask("PUT /v1/inboxes/gallery", &[], b"");
     gallery.ask(&read, &[], b"").fails(409, "another inbox");
-    (0..2).for_each(|_| drop(gallery.ask(SEND, &[], b"picture")));
+    for _ in 0..2 {
+        drop(gallery.ask(SEND, &[], b"picture"));
+    }
     gallery.ask(&read, &[], b"").fails(409, "another inbox");
     gallery.ask("GET /v1/inboxes/gallery/0", &[], b"").fails(404, "no image waits");
     let mut heard = String::new();

@@ -26,10 +26,12 @@ fn without_keys() -> Setup {
 
 fn endpoint(cluster: &Cluster, number: u64) -> RunningGateway {
     let options = options_at(cluster, number);
-    let (listener, mut settings) = (TcpListener::bind("127.0.0.1:0").unwrap(), GatewaySettings::new(&options));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut settings = GatewaySettings::new(&options);
     settings.s3 = Some(S3Endpoint { listener, secret: None, upload_idle: Duration::from_secs(60) });
     settings.s3_domains = vec!["s3.example".to_owned()];
-    let (spool, report) = (cluster.folder().to_owned(), Arc::new(serde_json::Value::default));
+    let spool = cluster.folder().to_owned();
+    let report = Arc::new(serde_json::Value::default);
     serve_s3(GatewayConfig { options, spool, names: Vec::new(), report, node: None, metrics: None }, settings).unwrap()
 }
 
@@ -96,7 +98,8 @@ fn all(answer: &Answer, name: &str) -> Vec<String> {
 #[test]
 fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
     let cluster = start(without_keys(), &[]);
-    let (endpoints, nodes) = ([1, 2].map(|number| endpoint(&cluster, number)), cluster.client_addresses().join(","));
+    let endpoints = [1, 2].map(|number| endpoint(&cluster, number));
+    let nodes = cluster.client_addresses().join(",");
     let [one, other] = endpoints.each_ref().map(RunningGateway::address);
     assert_eq!(all(&s3(one, "PUT /pool/a/b.jpg", "cat"), "Code"), ["NoSuchBucket"]);
     assert_eq!(s3(one, "PUT /pool", "").status, 200);
@@ -119,7 +122,8 @@ fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
 #[test]
 fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
     let cluster = start(without_keys(), &[]);
-    let (endpoint, nodes) = (endpoint(&cluster, 1), cluster.client_addresses().join(","));
+    let endpoint = endpoint(&cluster, 1);
+    let nodes = cluster.client_addresses().join(",");
     let s3 = |line: &str, body: &str| s3(endpoint.address(), line, body);
     s3("PUT /pool", "");
     for (key, body) in [("a", "old"), ("a", "read"), ("%20b%26", "b")] {
@@ -156,7 +160,8 @@ fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
     assert_eq!(all(&s3(other, "GET /pool?prefix=g", ""), "Key"), ["gone"]);
     s3(one, "DELETE /pool/gone", "");
     for count in 1..=6 {
-        let (mut found, mut marker) = (Vec::new(), Some(String::new()));
+        let mut found = Vec::new();
+        let mut marker = Some(String::new());
         while let Some(after) = marker {
             let page = s3(other, &format!("GET /pool?delimiter=/&max-keys={count}&marker={after}"), "");
             found.extend(all(&page, "Key").into_iter().chain(all(&page, "Prefix").into_iter().skip(1)));

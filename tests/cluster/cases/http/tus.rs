@@ -33,7 +33,8 @@ impl Tus {
     }
 
     fn post(self, length: usize, pairs: &[(&str, &str)], headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        let (length, metadata) = (length.to_string(), metadata(pairs));
+        let length = length.to_string();
+        let metadata = metadata(pairs);
         self.ask(
             "POST /v1/uploads",
             &[&[("Upload-Length", &*length), ("Upload-Metadata", &metadata)], headers].concat(),
@@ -151,7 +152,9 @@ fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
     });
     cluster.bring_up(3, &[]);
     register(&cluster, &["gallery"]);
-    endpoints.iter().for_each(|tus| cluster.authorize(tus.0).unwrap());
+    for tus in endpoints.iter() {
+        cluster.authorize(tus.0).unwrap();
+    }
     (cluster, endpoints)
 }
 
@@ -164,7 +167,8 @@ fn upload_follows_the_core_protocol() {
 
     let given = format!("{},flag,binary /w==", metadata(&with(&[("filename", "trip/cat.png")])));
     let created = tus.ask("POST /v1/uploads", &[("Upload-Length", "6"), ("Upload-Metadata", &given)], b"");
-    let (place, notes) = (header(&created, "location"), header(&created, "heliograph-note"));
+    let place = header(&created, "location");
+    let notes = header(&created, "heliograph-note");
     assert!(["binary", "flag", "cat.png"].iter().all(|part| notes.contains(part)), "{created:?}");
     let found = tus.head(&place);
     assert_eq!(
@@ -309,7 +313,8 @@ fn usual_metadata_describes_the_image_and_never_fails_an_upload() {
 #[test]
 fn metadata_of_a_sealed_upload_does_not_reach_the_cluster() {
     let (_cluster, _door, tus) = lone();
-    let (public, mut bytes) = (seal::Keys::generate().public(), Vec::new());
+    let public = seal::Keys::generate().public();
+    let mut bytes = Vec::new();
     seal::seal(std::slice::from_ref(&public), "a", (&b"abc"[..], 3), &mut bytes).unwrap();
     cluster::http::ask(tus.0, &format!("PUT /v1/inboxes/gallery?key={public}"), &[], b"").unwrap();
     tus.post(bytes.len(), &with(&[("label.a", "b")]), &[], b"").fails(400, "leave them out");
@@ -320,7 +325,9 @@ fn metadata_of_a_sealed_upload_does_not_reach_the_cluster() {
 #[test]
 fn details_stay_with_an_upload_that_continues_at_another_node() {
     let (mut cluster, [first, second]) = members(shaped());
-    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    for number in 1..=3 {
+        wait_enabled(&mut cluster, number);
+    }
     let metadata = metadata(&[("filetype", "image/png"), ("label.verdict", "ok")]);
     let line = "POST /v1/uploads?from=a&to=gallery&path=trip/a.png&modified=2026-03-01T10:30:00Z&label=line=3";
     let created = first.ask(line, &[("Upload-Length", "6"), ("Upload-Metadata", &metadata), BYTES], b"abc");
@@ -432,7 +439,8 @@ fn key_that_may_only_send_hears_of_a_misspelt_receiver_and_alone_continues_its_u
         helio(&["keys", "client", name, "--out", name, "--send-to=gal*", "--nodes", &cluster.address(1).client]);
         format!("Bearer {}", token_in(keys.path().join(name)).unwrap())
     });
-    let (own, other) = ([("Authorization", &*own)], [("Authorization", &*other)]);
+    let own = [("Authorization", &*own)];
+    let other = [("Authorization", &*other)];
     first.post(3, &[("from", "camera"), ("to", "galery")], &own, b"").fails(404, "galery");
     first.post(3, &[("from", "camera"), ("to", "secret")], &own, b"").fails(403, "may not send to");
     first.post(3, &ROUTE, &other, b"").fails(403, "may not send as");

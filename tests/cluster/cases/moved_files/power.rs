@@ -48,7 +48,9 @@ impl Disk {
     pub fn cut(self, survivor: Survivor) {
         match survivor {
             Survivor::Record => {
-                files(&self.out).iter().for_each(|file| fs::remove_file(file).unwrap());
+                for file in files(&self.out).iter() {
+                    fs::remove_file(file).unwrap();
+                }
                 for file in files(&self.synced) {
                     fs::rename(&file, self.out.join(file.file_name().unwrap())).unwrap();
                 }
@@ -59,7 +61,9 @@ impl Disk {
 
     fn sync_names(&self) {
         fs::create_dir_all(&self.synced).unwrap();
-        files(&self.synced).iter().for_each(|file| fs::remove_file(file).unwrap());
+        for file in files(&self.synced).iter() {
+            fs::remove_file(file).unwrap();
+        }
         for file in files(&self.out) {
             let name = self.synced.join(file.file_name().unwrap());
             // Another thread of the receiver may be renaming it. Only root may link a whiteout, but anybody can make one.

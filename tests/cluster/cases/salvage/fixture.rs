@@ -123,7 +123,9 @@ impl Fixture {
     }
 
     pub fn start(&mut self, numbers: &[u64]) {
-        numbers.iter().for_each(|number| self.cluster.start_node(*number).unwrap());
+        for number in numbers.iter() {
+            self.cluster.start_node(*number).unwrap();
+        }
         self.cluster.wait_ready(TIMEOUT).unwrap();
     }
 

@@ -79,7 +79,9 @@ fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
     assert!(new.cluster.client().peek("detect", InboxSeq(1), 0).unwrap() == fixture.sent["old/1.png"]);
 
     fixture.start(&[1]);
-    (0..3).for_each(|_| fixture.fill_log());
+    for _ in 0..3 {
+        fixture.fill_log();
+    }
     fixture.stop();
     assert!(!fixture.path("node1/log/0000000000000001.seg").exists(), "only snapshots are left");
     check_intact(&fixture);
@@ -99,7 +101,9 @@ fn lost_record_neither_hides_a_forward_nor_brings_back_an_erased_image() {
     with_history(&mut fixture);
     // Forwards take places, so that the next acknowledgement could seem to cover `last`.
     fixture.send("more", &["detect"], &[1000; 3]);
-    (0..3).for_each(|number| fixture.forward("detect", &format!("more/{number}.png"), "gallery"));
+    for number in 0..3 {
+        fixture.forward("detect", &format!("more/{number}.png"), "gallery");
+    }
     fixture.send("last", &["gallery"], &[9000]);
     let mut inbox = Inbox::open(fixture.cluster.options(Routing::Any, TIMEOUT), "gallery").unwrap();
     (0..3).for_each(|_| _ = inbox.receive(TIMEOUT).unwrap());
@@ -149,7 +153,9 @@ fn erasing_counts_for_a_stale_directory_but_not_for_other_bytes_under_that_id() 
 fn name_that_one_directory_has_lost_does_not_double_its_image() {
     let mut fixture = Fixture::retaining();
     with_history(&mut fixture);
-    (0..3).for_each(|_| fixture.fill_log());
+    for _ in 0..3 {
+        fixture.fill_log();
+    }
     fixture.stop();
     shell(&fixture.path(""), "cp -r node1 twin");
     assert!(flip(&fixture.path("twin/snapshots"), b"old/0.png", 0) > 1);

@@ -76,7 +76,9 @@ fn passed_on_images_are_shown_and_saved_with_their_own_labels() {
     assert_eq!(ready["passed_on"], true);
 
     fixture.start(&[1]);
-    (0..3).for_each(|_| fixture.fill_log());
+    for _ in 0..3 {
+        fixture.fill_log();
+    }
     fixture.stop();
     assert!(!fixture.path("node1/log/0000000000000001.seg").exists(), "only snapshots are left");
     check_intact(&fixture);

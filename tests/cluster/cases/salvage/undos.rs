@@ -74,7 +74,9 @@ fn undo_loses_no_returned_image_and_revives_no_withdrawn_result() {
     }
 
     fixture.start(&[1]);
-    (0..3).for_each(|_| fixture.fill_log());
+    for _ in 0..3 {
+        fixture.fill_log();
+    }
     fixture.stop();
     assert!(!path.exists(), "only snapshots are left");
     check_saved(&fixture, &["node1"]);

@@ -81,10 +81,14 @@ fn replaced_files_keep_their_own_sidecars_whichever_comes_first() {
         }
         fixture.until_scanned();
     };
-    (0..2).for_each(|number| shoot(&mut fixture, number));
+    for number in 0..2 {
+        shoot(&mut fixture, number);
+    }
     fixture.until_metric("accepted_total", 4);
     fixture.0.kill_together(&fixture.0.numbers()).unwrap();
-    (2..5).for_each(|number| shoot(&mut fixture, number));
+    for number in 2..5 {
+        shoot(&mut fixture, number);
+    }
     fixture.0.start_all().unwrap();
     fixture.until_metric("accepted_total", 10);
     end(watcher);

@@ -64,7 +64,9 @@ impl KeyOwner {
         let is_s3 = route.is_s3();
         let mut request = Request::new(if is_s3 { site.s3 } else { site.http }, &self.filled(route.line));
         request.body = self.filled(route.body);
-        route.headers.iter().for_each(|(name, value)| request.add_header(name, &self.filled(value)));
+        for (name, value) in route.headers.iter() {
+            request.add_header(name, &self.filled(value));
+        }
         if route.name == FORM {
             self.signer.fill_form(&mut request);
         } else if is_s3 {

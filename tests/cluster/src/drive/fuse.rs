@@ -67,7 +67,8 @@ pub fn serve(mut device: File, drive: &Drive) -> io::Result<()> {
             Err(error) if error.raw_os_error() == Some(19) => return Ok(()),
             Err(error) => return Err(error),
         };
-        let (opcode, unique) = (u32_at(&request, 4), u64_at(&request, 8));
+        let opcode = u32_at(&request, 4);
+        let unique = u64_at(&request, 8);
         let answer = match opcode {
             FORGET | BATCH_FORGET | INTERRUPT => continue,
             _ => answer(drive, opcode, u64_at(&request, 16), &request[HEADER_BYTES..length]),

@@ -211,7 +211,8 @@ impl Drive {
         let first = offset / SECTOR_BYTES as u64;
         for (&number, sector) in state.cache.range(first..end.div_ceil(SECTOR_BYTES as u64)) {
             let at = number * SECTOR_BYTES as u64;
-            let (from, to) = (at.max(offset), (at + SECTOR_BYTES as u64).min(end));
+            let from = at.max(offset);
+            let to = (at + SECTOR_BYTES as u64).min(end);
             out[(from - offset) as usize..(to - offset) as usize]
                 .copy_from_slice(&sector[(from - at) as usize..(to - at) as usize]);
         }

@@ -54,7 +54,8 @@ fn links(text: &str) -> impl Iterator<Item = String> {
 
 /// The anchors of a document's headings, as GitHub makes them.
 fn anchors(text: &str) -> BTreeSet<String> {
-    let (mut anchors, mut heading) = (BTreeSet::new(), String::new());
+    let mut anchors = BTreeSet::new();
+    let mut heading = String::new();
     for event in events(text) {
         match event {
             Event::Start(Tag::Heading { .. }) => heading.clear(),

@@ -99,7 +99,9 @@ impl PlayedScenario {
             |step: &ModelStep| [ModelStep::Pass(at), ModelStep::Crop(at), ModelStep::Forward(at)].contains(step);
         let pools = self.scenario.steps.iter().enumerate().filter(|(_, step)| takes_it(step));
         let mut names = Vec::from_iter(pools.map(|(later, _)| format!("step-{later}")));
-        names.extend(self.scenario.image(at).is_archived.then(|| "records".to_owned()));
+        if self.scenario.image(at).is_archived {
+            names.push("records".to_owned());
+        }
         names.push("gallery".to_owned());
         names.join(",")
     }

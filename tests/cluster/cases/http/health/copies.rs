@@ -37,7 +37,9 @@ fn missing_copies_come_once_a_node_has_a_weight_and_room() {
     let holder = operator.send(1, 2000)[0];
     let others = [holder % 3 + 1, (holder + 1) % 3 + 1];
     operator.helio(&format!("cluster can-stop {holder}")).fails(3, "the only available copy of 1 image");
-    others.iter().for_each(|number| operator.set(&format!("--node {number} --weight 0")));
+    for number in others.iter() {
+        operator.set(&format!("--node {number} --weight 0"));
+    }
     operator.set("--copies 2");
     operator.sees("few_nodes", "--weight 1");
     operator.set(&format!("--node {} --weight 1", others[0]));

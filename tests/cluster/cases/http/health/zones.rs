@@ -4,7 +4,9 @@ use super::operator::Operator;
 use crate::setup::TIMEOUT;
 
 fn name(operator: &mut Operator, zone: &str, nodes: &[u64]) {
-    nodes.iter().for_each(|number| operator.set(&format!("--node {number} --zone {zone}")));
+    for number in nodes.iter() {
+        operator.set(&format!("--node {number} --zone {zone}"));
+    }
 }
 
 #[test]

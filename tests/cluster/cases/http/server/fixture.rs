@@ -39,7 +39,9 @@ impl Fixture {
         }
         fixture.keys(&["init", "--nodes", &nodes.to_string()]).ok();
         let more = prepare(&fixture);
-        (1..=nodes).for_each(|number| fixture.start_node(number, &more));
+        for number in 1..=nodes {
+            fixture.start_node(number, &more);
+        }
         fixture.cluster.wait_ready(READY_TIMEOUT).unwrap();
         fixture.helio(&["register", "gallery"]).ok();
         fixture
@@ -66,7 +68,8 @@ impl Fixture {
 
     /// Runs `helio gateway` with the key of `camera`, and waits until it listens.
     pub fn gateway(&self, more: &[&str]) -> (NodeProcess, SocketAddr) {
-        let (address, nodes) = (self.free_address(), self.cluster.client_addresses().join(","));
+        let address = self.free_address();
+        let nodes = self.cluster.client_addresses().join(",");
         let mut command = cluster::command(HELIO);
         command.args(["gateway", "--nodes", &nodes, "--key", &self.file("camera.pem"), "--http", &address.to_string()]);
         let process = NodeProcess::start(command.args(more), &self.cluster.folder().join("gateway.log")).unwrap();
@@ -160,7 +163,8 @@ pub fn answer(stream: &mut impl Read) -> Answer {
 
 /// Reads an answer up to its body.
 pub fn head(stream: &mut impl Read) -> Answer {
-    let (mut head, mut byte) = (String::new(), [0]);
+    let mut head = String::new();
+    let mut byte = [0];
     while !head.ends_with("\r\n\r\n") {
         stream.read_exact(&mut byte).unwrap_or_else(|error| panic!("{error} after {head:?}"));
         head.push(char::from(byte[0]));

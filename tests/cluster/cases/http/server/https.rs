@@ -14,7 +14,8 @@ fn words(words: &[&str]) -> Vec<String> {
 
 /// A certificate that signs itself, and its private key.
 fn own_certificate(host: &str, last_year: i32) -> (String, String) {
-    let (mut params, pair) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+    let pair = KeyPair::generate().unwrap();
     params.not_after = date_time_ymd(last_year, 1, 1);
     (params.self_signed(&pair).unwrap().pem(), pair.serialize_pem())
 }
@@ -25,7 +26,8 @@ fn node_serves_https_to_whoever_has_a_key_file() {
         fixture.keys(&["node", "1", "--hosts", &format!("Pictures.Example,{}", fixture.endpoints[0].ip())]).ok();
         words(&["--https-only"])
     });
-    let (endpoint, key) = (fixture.endpoints[0], fixture.file("camera.pem"));
+    let endpoint = fixture.endpoints[0];
+    let key = fixture.file("camera.pem");
     for host in ["pictures.example", &endpoint.ip().to_string(), "localhost", "node.heliograph", "node-1.heliograph"] {
         for version in rustls::ALL_VERSIONS {
             let mut stream = connect_version(endpoint, host, &key, version).unwrap();
@@ -59,7 +61,8 @@ fn node_serves_https_to_whoever_has_a_key_file() {
 
 #[test]
 fn own_certificate_is_replaced_while_the_node_runs() {
-    let (first, second) = (own_certificate("first.example", 2999), own_certificate("second.example", 2999));
+    let first = own_certificate("first.example", 2999);
+    let second = own_certificate("second.example", 2999);
     let fixture = Fixture::start(1, |fixture| {
         for (name, text) in [("chain", &first.0), ("private", &first.1), ("first", &first.0), ("second", &second.0)] {
             fs::write(fixture.file(name), text).unwrap();
@@ -94,7 +97,8 @@ fn certificate_of_a_gateway_serves_https_and_opens_nothing() {
     let fixture = Fixture::start(1, |_| Vec::new());
     fixture.keys(&["gateway", "door.example"]).ok();
     fixture.keys(&["renew"]).ok();
-    let (certificate, key) = (fixture.file("gateway-door.example.pem"), fixture.file("camera.pem"));
+    let certificate = fixture.file("gateway-door.example.pem");
+    let key = fixture.file("camera.pem");
     let (_gateway, endpoint) = fixture.gateway(&["--https-cert", &certificate]);
     let mut stream = connect_tls(endpoint, "door.example", &key).unwrap();
     assert_eq!(exchange(&mut stream, fixture.post("door.example", 7, "") + "picture").status, 201);
@@ -115,13 +119,16 @@ fn other_machines_are_served_only_with_keys_and_a_certificate() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     helio("", &["keys", "init", "--dir", &file("")]).ok();
-    let (own, other) = (own_certificate("a.example", 2001), own_certificate("b.example", 2999));
+    let own = own_certificate("a.example", 2001);
+    let other = own_certificate("b.example", 2999);
     for (name, text) in [("own", own.0.clone() + &own.1), ("chain", own.0), ("other", other.1)] {
         fs::write(file(name), text).unwrap();
     }
     // This machine does not have that address, so a gateway that may listen there fails at the next step.
     let gateway = |more: &[&str]| helio("127.0.0.1:1", &[&["gateway", "--http", "192.0.2.1:7480"], more].concat());
-    let (admin, own, chain) = (file("admin.pem"), file("own"), file("chain"));
+    let admin = file("admin.pem");
+    let own = file("own");
+    let chain = file("chain");
     gateway(&["--key", &file("node-1.pem")]).fails(6, "cannot listen");
     gateway(&["--key", &admin, "--https-cert", &own]).fails(6, "cannot listen");
     gateway(&["--insecure"]).fails(6, "cannot listen");

@@ -12,7 +12,8 @@ fn page_of_a_named_site_may_read_answers_and_others_are_refused() {
             format!("{line} HTTP/1.1\r\nHost: LOCALHOST\r\nOrigin: {origin}\r\n{more}\r\n"),
         )
     };
-    let (friend, bearer) = ("https://photos.example", fixture.bearer().replace("Bearer", "bEARER"));
+    let friend = "https://photos.example";
+    let bearer = fixture.bearer().replace("Bearer", "bEARER");
     let preflight = "Access-Control-Request-Method: PATCH\r\nAccess-Control-Request-Headers: upload-offset\r\n";
     let expected = [
         (ask("OPTIONS /v1/uploads/any", friend, preflight), 204, "access-control-allow-headers: upload-offset"),

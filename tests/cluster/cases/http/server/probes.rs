@@ -26,7 +26,8 @@ fn status(endpoint: SocketAddr, request: &str) -> u16 {
 
 /// Kubernetes waits for one second.
 fn succeeds_in_time(endpoint: SocketAddr, request: &str) -> bool {
-    let (mut stream, mut start) = (connect(endpoint), [0; 12]);
+    let mut stream = connect(endpoint);
+    let mut start = [0; 12];
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     stream.read_exact(&mut start).is_ok() && start.ends_with(b" 200")
@@ -37,9 +38,11 @@ fn probe_tells_of_its_own_node() {
     let mut fixture = Fixture::start(3, |_| vec!["--https-only".to_owned()]);
     let (_gateway, alone) = fixture.gateway(&[]);
     let leader = fixture.cluster.wait_leader(TIMEOUT).unwrap().0;
-    let (silent, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let silent = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     let endpoint = |number: u64| fixture.endpoints[number as usize - 1];
-    let (of_leader, of_other) = (endpoint(leader), endpoint(other));
+    let of_leader = endpoint(leader);
+    let of_other = endpoint(other);
     fixture.cluster.process(silent).pause().unwrap();
     // It takes longer to give up a silent node than a probe waits. So no attempt succeeds if that node is asked.
     for endpoint in [of_leader, of_other, alone] {
@@ -51,8 +54,12 @@ fn probe_tells_of_its_own_node() {
     fixture.cluster.kill(leader).unwrap();
     for endpoint in [of_other, alone] {
         until("a node without a majority is not ready", || status(endpoint, READINESS[0]) == 503);
-        READINESS.into_iter().for_each(|request| assert_eq!(status(endpoint, request), 503, "{request}"));
-        READINESS[2..].iter().for_each(|request| assert_eq!(status(endpoint, &request.replace("ready", "live")), 200));
+        for request in READINESS {
+            assert_eq!(status(endpoint, request), 503, "{request}");
+        }
+        for request in READINESS[2..].iter() {
+            assert_eq!(status(endpoint, &request.replace("ready", "live")), 200);
+        }
     }
 }
 
@@ -60,7 +67,8 @@ fn probe_tells_of_its_own_node() {
 fn only_the_strict_probe_refuses_a_slow_node() {
     let mut fixture = Fixture::start(3, |_| Vec::new());
     let slow = fixture.cluster.wait_leader(TIMEOUT).unwrap().0 % 3 + 1;
-    let (endpoint, other) = (fixture.endpoints[slow as usize - 1], fixture.endpoints[slow as usize % 3]);
+    let endpoint = fixture.endpoints[slow as usize - 1];
+    let other = fixture.endpoints[slow as usize % 3];
     let ask = |endpoint, line: &str| exchange(&mut connect(endpoint), format!("{line} HTTP/1.0\r\n\r\n"));
     until("the node is fit", || ask(endpoint, "GET /readyz?strict=true").status == 200);
 

@@ -28,7 +28,8 @@ pub fn gateway(fixture: &Fixture, change: impl FnOnce(&mut GatewaySettings)) -> 
     options.key = Some(KeySource::File(fixture.file("node-1.pem").into()));
     let mut settings = GatewaySettings::new(&options);
     change(&mut settings);
-    let (spool, report) = (fixture.cluster.folder().to_owned(), Arc::new(|| json!({})));
+    let spool = fixture.cluster.folder().to_owned();
+    let report = Arc::new(|| json!({}));
     let gateway = GatewayConfig { options, spool, names: Vec::new(), report, node: None, metrics: None };
     serve_with(TcpListener::bind("127.0.0.1:0").unwrap(), gateway, settings).unwrap()
 }
@@ -102,15 +103,16 @@ fn slow_client_is_waited_for() {
         });
         // The whole request is one record of TLS, so nothing can be decrypted until its end.
         scope.spawn(|| {
-            let (mut stream, mut record) =
-                (connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap(), Vec::new());
+            let mut stream = connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap();
+            let mut record = Vec::new();
             stream.conn.writer().write_all((fixture.post("localhost", 7, "") + "picture").as_bytes()).unwrap();
             stream.conn.write_tls(&mut record).unwrap();
             trickle(&mut stream.sock, &record);
             assert_eq!(answer(&mut stream).status, 201);
         });
         scope.spawn(|| {
-            let (mut stream, mut picture) = (narrow(endpoint), vec![0; PICTURE_BYTES]);
+            let mut stream = narrow(endpoint);
+            let mut picture = vec![0; PICTURE_BYTES];
             stream.write_all(get(&fixture, "gallery/1").as_bytes()).unwrap();
             assert_eq!(head(&mut stream).status, 200);
             let (early, late) = picture.split_at_mut(STEPS * 8000);
@@ -127,8 +129,10 @@ fn slow_client_is_waited_for() {
 #[test]
 fn events_outlast_silence_and_end_with_their_client() {
     let (fixture, running) = impatient();
-    let (endpoint, events) = (running.address(), get(&fixture, "gallery/events?after=1"));
-    let (mut quiet, mut vanished) = (connect(endpoint), connect(endpoint));
+    let endpoint = running.address();
+    let events = get(&fixture, "gallery/events?after=1");
+    let mut quiet = connect(endpoint);
+    let mut vanished = connect(endpoint);
     let mut closed = connect_tls(endpoint, "localhost", &fixture.file("camera.pem")).unwrap();
     let statuses = [exchange(&mut quiet, &events), exchange(&mut vanished, &events), exchange(&mut closed, &events)];
     assert_eq!(statuses.map(|answer| answer.status), [200; 3]);
@@ -147,7 +151,8 @@ fn events_outlast_silence_and_end_with_their_client() {
     // This takes as long as a client may be silent.
     bytes_until_closed(&mut connect(endpoint));
     send();
-    let (mut heard, mut piece) = (String::new(), [0; 1000]);
+    let mut heard = String::new();
+    let mut piece = [0; 1000];
     while !heard.contains("id: 3") {
         let count = quiet.read(&mut piece).unwrap();
         assert!(count > 0, "it ended after {heard}");

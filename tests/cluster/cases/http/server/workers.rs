@@ -142,7 +142,8 @@ fn job_time_leaves_out_the_wait_behind_prefetched_images() {
     send(&fixture, 120);
     let mut worker = heliograph::Worker::open(options(&fixture), "detect").unwrap().with_name("ahead").unwrap();
     let mut client = Client::new(options(&fixture)).unwrap();
-    let (began, mut leased_max) = (std::time::Instant::now(), 0);
+    let began = std::time::Instant::now();
+    let mut leased_max = 0;
     thread::scope(|scope| {
         let working = scope.spawn(|| {
             worker.run_until_idle(Duration::from_millis(100), |_, _| {
@@ -154,7 +155,8 @@ fn job_time_leaves_out_the_wait_behind_prefetched_images() {
             leased_max = leased_max.max(figure(&listed(&fixture), "ahead", "leased") as u64);
         }
     });
-    let (pool, mean) = (client.pool_activity("detect").unwrap(), began.elapsed() / 120);
+    let pool = client.pool_activity("detect").unwrap();
+    let mean = began.elapsed() / 120;
     assert!(leased_max > 3, "it has not leased ahead");
     assert_eq!((pool.arrived, pool.finished, pool.workers[0].finished), (120, 120, 120));
     assert!((Duration::from_millis(20)..mean).contains(&pool.workers[0].job_time().unwrap()), "{mean:?}: {pool:?}");
