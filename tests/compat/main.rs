@@ -28,7 +28,7 @@ fn read_steps(name: &str) -> String {
     fs::read_to_string(format!("{COMPAT}/{name}.steps")).unwrap()
 }
 
-/// A site in which these files of steps have run.
+/// A sandbox in which these files of steps have run.
 fn site_after(names: &[&str]) -> Site {
     let mut site = site();
     for name in names {
@@ -38,7 +38,7 @@ fn site_after(names: &[&str]) -> Site {
     site
 }
 
-/// Makes a test of each row, which runs its files in one site.
+/// Makes a test of each row, which runs its files in one sandbox.
 macro_rules! steps {
     ($($test:ident: $($name:literal),+;)+) => {$(
         #[test]

@@ -80,7 +80,7 @@ impl Site {
     }
 
     /// Makes sure that a watcher sees all writers in these folders. On overlayfs it cannot, and removes a file only
-    /// after 15 minutes, so they become links into `/dev/shm`. A container has too little room there for the nodes.
+    /// after 15 minutes, so they become links into `/dev/shm`. A container has too little space there for the nodes.
     #[allow(dead_code, reason = "two programs share it")]
     pub fn with_local_folders(mut self, names: &[&str]) -> Site {
         let filesystem = rustix::fs::statfs(self.folder.path()).unwrap().f_type as u32;

@@ -62,7 +62,7 @@ fn wildcard(
     Ok(format!("{} pictures for a receiver at each node", image_set.count()))
 }
 
-/// All nodes stop while pictures wait, and come back at other addresses: once after SIGTERM, and once after SIGKILL.
+/// All nodes stop while images wait, and come back at other addresses: once after SIGTERM, and once after SIGKILL.
 pub fn new_addresses(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
     let mut nodes = Nodes::form(context, &site, "east")?;
@@ -111,7 +111,7 @@ pub fn nonlocal_clone(context: &ScenarioContext) -> Result<String, Problem> {
     Ok("both clones end".to_owned())
 }
 
-/// The cluster tells clients the addresses at which its nodes are reached. Pictures alone do not show that: they also
+/// The cluster tells clients the addresses at which its nodes are reached. Images alone do not show that: they also
 /// get through one address.
 fn check_recorded(nodes: &mut Nodes<'_>) -> Result<(), Problem> {
     nodes.wait_for("the addresses are recorded", TIMEOUT, |nodes| {

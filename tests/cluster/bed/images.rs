@@ -1,4 +1,4 @@
-//! Pictures that go through `helio send` and `helio inbox`, and the check of every byte and of their order.
+//! Images that go through `helio send` and `helio inbox`, and the check of every byte and of their order.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,16 +14,16 @@ use serde_json::Value;
 use crate::ensure;
 use crate::nodes::{Running, User};
 
-/// No two pictures of a run have the same name or bytes.
+/// No two images of a run have the same name or bytes.
 static IMAGES_MADE: AtomicU64 = AtomicU64::new(1);
 
-/// Notes a new picture in the ledger, and returns its number there. Names sort in the order in which pictures were made.
+/// Notes a new image in the ledger, and returns its number there. Names sort in the order in which images were made.
 pub fn make(ledger: &mut Ledger, length: usize, receivers: &[String]) -> usize {
     let number = IMAGES_MADE.fetch_add(1, Ordering::Relaxed);
     ledger.begin(&format!("{number:09}.raw"), receivers, bytes_of(number, length))
 }
 
-/// As `Ledger::judge`, for pictures of one session: they come in the order in which they were made, even if many were in flight.
+/// As `Ledger::judge`, for images of one session: they come in the order in which they were made, even if many were in flight.
 /// `before` is the last place that the receiver had before.
 pub fn judge(ledger: &Ledger, receiver: &str, before: InboxSeq, received: &[ArrivedImage]) -> LedgerFindings {
     let mut found = ledger.findings(receiver, received);
@@ -57,7 +57,7 @@ impl ImageSet {
         self.ledger.sent().len()
     }
 
-    /// Starts to send new pictures of these lengths to all receivers. `suffix` follows each name, as "@east" does.
+    /// Starts to send new images of these lengths to all receivers. `suffix` follows each name, as "@east" does.
     pub fn start_send(&mut self, user: &User<'_>, lengths: &[usize], suffix: &str) -> Result<Running, Problem> {
         let mut files = Vec::new();
         for &length in lengths {
@@ -74,7 +74,7 @@ impl ImageSet {
         )
     }
 
-    /// Waits for `helio send`. Its success means that all pictures so far must arrive.
+    /// Waits for `helio send`. Its success means that all images so far must arrive.
     pub fn finish_send(&mut self, running: Running, timeout: Duration) -> Result<(), Problem> {
         running.finish(timeout)?;
         for number in 0..self.count() {
@@ -83,7 +83,7 @@ impl ImageSet {
         Ok(())
     }
 
-    /// Sends new pictures on a fast line.
+    /// Sends new images on a fast line.
     pub fn send(&mut self, user: &User<'_>, lengths: &[usize]) -> Result<(), Problem> {
         let running = self.start_send(user, lengths, "")?;
         self.finish_send(running, TIMEOUT)
@@ -96,7 +96,7 @@ impl ImageSet {
         user.start(&["inbox", name, "--json", "--out", &out.display().to_string()])
     }
 
-    /// Waits for `helio inbox`, and checks that the receiver now has every picture: once, whole, and in order.
+    /// Waits for `helio inbox`, and checks that the receiver now has every image: once, whole, and in order.
     pub fn finish_inbox(&mut self, running: Running, receiver: usize, timeout: Duration) -> Result<(), Problem> {
         for line in running.finish(timeout)?.lines() {
             let received = received_of(line).ok_or_else(|| Problem(format!("not a file that was received: {line}")))?;

@@ -1,8 +1,8 @@
-//! The test bed: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
+//! Network tests: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
 //!
 //! ```text
 //! cargo test --profile checked -p tools --test bed -- --short                  every scenario, side by side
-//! cargo test --profile checked -p tools --test bed -- --full                   the same with larger pictures
+//! cargo test --profile checked -p tools --test bed -- --full                   the same with larger images
 //! cargo test --profile checked -p tools --test bed -- --only satellite-send    one scenario; --list names them
 //! cargo test --release -p tools --test bed -- --soak         30 minutes on every route at every node
 //! ```
@@ -126,7 +126,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if !(arguments.runner.is_requested() || arguments.soak || std::env::args().any(|word| word.starts_with("--helio")))
     {
-        println!("not run: the test bed runs only on request: use --short, --full, --soak or --help");
+        println!("not run: the network tests run only on request: use --short, --full, --soak or --help");
         return ExitCode::from(EXIT_USAGE);
     }
     let outcome = match arguments.inside.clone() {

@@ -14,13 +14,13 @@ use crate::nodes::{Nodes, Running, User};
 use crate::{ScenarioContext, ensure};
 
 const KIB: usize = 1 << 10;
-/// A transfer may take this many times as long as its bytes occupy the line, and `PATIENCE` more.
+/// A transfer may take this many times as long as its bytes occupy the line, and `TIMEOUT` more.
 const SLOWDOWN_MAX: u32 = 3;
 /// What may cross a line twice for each interruption.
 const REPEATED_BYTES_MAX: u64 = 300 << 10;
 /// Long enough that a client may give up its connection, and well below its timeout.
 const CUT: Duration = Duration::from_secs(10);
-/// How long a fast client may take to send or receive some pictures. One chunk of a slow client takes more than a minute.
+/// How long a fast client may take to send or receive some images. One chunk of a slow client takes more than a minute.
 const FAST_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -50,13 +50,13 @@ pub fn satellite(context: &ScenarioContext, way: TransferKind) -> Result<String,
     Transfer::start(context, way, LinkProfile::SATELLITE, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
-/// Pictures of several chunks, each of which takes many seconds.
+/// Images of several chunks, each of which takes many seconds.
 pub fn mobile(context: &ScenarioContext, way: TransferKind, profile: LinkProfile) -> Result<String, Problem> {
     let lengths = context.short_or_full([2100 * KIB, 100 * KIB], [12_000 * KIB, 2048 * KIB]);
     Transfer::start(context, way, profile, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
-/// A picture is interrupted twice, late in its first chunk and late in a further one. What had arrived does not cross again.
+/// An image is interrupted twice, late in its first chunk and late in a further one. What had arrived does not cross again.
 pub fn interrupted(context: &ScenarioContext, way: TransferKind, kind: Break) -> Result<String, Problem> {
     let (length, moments) = context.short_or_full((2500 * KIB, [900, 1950]), (12_000 * KIB, [900, 9100]));
     let mut transfer = Transfer::start(context, way, LinkProfile::mobile(2000), &[length])?;
@@ -74,7 +74,7 @@ pub fn interrupted(context: &ScenarioContext, way: TransferKind, kind: Break) ->
     Ok(seen.to_string())
 }
 
-/// Pictures on their way over a slow line.
+/// Images on their way over a slow line.
 struct Transfer<'a> {
     way: TransferKind,
     uplink: Arc<EmulatedLink>,
@@ -193,7 +193,7 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Waits for the end, and checks the pictures.
+    /// Waits for the end, and checks the images.
     fn finish(self) -> Result<TransferCost, Problem> {
         let Transfer { way, uplink, mut east, west, near, mut image_set, command, bytes, start, .. } = self;
         let left = || self.timeout.saturating_sub(start.elapsed());
@@ -227,7 +227,7 @@ pub fn wait_empty(nodes: &mut Nodes<'_>, timeout: Duration) -> Result<(), Proble
     })
 }
 
-/// Each node has a slow sender and a slow receiver in the middle of large pictures. A fast client with the same key does not
+/// Each node has a slow sender and a slow receiver in the middle of large images. A fast client with the same key does not
 /// wait for them, although it moves more bytes than the nodes' windows and caches hold.
 pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
@@ -264,7 +264,7 @@ pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
             ensure(longest <= FAST_MAX, || format!("a fast command took {longest:.1?}"))?;
         }
     }
-    // The slow clients get their pictures through, too. On their lines that would take a quarter of an hour.
+    // The slow clients get their images through, too. On their lines that would take a quarter of an hour.
     for (uplink, mut down, inbox, mut up, send) in slow {
         uplink.set_profile(LinkProfile::QUICK);
         down.finish_inbox(inbox, 0, TIMEOUT)?;

@@ -1,4 +1,4 @@
-//! A node is rolled back to a copy of its directory, and the cluster gets two histories.
+//! A node is rolled back to a copy of its directory, and the cluster gets two divergent logs.
 
 use std::fs;
 

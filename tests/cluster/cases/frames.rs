@@ -136,7 +136,7 @@ fn recording_whose_photo_was_sent_in_two_parts_is_refused() {
     let second = frame("gain map");
     let xmp = format!("http://ns.adobe.com/xap/1.0/\0Item:Length=\"{}\"", second.len());
     let first = [b"\xff\xd8\xff\xe1\0", &[xmp.len() as u8 + 2][..], xmp.as_bytes(), &frame("a")[2..]].concat();
-    // 0.4.0 took the main picture for the first frame.
+    // 0.4.0 took the main image for the first frame.
     send(&fixture, "--to archive --idempotency-key old", &first).ok();
     assert_eq!(received(&fixture, "archive"), [&first[..]]);
     let photo = [first, second].concat();

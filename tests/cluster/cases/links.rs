@@ -67,7 +67,7 @@ fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_regist
     );
 }
 
-/// What was accepted arrives, although too much waits there. New images are refused until there is room again.
+/// What was accepted arrives, although too much waits there. New images are refused until there is space again.
 #[test]
 fn senders_hear_that_too_much_waits_in_the_other_cluster() {
     let [mut west, east] = clusters();
@@ -91,7 +91,7 @@ fn senders_hear_that_too_much_waits_in_the_other_cluster() {
     sent.fails(9, "too much waits for \"gallery@east\" in its cluster");
     assert!(accepted >= 2);
     assert_eq!(names(&east, accepted).len(), accepted);
-    // The first one finds out whether there is room. So the second one shows that there is.
+    // The first one finds out whether there is space. So the second one shows that there is.
     west.until("there is room again", |_| send(), |sent| sent.code == 0);
     west.until("it is known", |_| send(), |sent| sent.code == 0);
     assert_eq!(names(&east, 2).len(), 2);

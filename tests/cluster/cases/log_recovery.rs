@@ -1,4 +1,4 @@
-//! Rotten logs. A node that was down recovers lost entries from the others and becomes a full member again by itself. A
+//! Corrupt logs. A node that was down recovers lost entries from the others and becomes a full member again by itself. A
 //! running node repairs its log without a restart.
 
 use std::fs::{self};

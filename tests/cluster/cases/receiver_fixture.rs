@@ -57,7 +57,7 @@ impl Fixture {
         self.cluster.waiting(receiver)
     }
 
-    /// How many whole pictures the folder has.
+    /// How many whole images the folder has.
     pub fn pictures(&self, out: &str) -> usize {
         let files = fs::read_dir(self.home.join(out)).unwrap();
         files.filter(|file| fs::read(file.as_ref().unwrap().path()).is_ok_and(|bytes| bytes == b"picture")).count()

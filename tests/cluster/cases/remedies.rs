@@ -122,7 +122,7 @@ fn receiver_continues_in_its_restored_folder() {
     assert_eq!(files(&fixture.path("gallery")).iter().filter(|file| text(file).ends_with(".png")).count(), 4);
 }
 
-/// Restarts a single node with a further drive, and sends until that has pictures.
+/// Restarts a single node with a further drive, and sends until that has images.
 fn fill_drive(fixture: &mut Fixture) {
     fixture.stop();
     let drive = fixture.path("drive");

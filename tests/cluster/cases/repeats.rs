@@ -11,7 +11,7 @@ use crate::trees::{Fixture, field};
 
 const SEND: &str = "send -r card --to gallery --idempotency-key seven";
 
-/// A desk whose receiver takes images as they are, and one whose receiver has them sealed.
+/// A fixture whose receiver takes images as they are, and one whose receiver has them sealed.
 fn fixtures() -> [Fixture; 2] {
     let sealed = Fixture::new();
     sealed.helio("register gallery --seal").ok();

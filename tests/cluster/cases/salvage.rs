@@ -1,4 +1,4 @@
-//! `helio salvage` gets the pictures out of what is left of real nodes.
+//! `helio salvage` gets the images out of what is left of real nodes.
 
 mod damages;
 pub mod fixture;

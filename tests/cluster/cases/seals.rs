@@ -1,4 +1,4 @@
-//! Sealed images: only their receiver sees the picture and its name.
+//! Sealed images: only their receiver sees the image and its name.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use memchr::memmem;
 
 use crate::setup::{HELIO, Ran, TIMEOUT, cluster, clusters, helio, helio_words, link_words, run};
 
-/// In the picture and in its name.
+/// In the image and in its name.
 const MARKER: &str = "meadow-at-dawn";
 
 /// A machine with a home of its own, and nothing in it yet.

@@ -36,7 +36,7 @@ pub fn cluster_with(settings: &[&str]) -> Cluster {
     start(shaped(), settings)
 }
 
-/// Several clusters, which divide the shape's cores: an ordinary user's locked memory has no room for more.
+/// Several clusters, which divide the shape's cores: an ordinary user's locked memory has no space for more.
 pub fn clusters<const COUNT: usize>() -> [Cluster; COUNT] {
     std::array::from_fn(|position| {
         let cores = (shaped().cores + position as u16) / COUNT as u16;

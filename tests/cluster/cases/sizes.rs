@@ -104,7 +104,7 @@ fn threads(process: u32) -> impl Iterator<Item = String> {
     tasks.filter_map(|task| Some(fs::read_to_string(task.ok()?.path().join("comm")).ok()?.trim().to_owned()))
 }
 
-/// For a gateway that has had no work. One further thread accepts connections, and one may keep room for bodies.
+/// For a gateway that has had no work. One further thread accepts connections, and one may keep space for bodies.
 fn check_threads(process: u32, expected: u64) {
     // A thread names itself once it runs.
     let count = || threads(process).filter(|name| name == "http").count() as u64;

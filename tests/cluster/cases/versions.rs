@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::setup::{TIMEOUT, helio, shaped, three_nodes, wait_enabled};
 
-/// The format version and the floor in a node's identity file.
+/// The format version and the minimum version in a node's identity file.
 fn min_version_of(cluster: &Cluster, number: u64) -> (u8, u8) {
     let bytes = fs::read(cluster.data_path(number).join("identity")).unwrap();
     (bytes[8], bytes[42])

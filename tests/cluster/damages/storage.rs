@@ -1,4 +1,4 @@
-//! Where the directories lie: in memory if there is room, and on a filesystem with the chosen sectors if that is asked for.
+//! Where the directories lie: in memory if there is space, and on a filesystem with the chosen sectors if that is asked for.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -21,7 +21,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// In memory if there is room: the syncs of ten thousand starts take long on a disk.
+    /// In memory if there is space: the syncs of ten thousand starts take long on a disk.
     pub fn new() -> Result<Storage, Problem> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("heliograph-damages-");

@@ -23,9 +23,9 @@ use crate::load::Plan;
 
 /// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;
-/// Pictures that are sent at once.
+/// Images that are sent at once.
 const BATCH: u64 = 4;
-/// Three chunks, so that a picture is on both drives.
+/// Three chunks, so that an image is on both drives.
 const PICTURE_BYTES: usize = 2_200_000;
 const ALL_SECTORS: Option<&[u8]> = Some(&[]);
 
@@ -110,7 +110,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Sends until some pictures are on the further drive, whose first file may take a while.
+    /// Sends until some images are on the further drive, whose first file may take a while.
     fn fill(&mut self) -> Result<(), Problem> {
         while self.cluster.status(1)?.drives[1].image_bytes == 0 {
             assert!(self.sent < 25 * BATCH, "the drive is not used");
@@ -433,7 +433,7 @@ fn overwrite(drives: &[PathBuf], bytes: &[u8]) -> Result<(), Problem> {
     if copies == 0 { Err(Problem("no chunk file has the image".into())) } else { Ok(()) }
 }
 
-/// Sends a batch of pictures, numbered from `first`.
+/// Sends a batch of images, numbered from `first`.
 fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
     let folder = cluster.folder().join(format!("pictures-{first}"));
     fs::create_dir(&folder).map_err(problem("a folder"))?;
@@ -444,7 +444,7 @@ fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
     helio(cluster, &["send", &folder.to_string_lossy(), "--to", "archive"])
 }
 
-/// Receives the first `count` pictures.
+/// Receives the first `count` images.
 fn receive(case: &mut Case, cluster: &Cluster, out: &Path, count: u64) -> Result<(), Problem> {
     helio(cluster, &["inbox", "archive", "--out", &out.to_string_lossy()])?;
     let files = fs::read_dir(out).map_err(problem("the receiver's folder"))?;

@@ -1,5 +1,5 @@
 //! The disk of the nodes fills up again and again: senders are told, no accepted image is lost, and images that receivers
-//! fetch make room again.
+//! fetch make space again.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use cluster::random::Random;
 /// All nodes share it. This is for nodes with one core and one drive.
 const FILESYSTEM_BYTES: u64 = 640 << 20;
 const IMAGE_BYTES: usize = 3 << 20;
-/// The disk counts as full when this many images in a row found no room.
+/// The disk counts as full when this many images in a row found no space.
 const REFUSED_IN_A_ROW: usize = 3;
 const RECEIVERS: [&str; 3] = ["receiver-1", "receiver-2", "receiver-3"];
 

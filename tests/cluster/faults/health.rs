@@ -9,14 +9,14 @@ use serde_json::Value;
 /// Kinds that a busy machine causes by itself.
 const IGNORED: [&str; 2] = ["slow", "late_scrub"];
 
-/// The troubles of the verdict.
+/// The health issues that `helio status` reports.
 pub fn health_issues(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
     let output = cluster.helio("status --json");
     let status: Value = output.stdout.parse().unwrap_or_default();
     status["health"]["troubles"].as_array().cloned().ok_or_else(|| Problem(format!("helio status: {output:?}")))
 }
 
-/// Waits until the verdict has these kinds of troubles and no others.
+/// Waits until the status has these kinds of issues and no others.
 pub fn wait_for_issues(cluster: &mut Cluster, situation: &str, expected: &[&str]) -> Result<(), Problem> {
     cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), LONG_TIMEOUT, |cluster| {
         let issues = health_issues(cluster)?;

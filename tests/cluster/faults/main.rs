@@ -232,7 +232,7 @@ fn run_part(case: &mut Case, run: Run, is_kept: bool) -> Result<Completion, Prob
             show_logs(&cluster.path(), LOG_TAIL_LINES);
         }
     }
-    // The next part needs the room. Files that cannot be removed now are removed with the folder of the run.
+    // The next part needs the space. Files that cannot be removed now are removed with the folder of the run.
     if !is_kept {
         let _ = std::fs::remove_dir_all(&case.folder);
     }

@@ -17,7 +17,7 @@ use crate::load::{Load, Plan};
 use cluster::random::Random;
 
 const NODES: u64 = 3;
-/// Room for the reserve of 64 MiB, the log, and some chunk files.
+/// Space for the reserve of 64 MiB, the log, and some chunk files.
 const DRIVE_BYTES: u64 = 640 << 20;
 /// The ways to flush the log, used in turn.
 const FLUSHES: [&str; 2] = ["direct", "mmap"];

@@ -45,7 +45,7 @@ impl Machine {
         self.mounted.join("taken")
     }
 
-    /// Moves the pictures to `taken`. One that is there already has come twice.
+    /// Moves the images to `taken`. One that is there already has come twice.
     fn move_away(&self) -> Result<(), Problem> {
         fs::create_dir_all(self.taken()).map_err(problem("the folder for moved files"))?;
         for entry in fs::read_dir(self.directory()).map_err(problem("the received files"))? {

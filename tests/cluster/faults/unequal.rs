@@ -36,7 +36,7 @@ const STALL_MAX: (Duration, Duration) = (Duration::from_secs(15), Duration::from
 const GAP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
 /// The least length of a quiet phase, in the full form and in the short one.
 const QUIET: (Duration, Duration) = (Duration::from_secs(16), Duration::from_secs(2));
-/// The trouble which says that images do not get through. A busy machine causes others for a moment, such as `down` or `link_fails`.
+/// The health issue which says that images do not get through. A busy machine causes others for a moment, such as `down` or `link_fails`.
 const STALLED: &str = "stalled";
 
 #[derive(Clone, Copy, Debug)]

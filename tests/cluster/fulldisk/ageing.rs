@@ -1,4 +1,4 @@
-//! A store that has been full: the log and the gateway keep their room, and what the status shows is true.
+//! A store that has been full: the log and the gateway keep their space, and what the status shows is true.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,7 +13,7 @@ use proto::client::NodeStatus;
 
 use crate::setup::{HELIO, hand_over, helio_words, receive_and_check, register, send, settle};
 
-/// For three chunk files beside the reserve, the log and the gateway's room.
+/// For three chunk files beside the reserve, the log and the gateway's space.
 pub const FILESYSTEM_BYTES: u64 = 360 << 20;
 /// More than a gateway keeps in memory.
 const BODY_BYTES: usize = 17 << 20;
@@ -90,7 +90,7 @@ pub fn shown_free_bytes(folder: &Path) {
     (0..1000).position(is_refused).unwrap();
     receive_and_check(&cluster, &ledger, "brief");
     until(&mut cluster, "the gaps are free", |status| status.cores[0].free_bytes >= 4 << 20);
-    // Only the allocated room is left for the body.
+    // Only the allocated space is left for the body.
     let free = disk::machine::free_bytes(folder).unwrap();
     fs::write(folder.join("other"), vec![1; free as usize - (30 << 20)]).unwrap();
     post(http, BODY_BYTES);
@@ -114,7 +114,7 @@ pub fn restart(folder: &Path) {
     helio_words(&cluster.address(1).client, "unregister brief --yes").ok();
     until(&mut cluster, "they are freed", |status| status.cores[0].images == 0);
     helio_words(&cluster.address(1).client, "cluster set --retain-for 1d --yes").ok();
-    // The node reports its room once a second.
+    // The node reports its space once a second.
     std::thread::sleep(std::time::Duration::from_secs(3));
     (0..10).for_each(|number| _ = send(&camera, &mut ledger, &format!("photo-{number}"), &["kept"], 100_000));
     receive_and_check(&cluster, &ledger, "kept");
@@ -128,7 +128,7 @@ pub fn restart(folder: &Path) {
 }
 
 pub fn full_core(folder: &Path) {
-    // Node 3 has room for one file of each of its three cores. All images belong on one of them.
+    // Node 3 has space for one file of each of its three cores. All images belong on one of them.
     let mut setup = Setup::from_shape(HELIO, Shape { cores: 3, has_history: false, ..Shape::PLAIN });
     setup.places = vec![
         NodeLocation::default(),

@@ -9,14 +9,14 @@ use heliograph::Routing;
 
 use crate::setup::{self, helio, receive_and_check, register, send, shaped};
 
-/// Room for one chunk file beside the reserve.
+/// Space for one chunk file beside the reserve.
 pub const FILESYSTEM_BYTES: u64 = 150 << 20;
 const IMAGE_BYTES: usize = 8 << 20;
 /// Half of them are more than a chunk file holds.
 const IMAGES: usize = 20;
 
 pub fn run(folder: &Path) {
-    // The small drive has room for the file of one core of one node.
+    // The small drive has space for the file of one core of one node.
     let mut setup = Setup { nodes: 1, cores: 1, drives: 1, ..shaped() };
     setup.settings.push(format!("drives = [{folder:?}]"));
     let cluster = Cluster::start(setup).unwrap();

@@ -9,7 +9,7 @@ use disk::{BufferPool, ChunkFiles, DataDir, FlushMethod, LogDevice, LogFiles};
 use logic::io::events::{DiskError, DriveId, FileId, LogFile, LogWrite, SegmentId};
 use proto::ids::{CoreId, NodeId};
 
-/// Room for three segments of 1 MiB and the rounds, but not for a fourth, and for no chunk file.
+/// Space for three segments of 1 MiB and the rounds, but not for a fourth, and for no chunk file.
 pub const FILESYSTEM_BYTES: u64 = 4 << 20;
 
 pub fn run(path: &Path) {

@@ -1,4 +1,4 @@
-//! History on small volumes: the default one never costs an image its room, and one that was set by hand stays.
+//! History on small volumes: the default one never costs an image its space, and one that was set by hand stays.
 //!
 //! With `HELIO_FULL`, three nodes with a volume each take the place of one.
 

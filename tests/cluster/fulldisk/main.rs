@@ -101,7 +101,7 @@ fn further_files_bytes() -> u64 {
     (u64::from(shape.cores) * u64::from(shape.drives) - 1) * (64 << 20)
 }
 
-/// Gives a filesystem of `bytes`, which so many nodes share, the room for their further files.
+/// Gives a filesystem of `bytes`, which so many nodes share, the space for their further files.
 fn resize(folder: &Path, bytes: u64, nodes: u64) {
     small::resize(folder, bytes + nodes * further_files_bytes());
 }

@@ -56,7 +56,7 @@ fn details_are_for_readers(fixture: &Fixture) -> Result<Vec<String>, Problem> {
     Ok(wrong)
 }
 
-/// `request` is a command, a request of HTTP, or `forward`: the command `replay` would wait for room.
+/// `request` is a command, a request of HTTP, or `forward`: the command `replay` would wait for space.
 fn refusal(fixture: &Fixture, gateway: SocketAddr, holder: &str, request: &str) -> Result<String, Problem> {
     if request == "forward" {
         let options = fixture.options(&fixture.file(&format!("{holder}.pem")));
@@ -91,7 +91,7 @@ fn ids_of_other_inboxes_tell_nothing(fixture: &Fixture) -> Result<Vec<String>, P
         format!("{:?}", client.change_retention(&misnamed, retention, retention))
     }));
 
-    // A result needs no room in the pool that its input leaves, and a worker has the first image.
+    // A result needs no space in the pool that its input leaves, and a worker has the first image.
     let gateway = fixture.gateway(options.clone())?;
     let lease = "PUT /v1/pools/full/leases/0000000000000001?place=1";
     let leased = http::ask(gateway.address(), lease, &[("Authorization", &fixture.bearer("reader")?)], b"")?;

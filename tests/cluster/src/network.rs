@@ -10,7 +10,7 @@
 //! pass. Packets of this process always pass: clients and checks reach every node.
 //!
 //! This process must be alone in its network namespace, with the rights of root there (`unshare --net`, as a user
-//! `unshare --user --map-root-user --net`). A node's namespace lives as long as its holder, a child of this process that
+//! `unshare --user --map-root-user --net`). A node's namespace lives as long as its keeper, a child of this process that
 //! ends when its input is closed. So nothing remains, however this process ends.
 
 use std::collections::BTreeSet;

@@ -33,7 +33,7 @@ const STATUS_TIMEOUT: Duration = stretched(readiness::STATUS_TIMEOUT);
 pub const STOP_TIMEOUT: Duration = stretched(Duration::from_secs(20));
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
-/// The offset of the floor in a node's identity file.
+/// The offset of the minimum version in a node's identity file.
 const IDENTITY_MIN_VERSION_AT: usize = 42;
 
 /// What `Setup::observer` hears.

@@ -1,4 +1,4 @@
-//! The steps that many tests take with a cluster. Each panics if it fails, or waits longer than `PATIENCE`.
+//! The steps that many tests take with a cluster. Each panics if it fails, or waits longer than `TIMEOUT`.
 
 #![allow(clippy::unwrap_used)]
 

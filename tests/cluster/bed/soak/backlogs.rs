@@ -13,7 +13,7 @@ use crate::ensure;
 use crate::hosts::Site;
 use crate::nodes::{Nodes, User, name_at};
 
-/// A shelf is larger than a node's cache.
+/// A backlog is larger than a node's cache.
 const BACKLOG_IMAGES: usize = 320;
 const IMAGE_BYTES: usize = 256 << 10;
 
@@ -23,11 +23,11 @@ pub struct WaitingImages {
     pub ledger: Ledger,
 }
 
-/// For each node a shelf that it does not store.
+/// For each node a backlog that it does not store.
 pub struct Backlogs<'a> {
     user: User<'a>,
     ring: Ring,
-    // By node. A reader holds the lock, so that a shelf is not emptied under it.
+    // By node. A reader holds the lock, so that a backlog is not emptied under it.
     backlogs: Vec<Arc<Mutex<WaitingImages>>>,
 }
 
@@ -42,12 +42,12 @@ impl<'a> Backlogs<'a> {
         Ok(backlogs)
     }
 
-    /// The shelf that `node` does not store.
+    /// The backlog that `node` does not store.
     pub fn not_stored_on(&self, node: u64) -> Arc<Mutex<WaitingImages>> {
         self.backlogs[node as usize - 1].clone()
     }
 
-    /// Replaces each shelf by a new one, and receives and checks the old one.
+    /// Replaces each backlog by a new one, and receives and checks the old one.
     pub fn renew(&self, meter: &Meter) -> Result<(), Problem> {
         (1..).zip(&self.backlogs).try_for_each(|(node, backlog)| {
             let new = self.make(meter, "second-shelf", node)?;
@@ -56,7 +56,7 @@ impl<'a> Backlogs<'a> {
         })
     }
 
-    /// Receives and checks all shelves.
+    /// Receives and checks all backlogs.
     pub fn empty(&self, meter: &Meter) -> Result<(), Problem> {
         self.backlogs.iter().try_for_each(|backlog| self.receive(meter, &lock(backlog)))
     }

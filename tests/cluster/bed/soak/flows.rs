@@ -53,7 +53,7 @@ enum Kind<'a> {
     Http { inboxes: [String; 2] },
     /// Sends under the name `from` over a link, and receives in the other cluster.
     Link { route: Route, from: String, to: String, receiver: User<'a> },
-    /// Reads the node's shelf, by peek and by HTTP.
+    /// Reads the node's backlog, by peek and by HTTP.
     Browse { backlog: Arc<Mutex<WaitingImages>> },
 }
 
@@ -227,7 +227,7 @@ fn draw_length(random: &mut Random) -> usize {
     length as usize
 }
 
-/// Whether `copy` is the image with this index on the shelf.
+/// Whether `copy` is the image with this index in the backlog.
 fn compare(backlog: &WaitingImages, index: usize, copy: Option<&ArrivedImage>) -> LedgerFindings {
     let sent = &backlog.ledger.sent()[index];
     let wrong = |what: &str| Some(format!("{}: {} {what}", backlog.name, sent.name));

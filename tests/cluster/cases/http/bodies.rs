@@ -1,4 +1,4 @@
-//! 201 means that the picture is stored: whatever wraps, encodes, cuts or describes a body is honoured or refused.
+//! 201 means that the image is stored: whatever wraps, encodes, cuts or describes a body is honoured or refused.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! The S3 door without keys, by plain requests. `tests/doors/s3.py` uses real tools, and signatures.
+//! The S3 endpoint without keys, by plain requests. `tests/doors/s3.py` uses real tools, and signatures.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn s3(address: SocketAddr, line: &str, body: &str) -> Answer {
     ask(address, line, &[], body.as_bytes()).unwrap()
 }
 
-/// A door, and the pool `pool`.
+/// An S3 endpoint, and the pool `pool`.
 struct Pool {
     endpoint: RunningGateway,
     cluster: Cluster,
@@ -54,7 +54,7 @@ impl Pool {
     }
 
     /// Plays steps like `camera PUT cat 200` under one key, each perhaps followed by a header as `name:value`. The third word is the
-    /// body that is sent or expected, for HEAD one of the expected length. `restart` begins a new door.
+    /// body that is sent or expected, for HEAD one of the expected length. `restart` begins a new endpoint.
     fn check(&mut self, key: &str, steps: &str) {
         for (number, step) in steps.split(';').map(str::trim).enumerate() {
             if step == "restart" {

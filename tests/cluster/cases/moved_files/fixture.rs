@@ -149,7 +149,7 @@ impl Fixture {
         answers.len()
     }
 
-    /// As `mv out/* taken/NEW`, but it leaves a folder that has no picture yet.
+    /// As `mv out/* taken/NEW`, but it leaves a folder that has no image yet.
     pub fn move_away(&self) {
         for entry in fs::read_dir(&self.out).unwrap().map(Result::unwrap) {
             let is_early = entry.path().is_dir() && files(&entry.path()).iter().all(|file| is_sidecar(file));

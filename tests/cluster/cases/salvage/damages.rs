@@ -1,4 +1,4 @@
-//! Seeded damages of real directories. The oracle parses nothing: it looks for the pictures' bytes in the files.
+//! Seeded damages of real directories. The oracle parses nothing: it looks for the images' bytes in the files.
 //!
 //! `HELIO_SALVAGE_SEEDS=0..1000` chooses the seeds. Even ones damage a single node, odd ones three.
 
@@ -76,7 +76,7 @@ impl Original {
     }
 }
 
-/// Pictures wait right after received ones, so that one shifted place shows.
+/// Images wait right after received ones, so that one shifted place shows.
 fn fill(fixture: &mut Fixture, round: &str) {
     fixture.send(&format!("{round}-both"), &["gallery", "album"], &[3000, 100, 9000]);
     fixture.send(&format!("{round}-taken"), &["gallery", "detect"], &[5000, 4096]);

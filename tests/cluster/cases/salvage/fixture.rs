@@ -1,4 +1,4 @@
-//! Real nodes with known pictures, and what `helio salvage` makes of them.
+//! Real nodes with known images, and what `helio salvage` makes of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -129,7 +129,7 @@ impl Fixture {
         self.cluster.wait_ready(TIMEOUT).unwrap();
     }
 
-    /// Salvages into a new folder, and checks that each file is a picture that was sent, with its details.
+    /// Salvages into a new folder, and checks that each file is an image that was sent, with its details.
     pub fn salvage(&self, directories: &[PathBuf], more: &[&str]) -> Saved {
         self.salvage_with(directories, more, Names::Kept)
     }
@@ -161,7 +161,7 @@ impl Fixture {
     }
 }
 
-/// Whether a picture must be saved under its path.
+/// Whether an image must be saved under its path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Names {
     Kept,
@@ -177,7 +177,7 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// Whether a picture was saved for this receiver, or for one whose name is lost.
+    /// Whether an image was saved for this receiver, or for one whose name is lost.
     pub fn has(&self, (receiver, path): &(String, String)) -> bool {
         self.all.iter().any(|(name, saved)| saved == path && (name == receiver || name.starts_with("unknown")))
     }

@@ -41,7 +41,7 @@ pub(super) fn atomic_unit(kind: &str, sector: u64) -> u64 {
     }
 }
 
-/// Makes a sparse file with an empty filesystem, which has room for about `bytes`, or more.
+/// Makes a sparse file with an empty filesystem, which has space for about `bytes`, or more.
 pub fn format(kind: &str, file: &Path, bytes: u64) -> Result<(), Problem> {
     let sectors = format!("size={XFS_SECTOR_BYTES}");
     let (bytes, options): (u64, &[&str]) = match kind {
@@ -66,7 +66,7 @@ pub struct Resizable {
 }
 
 impl Resizable {
-    /// Mounts an empty one at `point`, with room for about `bytes_max`. Its own file lies in `TMPDIR`, and has no name
+    /// Mounts an empty one at `point`, with space for about `bytes_max`. Its own file lies in `TMPDIR`, and has no name
     /// either.
     pub fn mount(kind: &str, point: &Path, bytes_max: u64) -> Result<Resizable, Problem> {
         let image = tempfile::NamedTempFile::new().map_err(problem("cannot make a file"))?;

@@ -14,7 +14,7 @@
 //! But a cut never tears what the filesystem needs whole in order to mount: see `filesystem::atomic_unit`.
 //!
 //! Not covered are drives that lie about their flushes, mix old and new bytes in one sector, or lose data that was flushed
-//! long ago. That is rot, not a power cut.
+//! long ago. That is corruption, not a power cut.
 //!
 //! Needs root (loop devices, mounts in this mount namespace) and `/dev/fuse`; no kernel module of its own. The base file
 //! itself is never synced: the machine that runs the test keeps its power.

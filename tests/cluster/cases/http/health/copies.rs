@@ -1,4 +1,4 @@
-//! Images that lack copies, or room for them.
+//! Images that lack copies, or space for them.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use cluster::Cluster;
 use super::operator::Operator;
 use crate::setup::TIMEOUT;
 
-/// With a reserve above the size of its disk, a node has room only in the files that it has already.
+/// With a reserve above the size of its disk, a node has space only in the files that it has already.
 const FULL_DISK: [&str; 2] = ["--reserve-bytes", "1000000G"];
 
 #[test]
@@ -70,7 +70,7 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
     operator.healthy();
     let out = operator.cluster.folder().join("out");
     let free_bytes = |cluster: &Cluster| cluster.status(1).unwrap().cores[0].free_bytes;
-    // On a full disk the room lies in the files of the cores, and an image must fit those of one.
+    // On a full disk the space lies in the files of the cores, and an image must fit those of one.
     let parts = 2 * usize::from(operator.cluster.cores(1)).max(2);
     for remedy in ["drop gallery 1 --yes", &format!("inbox gallery --out {}", out.display())] {
         while let free_bytes @ 1_048_576.. = free_bytes(&operator.cluster) {

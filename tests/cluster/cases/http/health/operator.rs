@@ -79,7 +79,7 @@ impl Operator {
         receive_and_check(&self.cluster, &self.ledger, "gallery");
     }
 
-    /// Waits for a trouble whose remedy has these words.
+    /// Waits for a health issue whose remedy has these words.
     #[track_caller]
     pub fn sees(&mut self, kind: &str, remedy: &str) -> Value {
         self.sees_after(kind, remedy, |_| {})

@@ -25,7 +25,7 @@ fn prometheus(fixture: &Fixture) -> impl Fn(&str) -> String + use<> {
 fn every_metric_of_the_alert_rules_is_served() {
     for has_inboxes in [false, true] {
         let fixture = Fixture::start(1, |fixture| {
-            fixture.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
+            fixture.keys(&["renew", "--days", "9"]).ok(); // So that there is a health issue.
             Vec::from_iter(has_inboxes.then(|| "--metrics-inboxes=100".to_owned()))
         });
         let picture = fixture.file("cat.png");

@@ -34,7 +34,7 @@ pub fn gateway(fixture: &Fixture, change: impl FnOnce(&mut GatewaySettings)) -> 
     serve_with(TcpListener::bind("127.0.0.1:0").unwrap(), gateway, settings).unwrap()
 }
 
-/// A site with a picture at place 1, and a gateway that has little patience.
+/// A cluster with an image at place 1, and a gateway with a short idle timeout.
 fn impatient() -> (Fixture, RunningGateway) {
     let fixture = Fixture::start(1, |_| Vec::new());
     let request = [fixture.post("localhost", PICTURE_BYTES, "").into_bytes(), vec![7; PICTURE_BYTES]].concat();
