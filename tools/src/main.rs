@@ -17,6 +17,9 @@ mod command;
 mod fake_log;
 mod output;
 mod process;
+#[cfg(feature = "engine")]
+mod server;
+mod workers;
 
 use std::process::ExitCode;
 

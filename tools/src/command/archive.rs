@@ -17,12 +17,12 @@ use archive::{Archive, ArchiveLocation, Error, OpenMode};
 use heliograph::{Client, ClientError, Options, Worker};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-use workers::archiver::jobs::{Archiver, ArchiverSettings};
-use workers::archiver::maintenance::IndexMaintenance;
-use workers::archiver::progress::{ArchiverProgress, ProgressReporter, ReportOptions};
 
 pub use self::arguments::ArchiveArguments;
 use crate::process::signals::{self, SecondSignal};
+use crate::workers::archiver::jobs::{Archiver, ArchiverSettings};
+use crate::workers::archiver::maintenance::IndexMaintenance;
+use crate::workers::archiver::progress::{ArchiverProgress, ProgressReporter, ReportOptions};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const OPEN_PAUSE: Duration = Duration::from_secs(2);

@@ -8,10 +8,10 @@ use admin::access::connect::{self, Nodes, StallMonitor};
 use clap::Args;
 use heliograph::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::refusal::Refusal;
-use server::gateways;
 use terminal::exit::{Failure, refusal_of};
 
 use crate::process::signals;
+use crate::server::gateways;
 
 /// How often it looks whether it is to end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

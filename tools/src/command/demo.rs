@@ -22,7 +22,6 @@ use live::LiveInbox;
 use local::{ArrivedImage, Ledger, LocalCluster, LocalSetup, Problem};
 use pool::{DemoWorkers, POOL, WORKERS};
 use serde_json::json;
-use server::gateways;
 use terminal::exit::{Cause, Failure};
 use terminal::table::{Table, counted, grouped};
 
@@ -30,6 +29,7 @@ pub use self::arguments::DemoArguments;
 use self::arguments::{SENDER, TIMEOUT};
 use crate::output::holders::node_names;
 use crate::process::signals::{SecondSignal, on_stop};
+use crate::server::gateways;
 
 /// Receivers: the first is connected all the time, the second at the end.
 const RECEIVERS: [&str; 2] = ["gallery", "archive"];

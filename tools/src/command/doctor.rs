@@ -12,10 +12,11 @@ use disk::{DataDir, DataDirView, DirError, descriptors};
 use node::NodeConfig;
 use node::config::NodeSizes;
 use serde_json::{Value, json};
-use server::gateways;
-use server::sizes::GatewaySizing;
 use terminal::exit::{Cause, Failure};
 use terminal::table::{counted, grouped};
+
+use crate::server::gateways;
+use crate::server::sizes::GatewaySizing;
 
 /// The configuration that the package installs.
 const PACKAGE_CONFIG: &str = "/etc/heliograph/node.toml";

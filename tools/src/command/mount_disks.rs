@@ -8,6 +8,8 @@ use clap::Args;
 use node::NodeConfig;
 use terminal::exit::Failure;
 
+use crate::server::disks;
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Services run it as root before they start. It has systemd mount the disks that /etc/fstab or mount units name for these \
@@ -38,9 +40,9 @@ pub fn run(arguments: &MountDisksArguments) -> Result<(), Failure> {
     }
     paths.retain(|path| path.is_absolute());
     if arguments.no_wait {
-        return paths.iter().try_for_each(|path| server::disks::request(path).map(drop));
+        return paths.iter().try_for_each(|path| disks::request(path).map(drop));
     }
-    server::disks::mount(&paths)
+    disks::mount(&paths)
 }
 
 /// The value of `--flag=value`, or else the whole word.

@@ -16,13 +16,13 @@ use proto::links::is_remote;
 use serde_json::json;
 use terminal::exit::{Cause, Failure, is_output_closed, send_failure};
 use terminal::table::counted;
-use workers::subprocess::guard::ProcessGuard;
-use workers::subprocess::results::{self, UnusableResult};
-use workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
-use workers::subprocess::{child, supervisor};
 
 pub use self::arguments::WorkArguments;
 use crate::process::signals::{self, SecondSignal};
+use crate::workers::subprocess::guard::ProcessGuard;
+use crate::workers::subprocess::results::{self, UnusableResult};
+use crate::workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
+use crate::workers::subprocess::{child, supervisor};
 
 /// How long a worker waits for an image before it looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

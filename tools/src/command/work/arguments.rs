@@ -9,7 +9,8 @@ use heliograph::DetailsError;
 use heliograph::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::name::check_file_name;
 use terminal::exit::{Cause, Failure};
-use workers::subprocess::results::ResultOptions;
+
+use crate::workers::subprocess::results::ResultOptions;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("receivers").args(["result_to", "outputs_to"]).multiple(true))]

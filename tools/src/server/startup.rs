@@ -7,7 +7,7 @@ use node::config::Flags;
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle};
 use terminal::exit::{Cause, Failure, with_salvage_remedy};
 
-use crate::{gateways, owners, readiness};
+use crate::server::{gateways, owners, readiness};
 
 /// The checked configuration of a node. Flags override the file.
 pub fn configuration(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, Failure> {

@@ -10,9 +10,9 @@ use heliograph::{KeySource, Options};
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 
-use crate::listeners::{ListenOptions, OFF, PORTS};
-use crate::sizes::GatewaySizing;
-use crate::{metrics, refusals};
+use crate::server::listeners::{ListenOptions, OFF, PORTS};
+use crate::server::sizes::GatewaySizing;
+use crate::server::{metrics, refusals};
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway";

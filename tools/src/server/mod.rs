@@ -1,7 +1,5 @@
 //! The server: joins a node, its gateway, its metrics and the service manager. `startup` is the place to begin.
 
-#![deny(clippy::print_stdout, clippy::print_stderr, reason = "a server logs")]
-
 pub mod disks;
 pub mod gateways;
 pub mod listeners;

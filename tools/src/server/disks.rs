@@ -13,6 +13,9 @@ use std::time::{Duration, Instant};
 use node::MountState;
 use terminal::exit::{Cause, Failure};
 
+/// Users name it in `--log`.
+const LOG_TARGET: &str = "server::disks";
+
 /// A start that waited for ever would hold up the boot, and an upgrade of the package.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Time between two attempts. systemd refuses to start a unit more than five times in ten seconds.
@@ -43,7 +46,7 @@ pub fn mount(paths: &[PathBuf]) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Machine, text));
         }
         for point in missing.difference(&reported) {
-            tracing::warn!("waiting for the disk of {point}");
+            tracing::warn!(target: LOG_TARGET, "waiting for the disk of {point}");
         }
         reported = missing;
         thread::sleep(pause);
@@ -63,7 +66,7 @@ pub fn request(path: &Path) -> Result<Option<String>, Failure> {
         }
         if state == MountState::Unplugged {
             // systemd has tried this only once, while the service had files open. This process has mounts of its own.
-            tracing::warn!("unmounting {}: its disk was unplugged", folder.display());
+            tracing::warn!(target: LOG_TARGET, "unmounting {}: its disk was unplugged", folder.display());
             run("/bin/umount", &["--namespace", "1", "--lazy", "--no-canonicalize"], &folder)?;
         } else {
             run("/bin/systemctl", &["start", "--no-block"], &folder)?;

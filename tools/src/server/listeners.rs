@@ -9,7 +9,7 @@ use heliograph::Options;
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 
-use crate::sizes::GatewaySizing;
+use crate::server::sizes::GatewaySizing;
 
 /// Ports that are tried if the user names none.
 pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;

@@ -1,0 +1,5 @@
+//! The workers that ship with `helio`.
+
+#[cfg(feature = "engine")]
+pub mod archiver;
+pub mod subprocess;
