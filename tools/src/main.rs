@@ -8,7 +8,7 @@
 #![cfg_attr(not(feature = "engine"), allow(dead_code, unused_variables, reason = "the full program uses them"))]
 
 #[macro_use]
-extern crate terminal;
+mod terminal;
 
 mod arguments;
 mod command;
@@ -24,11 +24,11 @@ mod workers;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use terminal::exit::{self, EXIT_CODES, Failure};
 
 use crate::arguments::help;
 use crate::process::init;
 use crate::process::logging::Logging;
+use crate::terminal::exit::{self, EXIT_CODES, Failure};
 
 /// Default log filters: a node logs what it does, the other commands only what goes wrong.
 const NODE_LOG: &str = "info";

@@ -40,6 +40,8 @@ mod filesystem;
 mod folders;
 mod held;
 mod inboxes;
+#[doc(hidden)]
+pub mod inputs;
 mod inspection;
 mod journal;
 mod mappings;

@@ -10,12 +10,11 @@ use heliograph::{Client, ClientError, FoundImage, Query};
 use proto::refusal::Refusal;
 use proto::timelines::Timelines;
 use serde::Serialize;
-use terminal::exit::{Cause, Failure};
-use terminal::progress::ProgressMeter;
-use terminal::table::counted;
 
 use crate::access::archives;
+use crate::error::{Error, Remainder};
 use crate::inboxes::history::PagedSearch;
+use crate::observer::{Notice, Observer, Task, TaskObserver};
 
 /// So many images are compared with the index at a time.
 const STEP_IMAGES: usize = 8192;
@@ -34,7 +33,7 @@ pub struct RefillReport {
     pub present: u64,
     /// By the cluster, or by the archive's lists.
     pub erased: u64,
-    /// The cluster has lost their bytes, or the store refuses them. Each is named on stderr.
+    /// The cluster has lost their bytes, or the store refuses them. Each gets a notice.
     pub failed: u64,
     /// Index files that could not be read. Their images count as absent.
     #[serde(skip)]
@@ -42,13 +41,18 @@ pub struct RefillReport {
 }
 
 /// Refills the retained images that fit `query`, which names one pool. After an error, `report` has what was done.
-pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mut RefillReport) -> Result<(), Failure> {
+pub fn refill(
+    client: &mut Client,
+    query: &Query,
+    archive: &Archive,
+    report: &mut RefillReport,
+    observer: &dyn Observer,
+) -> Result<(), Error> {
     let mut query = query.clone();
     query.fates = heliograph::Fate::Received.bit();
     let (images, _) = PagedSearch::new(query.clone()).total(client)?;
     let timelines = client.timelines()?;
-    let mut refill =
-        Refill { client, archive, report, timelines, progress: ProgressMeter::new(images, "image", "checked") };
+    let mut refill = Refill { client, archive, report, timelines, progress: observer.on_task(Task::Refill, images) };
     let mut search = PagedSearch::new(query);
     loop {
         let found = std::iter::from_fn(|| search.next(refill.client).transpose());
@@ -65,7 +69,7 @@ struct Refill<'a> {
     archive: &'a Archive,
     report: &'a mut RefillReport,
     timelines: Timelines,
-    progress: ProgressMeter,
+    progress: Box<dyn TaskObserver>,
 }
 
 struct RetainedImage {
@@ -74,7 +78,7 @@ struct RetainedImage {
 }
 
 impl Refill<'_> {
-    fn step(&mut self, found: Vec<FoundImage>) -> Result<(), Failure> {
+    fn step(&mut self, found: Vec<FoundImage>) -> Result<(), Error> {
         let mut images = Vec::new();
         for found in found {
             if found.is_erased {
@@ -105,7 +109,7 @@ impl Refill<'_> {
     }
 
     /// Those that lack a row or an object. A copy of an archive can have either without the other.
-    fn absent_of(&mut self, images: Vec<RetainedImage>) -> Result<Vec<RetainedImage>, Failure> {
+    fn absent_of(&mut self, images: Vec<RetainedImage>) -> Result<Vec<RetainedImage>, Error> {
         let seconds = || images.iter().map(|image| image.row.object.accepted_s());
         let Some((first, last)) = seconds().min().zip(seconds().max()) else { return Ok(images) };
         let mut times = Query::everywhere();
@@ -127,7 +131,7 @@ impl Refill<'_> {
         Ok(absent)
     }
 
-    fn write(&mut self, images: &[RetainedImage]) -> Result<(), Failure> {
+    fn write(&mut self, images: &[RetainedImage]) -> Result<(), Error> {
         let mut batch = Vec::new();
         for RetainedImage { found, row } in images {
             match self.read(found)? {
@@ -148,9 +152,7 @@ impl Refill<'_> {
                 None => {}
             }
         }
-        written
-            .map_err(Failure::from)
-            .map_err(|failure| Failure::new(failure.cause, format!("{failure}; the same command continues")))
+        written.map_err(|error| Error::from(error).unfinished(Remainder::Unknown))
     }
 
     fn read(&mut self, found: &FoundImage) -> Result<Option<Bytes>, ClientError> {
@@ -167,23 +169,22 @@ impl Refill<'_> {
 
     fn on_failed(&mut self, row: &IndexRow, reason: &str) {
         self.report.failed += 1;
-        self.progress.note(&format!("{}, place {}: not refilled: {reason}", row.pool, row.place));
+        self.progress.on_notice(Notice::NotRefilled { pool: &row.pool, place: row.place, reason });
     }
 
     fn show_progress(&mut self) {
         let RefillReport { refilled, present, erased, failed, .. } = *self.report;
-        self.progress.show(refilled + present + erased + failed);
+        self.progress.on_progress(refilled + present + erased + failed);
     }
 }
 
 impl RefillReport {
     /// Fails if an image could not be refilled.
-    pub fn outcome(&self) -> Result<(), Failure> {
-        archives::check_damage(&self.damage)?;
+    pub fn outcome(&self, observer: &dyn Observer) -> Result<(), Error> {
+        archives::check_damage(&self.damage, observer)?;
         if self.failed == 0 {
             return Ok(());
         }
-        let images = counted(self.failed, "image");
-        Err(Failure::new(Cause::Damaged, format!("{images} not refilled, for the reasons above")))
+        Err(Error::NotRefilled { images: self.failed })
     }
 }

@@ -9,7 +9,6 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
-use terminal::exit::{Cause, Failure};
 
 /// Copies that `backup` makes of one file.
 const COPIES_MAX: u32 = 10_000;
@@ -86,11 +85,6 @@ pub fn make_folder(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
     fs::create_dir_all(path)?;
     missing.into_iter().try_for_each(sync_parent)
-}
-
-/// Names the file that an error is about.
-pub fn file_failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| Failure::new(Cause::File, format!("{}: {error}", path.display()))
 }
 
 /// The regular file that `path` leads to, or `path` if nothing has that name.

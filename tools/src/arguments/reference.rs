@@ -5,7 +5,8 @@ use clap::builder::NonEmptyStringValueParser;
 use heliograph::{Client, FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::PATH_BYTES_MAX;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure};
 
 #[derive(Args, Debug)]
 pub struct ReferenceArguments {

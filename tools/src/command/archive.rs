@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use admin::access::archives;
 use admin::access::connect::{self, StallMonitor};
+use admin::text::numbers::counted;
 use archive::{Archive, ArchiveLocation, Error, OpenMode};
 use heliograph::{Client, ClientError, Options, Worker};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 pub use self::arguments::ArchiveArguments;
 use crate::process::signals::{self, SecondSignal};
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices;
 use crate::workers::archiver::jobs::{Archiver, ArchiverSettings};
 use crate::workers::archiver::maintenance::IndexMaintenance;
 use crate::workers::archiver::progress::{ArchiverProgress, ProgressReporter, ReportOptions};
@@ -126,7 +127,7 @@ fn open_workers(
     pool: &str,
     stop: &Arc<AtomicBool>,
 ) -> Result<Vec<Worker>, Failure> {
-    let _monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+    let _monitor = StallMonitor::start(&arguments.nodes, notices::print)?;
     let mut workers: Vec<Worker> = Vec::new();
     while workers.len() < usize::from(arguments.jobs) {
         let worker = match Worker::open(options.clone(), pool) {

@@ -2,14 +2,17 @@
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters;
+use admin::text::local_time;
+use admin::text::numbers::{counted, grouped};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use heliograph::AuditEvent;
 use proto::audit::AuditAction;
 use serde_json::{Value, json};
-use terminal::exit::Failure;
-use terminal::local_time;
-use terminal::table::{Table, counted, grouped};
+
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -50,7 +53,7 @@ fn actions() -> PossibleValuesParser {
 /// Reads the whole trail, and prints what fits.
 pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
     let (since_ms, until_ms) = filters::time_range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let trail = client.audit()?;
     if trail.forgotten > 0 && since_ms.is_none_or(|since_ms| since_ms <= trail.forgotten_ms as i64) {
         note!(

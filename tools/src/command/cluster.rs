@@ -10,13 +10,11 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::connect::{self, Nodes, StallMonitor};
-use admin::inboxes::limit_changes::{
-    GRACE, LimitStart, explain_cluster_limits, explain_default_retention, note_grace, postponed_of,
-};
-use admin::inboxes::pages::warn_if_outdated;
+use admin::inboxes::limit_changes::{GRACE, explain_cluster_limits, explain_default_retention, postponed_of};
 use admin::inboxes::rules;
 use admin::settings;
 use admin::status::survey;
+use admin::text::numbers::counted;
 use heliograph::health::StopBlocker;
 use heliograph::{Client, Rules};
 use proto::client::NodeStatus;
@@ -25,11 +23,13 @@ use proto::ids::NodeId;
 use proto::ring::Member;
 use proto::versions::Version;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted};
 
 pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::limit_changes::{self, LimitStart, note_grace};
+use crate::terminal::notices::{self, Stderr, warn_if_outdated};
+use crate::terminal::table::Table;
 
 /// Between two looks at how far a drain is.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -68,14 +68,14 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
 /// Changes settings, if any are given, and shows them all.
 fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let ClusterSetArguments { node, weight, zone, nodes, json, .. } = arguments;
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     let mut wanted = arguments.settings.change();
     let limits = Rules { max_images: wanted.inbox_images_max, max_bytes: wanted.inbox_bytes_max, ..Rules::default() };
-    let mut loss = explain_cluster_limits(&mut client, limits)?;
+    let mut loss = explain_cluster_limits(&mut client, limits, &Stderr)?;
     if let Some(for_ms) = arguments.retain_for {
-        explain_default_retention(&mut client, for_ms, &mut loss)?;
+        explain_default_retention(&mut client, for_ms, &mut loss, &Stderr)?;
     }
-    let start = loss.confirm(arguments.yes)?;
+    let start = limit_changes::confirm(loss, arguments.yes)?;
     if start == LimitStart::AfterGrace {
         wanted = ClusterSettings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
     }
@@ -195,7 +195,7 @@ fn are_counted(count: u64, what: &str) -> String {
 }
 
 fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     let status = client.status()?;
     warn_if_outdated(&mut client);
     Ok(status)
@@ -203,7 +203,7 @@ fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
 
 /// Removes a node, and waits until it is no member any more.
 fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     let leaving = if lose { LeaveMode::Anyway } else { LeaveMode::Safely };
     let at_risk = if lose { last_copies_on(nodes, node) } else { None };
     client.change_cluster(ClusterChange::Leave(node, leaving))?;
@@ -241,7 +241,7 @@ fn last_copies_on(nodes: &Nodes, node: NodeId) -> Option<StopBlocker> {
 }
 
 fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     check_successor(&client.status()?, node)?;
     let seat = SeatChange { node, weight: Some(0), zone: None };
     client.change_cluster(ClusterChange::Seat(seat))?;
@@ -279,14 +279,14 @@ fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
 }
 
 fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
-    let _monitor = StallMonitor::start(nodes, |text| note!("{text}"))?;
+    let _monitor = StallMonitor::start(nodes, notices::print)?;
     Client::new(connect::verified_options(nodes)?)?.change_cluster(ClusterChange::Require(Version::CURRENT))?;
     say!("version {} is enabled", Version::CURRENT);
     Ok(())
 }
 
 fn gone(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     client.change_cluster(ClusterChange::Gone(node))?;
     let left = client.status()?.under_replicated;
     say!("node {node} is not expected back; {} to be copied, see `helio status`", counted(left, "image"));

@@ -1,7 +1,8 @@
 //! `helio completions`.
 
 use clap::Args;
-use terminal::exit::Failure;
+
+use crate::terminal::exit::Failure;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -8,10 +8,11 @@ use admin::access::connect::{self, Nodes, StallMonitor};
 use clap::Args;
 use heliograph::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::refusal::Refusal;
-use terminal::exit::{Failure, refusal_of};
 
 use crate::process::signals;
 use crate::server::gateways;
+use crate::terminal::exit::{Failure, refusal_of};
+use crate::terminal::notices;
 
 /// How often it looks whether it is to end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -76,7 +77,7 @@ fn print_link(url: &str, options: &Options, code: &SignInKey) -> Result<bool, Fa
 }
 
 fn sign_out(nodes: &Nodes, options: Options, code: &SignInKey) -> Result<(), Failure> {
-    let _monitor = StallMonitor::start(nodes, |text| note!("{text}"));
+    let _monitor = StallMonitor::start(nodes, notices::print);
     match Client::new(options).and_then(|mut client| client.sign_out(code)) {
         // A key that has ended took its sign-ins with it.
         Err(error) if refusal_of(&error) != Some(Refusal::NotPermitted) => {

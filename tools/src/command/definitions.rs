@@ -10,13 +10,15 @@ use admin::definitions::links::RemoteClusters;
 use admin::definitions::plan::ApplyPlan;
 use admin::definitions::step::StepOutcome;
 use admin::definitions::{export, limits, risks};
-use admin::secret_file::{StagedFile, file_failure};
+use admin::secret_file::StagedFile;
+use admin::text::numbers::counted;
 use clap::{Args, Subcommand};
 use heliograph::files::text_file;
 use serde_json::json;
-use terminal::consent::require_consent;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+
+use crate::terminal::consent::require_consent;
+use crate::terminal::exit::{Cause, Failure, file_failure};
+use crate::terminal::notices::{self, Stderr};
 
 #[derive(Subcommand, Debug)]
 pub enum DefinitionsCommand {
@@ -85,7 +87,7 @@ pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
 }
 
 fn export(arguments: &ExportArguments) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
     let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
     let text = export::to_toml(&current);
@@ -135,15 +137,15 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
         desired.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
     }
     let options = connect::verified_options(&arguments.nodes)?;
-    let monitor = connect::StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = connect::StallMonitor::start(&arguments.nodes, notices::print)?;
     let mut client = heliograph::Client::new(options.clone())?;
     let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
-    let remotes = RemoteClusters::query(&desired, &current)?;
-    let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune)?;
+    let remotes = RemoteClusters::query(&desired, &current, &Stderr)?;
+    let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune, &Stderr)?;
     limits::check(&plan, &current, &options)?;
     risks::check_own_key(&plan, &options)?;
     show(&plan, arguments.json);
-    let risks = risks::risks(&mut client, &plan, &current)?.join("; ");
+    let risks = risks::risks(&mut client, &plan, &current, &Stderr)?.join("; ");
     if !risks.is_empty() && arguments.dry_run {
         note!("This needs your consent: {risks}.");
     } else if !risks.is_empty() {
@@ -151,7 +153,8 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     }
     let mut revoked = Vec::new();
     for change in plan.changes.iter().filter(|_| !arguments.dry_run) {
-        let outcome = change.step.apply(&mut client).map_err(|failure| {
+        let outcome = change.step.apply(&mut client).map_err(|error| {
+            let failure = Failure::from(error);
             let text = format!("{}: {failure}. The changes before it are made; apply the file again", change.subject);
             Failure::new(failure.cause, text)
         })?;

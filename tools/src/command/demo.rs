@@ -16,20 +16,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use admin::text::numbers::{counted, grouped};
 use heliograph::{Client, Image, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
 use images::Photograph;
 use live::LiveInbox;
 use local::{ArrivedImage, Ledger, LocalCluster, LocalSetup, Problem};
 use pool::{DemoWorkers, POOL, WORKERS};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
 
 pub use self::arguments::DemoArguments;
 use self::arguments::{SENDER, TIMEOUT};
 use crate::output::holders::node_names;
 use crate::process::signals::{SecondSignal, on_stop};
 use crate::server::gateways;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::table::Table;
 
 /// Receivers: the first is connected all the time, the second at the end.
 const RECEIVERS: [&str; 2] = ["gallery", "archive"];

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use admin::text::numbers::{counted, grouped};
 use clap::Args;
 use disk::drives::{self, DriveOptions};
 use disk::machine::{self, MachineIssue, Severity};
@@ -12,11 +13,10 @@ use disk::{DataDir, DataDirView, DirError, descriptors};
 use node::NodeConfig;
 use node::config::NodeSizes;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::table::{counted, grouped};
 
 use crate::server::gateways;
 use crate::server::sizes::GatewaySizing;
+use crate::terminal::exit::{Cause, Failure};
 
 /// The configuration that the package installs.
 const PACKAGE_CONFIG: &str = "/etc/heliograph/node.toml";

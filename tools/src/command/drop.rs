@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, PagedSearch};
 use admin::routing::routes;
+use admin::text::numbers::counted;
 use clap::{Args, ValueEnum};
 use heliograph::{Client, ClientError, Fate, InboxHistory, Query, RouteStatus};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish};
@@ -13,9 +14,10 @@ use proto::inboxes::InboxStatus;
 use proto::links::is_outbox;
 use proto::refusal::Refusal;
 use serde_json::json;
-use terminal::consent::require_consent;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+
+use crate::terminal::consent::require_consent;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 /// Images that are deleted between two moves of the progress bar.
 const STEP_IMAGES: usize = 16_384;
@@ -93,7 +95,7 @@ pub enum Only {
 /// Deletes the images of one inbox up to a place.
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let inbox = routes::require_inbox(&mut client, name)?;
     require_receive_right(&mut client, name)?;
     let history = history::for_inbox(&mut client, name)?;
@@ -282,7 +284,7 @@ fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) 
 
 /// Removes names, one after the other.
 pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first())?;
+    let (_monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first(), &Stderr)?;
     check_routes(&mut client, &arguments.names)?;
     for name in &arguments.names {
         let inbox = client.inbox(name)?;

@@ -9,9 +9,10 @@ mod report;
 
 use admin::access::connect;
 use admin::erasure::ClusterErasure;
-use terminal::exit::Failure;
 
 pub use self::arguments::EraseArguments;
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::Stderr;
 
 /// Lists, asks, erases and reports.
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
@@ -19,7 +20,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
         #[cfg(feature = "engine")]
         return archived::run(arguments);
         #[cfg(not(feature = "engine"))]
-        return Err(terminal::exit::needs_full_program());
+        return Err(crate::terminal::exit::needs_full_program());
     }
     let mut cluster = match arguments.query()? {
         Some(query) => {
@@ -28,7 +29,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
             cluster
         }
         None => {
-            let (monitor, mut client) = connect::monitored(&arguments.nodes)?;
+            let (monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
             let erasure = named::plan_image(&mut client, arguments)?;
             ClusterErasure::new(monitor, client, erasure)?
         }
@@ -36,7 +37,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     if arguments.dry_run {
         cluster.erasure.dry_run();
     } else {
-        cluster.execute()?;
+        cluster.execute(&Stderr)?;
     }
     let overturned = std::mem::take(&mut cluster.overturned);
     report::print(&cluster.finish()?, &[], &overturned, arguments)

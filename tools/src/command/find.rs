@@ -10,17 +10,19 @@ use std::path::{Path, PathBuf};
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::{self, Filters, parse_label_key};
 use admin::inboxes::history::{self, PagedSearch};
+use admin::text::details::{self, SidecarFormat};
+use admin::text::local_time;
+use admin::text::numbers::{counted, grouped};
 use clap::Args;
 use heliograph::files::file_name::printable_path;
 use heliograph::{Fate, FoundImage, Layout, Whereabouts};
 use serde_json::json;
-use terminal::details::{self, SidecarFormat};
-use terminal::exit::{Cause, Failure, is_output_closed};
-use terminal::local_time;
-use terminal::table::{Table, counted, grouped};
 
 use self::save::ImageSaver;
 use self::source::{ClusterSearch, SearchSource};
+use crate::terminal::exit::{Cause, Failure, is_output_closed};
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 /// A longer list is printed as several tables.
 const ROWS_MAX: u64 = 1000;
@@ -107,13 +109,13 @@ pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
         #[cfg(feature = "engine")]
         return archived::search(address, &arguments.nodes, &query, arguments.latest.as_deref(), show);
         #[cfg(not(feature = "engine"))]
-        return Err(terminal::exit::needs_full_program());
+        return Err(crate::terminal::exit::needs_full_program());
     }
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     if let Some(name) = &arguments.name {
         query.inbox = client.inbox(name)?.inbox;
     }
-    filters::explain(&mut client, &query)?;
+    filters::explain(&mut client, &query, &Stderr)?;
     let search = if arguments.everywhere { PagedSearch::in_all(query) } else { PagedSearch::new(query) };
     show(&mut ClusterSearch { client, search })
 }

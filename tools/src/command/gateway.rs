@@ -9,11 +9,11 @@ use std::time::Duration;
 use admin::access::connect::{self, Nodes};
 use clap::Args;
 use node::NodeConfig;
-use terminal::exit::{Cause, Failure};
 
 use crate::process::signals::{SecondSignal, on_stop};
 use crate::server::gateways;
 use crate::server::listeners::ListenOptions;
+use crate::terminal::exit::{Cause, Failure};
 
 /// How often a gateway looks whether it is to end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

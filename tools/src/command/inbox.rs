@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes, StallMonitor};
 use admin::routing::routes;
+use admin::text::details::{self, SidecarFormat};
+use admin::text::numbers::counted;
 use clap::Args;
 use heliograph::connecting::actions::SessionFailure;
 use heliograph::files::file_name::{printable, printable_path};
@@ -17,12 +19,11 @@ use heliograph::{Client, ClientError, DirectoryInbox, Layout, Naming, Options, P
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use proto::refusal::Refusal;
 use serde_json::json;
-use terminal::details::{self, SidecarFormat};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use self::outage::OutageRetries;
 use crate::process::signals::{self, SecondSignal};
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices;
 
 /// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more images.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -119,7 +120,7 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     receive_all(arguments).map_err(|failure| {
         let is_route =
             failure.cause == Cause::Refused && route().is_some_and(|route| !route.has_inbox && !route.is_hidden);
-        if is_route { routes::no_inbox(name) } else { failure }
+        if is_route { routes::no_inbox(name).into() } else { failure }
     })
 }
 
@@ -130,7 +131,7 @@ fn receive_all(arguments: &InboxArguments) -> Result<(), Failure> {
     if arguments.follow {
         return follow(arguments, &options);
     }
-    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, notices::print)?;
     let opened = open(arguments, &options)?;
     drop(monitor);
     // From here on an interrupted command acknowledges what it stored.

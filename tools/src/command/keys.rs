@@ -13,6 +13,7 @@ use admin::keys::authority::KeyFolder;
 use admin::keys::display::{RESTRICTION_SUFFIX, rights, short_id};
 use admin::keys::key_file::trusts_any;
 use admin::keys::twin::twin_of;
+use admin::text::utc_time::now_ms;
 use heliograph::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
@@ -21,13 +22,12 @@ use proto::grants::Grant;
 use proto::ids::{NodeId, RequestId};
 use proto::key_restrictions::SIGN_IN_NAME;
 use proto::name::check_name;
-use terminal::exit::{Cause, Failure};
-use terminal::utc_time::now_ms;
 
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
 use self::former_keys::KeyRights;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {

@@ -6,8 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::pages::warn_if_outdated;
 use admin::status::survey;
+use admin::text::numbers::{counted, grouped};
+use admin::text::utc_time::{age, now_ms};
 use clap::{Args, Subcommand};
 use heliograph::files::text_file;
 use heliograph::{Client, ClientError, find_link, warn_if_public};
@@ -17,9 +18,10 @@ use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction, is_outbox, link_of, set_aside_prefix};
 use proto::refusal::Refusal;
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
-use terminal::utc_time::{age, now_ms};
+
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::{Stderr, warn_if_outdated};
+use crate::terminal::table::Table;
 
 /// While images wait, their rate is measured for so long.
 const RATE_TIME: Duration = Duration::from_secs(1);
@@ -115,7 +117,7 @@ fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> 
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
     access.iter().for_each(|path| warn_if_public(path));
     let access = access.as_deref().map(text_file::read).transpose().map_err(unreadable)?.unwrap_or_default();
-    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
     let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
         ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {
             let text = format!("{name} admits only clusters with a key: make one there with `helio keys client NAME --link`, and name its file with --access");

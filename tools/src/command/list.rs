@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::inboxes::{history, retention, rules};
+use admin::text::numbers::{counted, grouped};
+use admin::text::utc_time::{age, now_ms};
 use clap::Args;
 use heliograph::{InboxHistory, PostponedLimits};
 use proto::grants::matches;
 use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
-use terminal::utc_time::{age, now_ms};
+
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 /// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into memory.
 const ROWS_MAX: usize = 10_000;
@@ -50,7 +53,7 @@ pub struct ListArguments {
 /// Asks page by page, and prints.
 pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let prefix = prefix_of(&arguments.pattern)?;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let mut page = first_page(&mut client, prefix)?;
     let postponed = client.postponed_limits()?;
     let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
@@ -87,7 +90,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             say!("{0} is {also}a route: see `helio route list {0}`", status.route.name);
         }
     }
-    require_leader_contact(&page)
+    Ok(require_leader_contact(&page)?)
 }
 
 /// The common beginning of all names that the pattern can match.

@@ -16,12 +16,12 @@ use std::path::Path;
 
 use inspect::FileFault;
 use inspect::log::segments::LogFolder;
-use terminal::exit::{Failure, printed};
 
 use self::arguments::DumpArguments;
 pub use self::arguments::LogCommand;
 use self::filter::EntryFilter;
 use self::print::EntryPrinter;
+use crate::terminal::exit::{Failure, printed};
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {

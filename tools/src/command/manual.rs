@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use clap::Args;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -10,16 +10,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use admin::error::{Error, MigrationError};
 use admin::migration::inboxes;
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
+use admin::text::numbers::{counted, grouped};
 use heliograph::{Description, ImageSource};
 use inspect::format1::{self, Format1Image, Format1Inbox, OldCluster, OldImageBytes};
 use proto::ids::{ClusterId, Fingerprint};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
 
 pub use self::arguments::MigrateArguments;
+use crate::terminal::exit::{Cause, Failure, check_finished};
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 /// Time between two lines about the progress.
 const PRINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -44,7 +47,7 @@ pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
     if !arguments.json {
         say!("{}", counts.table(&old, if arguments.dry_run { "intact" } else { "migrated" }).render());
     }
-    inboxes::check_finished("the migration", &failures)?;
+    check_finished("the migration", &failures)?;
     match (arguments.dry_run, arguments.json) {
         (true, _) => {}
         (false, true) => note!("{FOR_RECEIVERS}"),
@@ -75,11 +78,7 @@ fn check_gaps(old: &OldCluster, is_allowed: bool) -> Result<(), Failure> {
 }
 
 /// Returns why inboxes are unfinished.
-fn migrate(
-    old: &OldCluster,
-    arguments: &MigrateArguments,
-    report: &MigrationReport<'_>,
-) -> Result<Vec<Failure>, Failure> {
+fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &MigrationReport<'_>) -> Result<Vec<Error>, Error> {
     let paths: Vec<&Path> = old.paths().map(PathBuf::as_path).collect();
     let source = StoppedCluster {
         cluster: ClusterId(old.id),
@@ -92,7 +91,7 @@ fn migrate(
         }),
         on_image: Box::new(|number, position, outcome| report.on_image(number, position, outcome)),
     };
-    if arguments.dry_run { inboxes::dry_run(&source) } else { inboxes::send(&source, &arguments.destination) }
+    if arguments.dry_run { inboxes::dry_run(&source) } else { inboxes::send(&source, &arguments.destination, &Stderr) }
 }
 
 fn old_inbox(inbox: &Format1Inbox) -> OldInbox {
@@ -120,7 +119,7 @@ impl ImageSource for OldBytes {
 }
 
 /// The bytes that the receiver is to get, if they exist.
-fn bytes_of(old: &OldCluster, image: &Format1Image) -> Result<Option<OldImageBytes>, Failure> {
+fn bytes_of(old: &OldCluster, image: &Format1Image) -> Result<Option<OldImageBytes>, Error> {
     if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
 }
 
@@ -134,8 +133,11 @@ fn place(inbox: &Format1Inbox, position: usize) -> u64 {
     inbox.acked + 1 + position as u64
 }
 
-fn unread(error: format1::Error) -> Failure {
-    Failure::new(if matches!(error, format1::Error::System { .. }) { Cause::File } else { Cause::Data }, error)
+fn unread(error: format1::Error) -> Error {
+    match error {
+        format1::Error::System { .. } => MigrationError::SourceUnreadable(error.into()).into(),
+        _ => MigrationError::SourceDamaged(error.into()).into(),
+    }
 }
 
 /// Prints and counts what becomes of the images.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use node::NodeConfig;
-use terminal::exit::Failure;
 
 use crate::server::disks;
+use crate::terminal::exit::Failure;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

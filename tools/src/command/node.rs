@@ -7,10 +7,10 @@ use std::thread;
 use clap::Args;
 use node::StopHandle;
 use node::config::Flags;
-use terminal::exit::{Cause, Failure};
 
 use crate::process::signals::{SecondSignal, on_stop};
 use crate::server::startup;
+use crate::terminal::exit::{Cause, Failure};
 
 const NODE_HELP: &str = "\
 Examples:

@@ -6,18 +6,20 @@ use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
+use admin::text::details;
+use admin::text::numbers::{counted, grouped};
+use admin::text::utc_time::{self, age};
 use clap::Args;
 use heliograph::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use serde_json::json;
-use terminal::details;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
-use terminal::utc_time::{self, age};
 
 use crate::output::new_file::NewFile;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -54,7 +56,7 @@ pub struct PeekArguments {
 /// Lists, or copies one image.
 pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
     let wanted = details::from_labels(&arguments.labels)?;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     match (arguments.place, &arguments.out) {
         (None, None) => list(&mut client, arguments, &wanted),
         (Some(place), Some(out)) => {
@@ -216,7 +218,7 @@ mod tests {
     use std::io::Write;
 
     use super::save;
-    use terminal::exit::{Cause, Failure};
+    use crate::terminal::exit::{Cause, Failure};
 
     #[test]
     fn copy_has_its_name_only_when_whole_and_replaces_nothing() {

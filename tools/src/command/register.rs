@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::history;
-use admin::inboxes::limit_changes::{DeletionEstimate, GRACE, LimitStart, note_grace, postponed_of};
+use admin::inboxes::limit_changes::{DeletionEstimate, GRACE, postponed_of};
 use admin::inboxes::retention::{self, RetentionArguments};
 use admin::inboxes::rules::{self, RuleArguments};
-use admin::secret_file::{StagedFile, file_failure, make_folder};
+use admin::secret_file::{StagedFile, make_folder};
 use clap::Args;
 use heliograph::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::ids::InboxId;
@@ -16,7 +16,10 @@ use proto::name::check_receiver;
 use proto::refusal::Refusal;
 use seal::Keys;
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure, file_failure};
+use crate::terminal::limit_changes::{self, LimitStart, note_grace};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -101,7 +104,7 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Usage, text));
         }
     }
-    let (monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first())?;
+    let (monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first(), &Stderr)?;
     for name in &arguments.names {
         register(&mut client, arguments, name)?;
         monitor.on_progress();
@@ -113,7 +116,7 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     let mut loss = explain_limits(client, name, arguments.rules.change().limits())?;
     let retention =
         arguments.retention.is_given().then(|| explain_retention(client, arguments, name, &mut loss)).transpose()?;
-    let start = loss.confirm(arguments.yes)?;
+    let start = limit_changes::confirm(loss, arguments.yes)?;
     let sealing = arguments.seal.then(|| RecipientKey::prepare(client, arguments, name)).transpose()?;
     let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
     let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
@@ -181,8 +184,8 @@ fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Dele
         note!("{name}: {sentence}.");
     }
     if inbox.inbox != InboxId::default() {
-        loss.add(client, &inbox, change)?;
-        loss.add_expiring(client, &inbox, change)?;
+        loss.add(client, &inbox, change, &Stderr)?;
+        loss.add_expiring(client, &inbox, change, &Stderr)?;
     }
     if loss.images == 0 && !meaning.is_empty() {
         note!("{name}: this change deletes no waiting image now.");
@@ -219,7 +222,7 @@ fn explain_retention(
             rules::duration_in_words(keep_ms)
         );
     }
-    loss.add_trimmed(client, &inbox, after)?;
+    loss.add_trimmed(client, &inbox, after, &Stderr)?;
     Ok([inbox.retention, after])
 }
 
@@ -297,5 +300,5 @@ fn load_or_make(path: &Path) -> Result<Keys, Failure> {
         path.parent().map_or(Ok(()), make_folder).map_err(file_failure(path))?;
         StagedFile::new(path, Keys::generate().to_text()).and_then(StagedFile::create).map_err(file_failure(path))?;
     }
-    connect::seal_keys(path)
+    Ok(connect::seal_keys(path)?)
 }

@@ -5,13 +5,13 @@ mod arguments;
 use std::collections::BTreeSet;
 
 use admin::replay::{self, ReplayReport};
+use admin::text::numbers::{counted, grouped};
 use heliograph::administering::replay_plan::PlaceRanges;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{counted, grouped};
 
 pub use self::arguments::ReplayArguments;
+use crate::terminal::exit::{Cause, Failure};
 
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
@@ -28,15 +28,21 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     let request = arguments.request();
     if let Some(address) = &arguments.archive {
         #[cfg(feature = "engine")]
-        return replay::from_archive(address, &request, &receivers, if arguments.json { print_json } else { print });
+        return Ok(replay::from_archive(
+            address,
+            &request,
+            &receivers,
+            if arguments.json { print_json } else { print },
+        )?);
         #[cfg(not(feature = "engine"))]
-        return Err(terminal::exit::needs_full_program());
+        return Err(crate::terminal::exit::needs_full_program());
     }
     if arguments.json {
-        replay::from_inbox(&request, &receivers, |_| (), |total| print_json(total, &arguments.name))
+        replay::from_inbox(&request, &receivers, |_| (), |total| print_json(total, &arguments.name))?;
     } else {
-        replay::from_inbox(&request, &receivers, |part| print(part, &arguments.name), |_| ())
+        replay::from_inbox(&request, &receivers, |part| print(part, &arguments.name), |_| ())?;
     }
+    Ok(())
 }
 
 /// `name` is that of the source.

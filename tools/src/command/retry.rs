@@ -3,13 +3,15 @@
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
 use admin::routing::routes;
+use admin::text::numbers::counted;
 use clap::Args;
 use heliograph::Client;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(override_usage = "helio retry [OPTIONS] <NAME> <PLACE... | --all>")]
@@ -38,7 +40,7 @@ pub struct RetryArguments {
 /// Revives the images.
 pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let pool = routes::require_inbox(&mut client, name)?;
     require_pool(&pool)?;
     let mut places: Vec<InboxSeq> = arguments.places.iter().copied().map(InboxSeq).collect();

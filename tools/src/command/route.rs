@@ -6,7 +6,8 @@ mod list;
 pub mod remove;
 
 use clap::Subcommand;
-use terminal::exit::Failure;
+
+use crate::terminal::exit::Failure;
 
 #[derive(Subcommand, Debug)]
 pub enum RouteCommand {

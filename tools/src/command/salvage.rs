@@ -10,18 +10,19 @@ use std::sync::Arc;
 
 use admin::migration::inboxes::{self, DestinationArguments, check_outside};
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
+use admin::text::numbers::counted;
 use clap::Args;
 use heliograph::{Description, Details, ImageSource};
 use inspect::salvage::catalog::InboxCopy;
 use inspect::salvage::directory::{self, SalvageDirectory};
 use inspect::salvage::inventory::{Salvage, SalvageScope, SalvagedInbox, UNKNOWN, label_of};
 use proto::limits::NAME_BYTES_MAX;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use self::folder::SalvageFolder;
 use self::report::{SalvageReport, title_of};
 use crate::output::routes::text_of_route;
+use crate::terminal::exit::{Cause, Failure, check_finished};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -82,7 +83,8 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     let failures = match &arguments.out {
         _ if arguments.dry_run => inboxes::dry_run(&source())?,
         Some(out) => write(&remains, &directories, out, &report).map(|()| Vec::new())?,
-        None => inboxes::send(&source(), &arguments.destination).map_err(|failure| {
+        None => inboxes::send(&source(), &arguments.destination, &Stderr).map_err(|error| {
+            let failure = Failure::from(error);
             Failure::new(
                 failure.cause,
                 format!("{failure}. To save the pictures into a folder instead, add --out FOLDER"),
@@ -112,7 +114,7 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
         remains.routes.iter().for_each(|route| note!("  {}", text_of_route(route)));
     }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
-    inboxes::check_finished("the salvage", &failures).and(verdict)
+    check_finished("the salvage", &failures).and(verdict)
 }
 
 fn write(

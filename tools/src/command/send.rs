@@ -2,6 +2,7 @@
 
 mod arguments;
 mod frames;
+mod inputs;
 mod receipts;
 mod report;
 mod watcher;
@@ -10,19 +11,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use admin::access::connect::{self, StallMonitor};
+use admin::text::details;
 use heliograph::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
-use sources::idempotency::{IMAGES_AHEAD, IdempotencyKeys, KeyLookup, ReservedNumber};
-use sources::image::InputImage;
-use sources::selection;
-use sources::writers::WriterCheck;
-use terminal::details;
-use terminal::exit::{Cause, Failure, send_failure};
+use watch::inputs::{IMAGES_AHEAD, IdempotencyKeys, InputImage, KeyLookup, ReservedNumber, WriterCheck, choose};
 
 pub use self::arguments::SendArguments;
 use self::report::SendReport;
+use crate::terminal::exit::{Cause, Failure, send_failure};
+use crate::terminal::notices;
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
@@ -49,13 +48,13 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
     let mut images = Vec::new();
     let ask_limit = || {
-        let _monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+        let _monitor = StallMonitor::start(&arguments.nodes, notices::print);
         Ok(arguments.connect_for_receivers(options.clone())?.image_bytes_max())
     };
-    for choice in selection::choose(&arguments.request(), &ask_limit)? {
+    for choice in choose(&arguments.request(), &ask_limit, &inputs::print_notice)? {
         match choice {
             Ok(image) => images.push(image),
-            Err((subject, failure)) => report.failed(&subject, &failure),
+            Err((subject, error)) => report.failed(&subject, &Failure::from(*error)),
         }
     }
     let mut cluster = ClusterId::UNKNOWN;
@@ -63,7 +62,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     if !images.is_empty() {
         report.bar.set_length(images.iter().map(InputImage::bytes).sum());
         let bar = report.bar.clone();
-        let monitor = StallMonitor::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
+        let monitor = StallMonitor::start(&arguments.nodes, move |notice| bar.suspend(|| notices::print(notice)))?;
         let writers = WriterCheck::default();
         let sender = match arguments.connect_for_receivers(options).map_err(Failure::from) {
             Ok(sender) => sender,
@@ -141,7 +140,7 @@ impl SendRun<'_, '_> {
         let OpenedImage { source, description } = self.open(&mut image)?;
         let sender = self.sender;
         let outgoing = heliograph::Image::new(source).description(description.clone()).to(&self.arguments.to);
-        let recall = |key: OpenKey| sender.recall(key, &outgoing).map_err(|error| send_failure(&error));
+        let recall = |key: OpenKey| sender.recall(key, &outgoing);
         let (pending, reserved) = match self.keys.as_mut().map(|keys| keys.find(&image, &recall)).transpose()? {
             None => (sender.start(outgoing), None),
             Some(KeyLookup::New(key, reserved)) => (sender.start(outgoing.under(key)), Some(reserved)),
@@ -237,7 +236,7 @@ fn check_receivers(receivers: &[String]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::{RECEIVERS_MAX, check_receivers};
-    use terminal::exit::Cause;
+    use crate::terminal::exit::Cause;
 
     #[test]
     fn receivers_are_checked_before_anything_is_sent() {

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::text::numbers::grouped;
 use clap::{Args, Subcommand};
 use inspect::snapshot::{self, InspectedSnapshot, SnapshotReader};
 use inspect::{Error, FileFault};
@@ -12,10 +13,9 @@ use proto::ids::NodeId;
 use proto::routes::Route;
 use proto::versions::Version;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure, printed};
-use terminal::table::grouped;
 
 use crate::output::routes::{json_of_route, text_of_route};
+use crate::terminal::exit::{Cause, Failure, printed};
 
 #[derive(Subcommand, Debug)]
 pub enum SnapshotCommand {

@@ -8,14 +8,16 @@ use admin::routing::case_misses::CaseMiss;
 use admin::status::health;
 use admin::status::repair::RepairEstimate;
 use admin::status::survey::{self, STATUS_TIMEOUT, Survey, collect_bounded, free_bytes, sum};
+use admin::text::numbers::{counted, grouped};
+use admin::text::utc_time::now_ms;
 use clap::Args;
 use heliograph::health::{Health, HealthIssue};
 use heliograph::{Histories, Options, Retention, RouteStatus};
 use proto::ids::NodeId;
 use proto::versions::Version;
-use terminal::exit::Failure;
-use terminal::table::{Table, counted, grouped};
-use terminal::utc_time::now_ms;
+
+use crate::terminal::exit::Failure;
+use crate::terminal::table::Table;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -52,7 +54,7 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     } else {
         print(&survey, histories.as_ref(), &misses);
     }
-    survey.verdict()
+    Ok(survey.verdict()?)
 }
 
 /// The routes, as the node with the newest state knows them.
@@ -157,7 +159,7 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
     }
     // Without any answer, the error lists them.
     for silent in survey.silent.iter().filter(|_| !survey.nodes.is_empty()) {
-        say!("{} does not answer: {}", silent.address, silent.failure.text);
+        say!("{} does not answer: {}", silent.address, silent.reason);
     }
     for member in survey.ring.members().iter().filter(|_| survey.has_majority()) {
         let (node, client, peer) = (member.node, &member.client_address, &member.peer_address);

@@ -5,8 +5,9 @@ use std::io::{self, Read, Write};
 use clap::Args;
 use gateway::ThumbnailDecoder;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
-use terminal::exit::{Cause, Failure};
 use thumbnailer::{FILE_BYTES_MAX, PictureError};
+
+use crate::terminal::exit::{Cause, Failure};
 
 /// Bytes of memory: for the file and its pixels, each of which a decoder may copy once.
 const MEMORY_BYTES_MAX: u64 = 1280 << 20;

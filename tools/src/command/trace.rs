@@ -3,9 +3,8 @@
 mod arguments;
 mod print;
 
-use terminal::exit::{Cause, Failure, printed};
-
 pub use self::arguments::TraceArguments;
+use crate::terminal::exit::{Cause, Failure, printed};
 
 /// Prints the history. Fails if no directory knows the image.
 pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {

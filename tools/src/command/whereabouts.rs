@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, PagedSearch};
+use admin::text::numbers::counted;
+use admin::text::{details, local_time};
 use clap::Args;
 use heliograph::files::file_name::printable;
 use heliograph::{Client, Fate, FoundImage, Query, Whereabouts};
@@ -11,11 +13,10 @@ use proto::ids::{ImageId, LogIndex};
 use proto::links::is_remote;
 use proto::query::RELATED_MAX;
 use serde_json::{Value, json};
-use terminal::exit::Failure;
-use terminal::table::counted;
-use terminal::{details, local_time};
 
 use crate::arguments::reference::{ImageReference, ReferenceArguments, at_records};
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -48,7 +49,7 @@ pub struct WhereArguments {
 pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
     let reference = arguments.image.read();
     let limit = usize::from(arguments.limit);
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let mut images = reference.look_up(&mut client, limit + 1)?;
     match reference {
         ImageReference::Path(path) if images.is_empty() => images = match_local_file(&mut client, path, limit + 1)?,

@@ -10,15 +10,16 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::connect::{self, StallMonitor};
+use admin::text::numbers::counted;
 use heliograph::files::file_name::printable;
 use heliograph::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use proto::links::is_remote;
 use serde_json::json;
-use terminal::exit::{Cause, Failure, is_output_closed, send_failure};
-use terminal::table::counted;
 
 pub use self::arguments::WorkArguments;
 use crate::process::signals::{self, SecondSignal};
+use crate::terminal::exit::{Cause, Failure, is_output_closed, send_failure};
+use crate::terminal::notices;
 use crate::workers::subprocess::guard::ProcessGuard;
 use crate::workers::subprocess::results::{self, UnusableResult};
 use crate::workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
@@ -44,7 +45,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
         );
     }
     scratch::sweep();
-    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, notices::print)?;
     let mut workers = Vec::new();
     while workers.len() < usize::from(arguments.jobs) {
         match open(arguments, &options, workers.first()) {

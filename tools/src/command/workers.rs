@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use admin::access::connect::{self, Nodes};
+use admin::text::numbers::grouped;
+use admin::text::utc_time::age;
 use clap::Args;
 use heliograph::{PoolActivity, WorkerActivity};
 use serde_json::{Value, json};
-use terminal::exit::Failure;
-use terminal::table::{Table, grouped};
-use terminal::utc_time::age;
+
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -41,7 +44,7 @@ pub struct WorkersArguments {
 
 /// Asks the leader, through any node, and prints.
 pub fn run(arguments: &WorkersArguments) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let pool = client.pool_activity(&arguments.name)?;
     if arguments.json {
         say!("{}", json_of(&pool));

@@ -12,15 +12,16 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::text::utc_time;
 use proto::audit;
-use terminal::exit::{Cause, Failure};
-use terminal::utc_time;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{FilterExt, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
+
+use crate::terminal::exit::{Cause, Failure};
 
 /// Lines that wait to be written.
 const LINES_MAX: u64 = 4096;

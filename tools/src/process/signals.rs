@@ -9,7 +9,8 @@ use std::time::Duration;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag::{register, register_conditional_shutdown};
 use signal_hook::iterator::Signals;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure};
 
 /// Process 1 of a container passes its signals on, so one that is sent to all processes arrives twice within this time.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);

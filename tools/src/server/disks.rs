@@ -11,7 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use node::MountState;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure};
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "server::disks";

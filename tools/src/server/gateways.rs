@@ -8,11 +8,11 @@ use admin::status::health;
 use gateway::{GatewayConfig, GatewaySettings, PlainHttp, RunningGateway, serve_s3, serve_with};
 use heliograph::{KeySource, Options};
 use node::NodeConfig;
-use terminal::exit::{Cause, Failure};
 
 use crate::server::listeners::{ListenOptions, OFF, PORTS};
 use crate::server::sizes::GatewaySizing;
 use crate::server::{metrics, refusals};
+use crate::terminal::exit::{Cause, Failure};
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway";

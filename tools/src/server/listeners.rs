@@ -7,9 +7,9 @@ use std::time::Duration;
 use gateway::{Certificates, GatewaySettings, PlainHttp, S3Endpoint, S3Secret, ThumbnailDecoder};
 use heliograph::Options;
 use node::NodeConfig;
-use terminal::exit::{Cause, Failure};
 
 use crate::server::sizes::GatewaySizing;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Ports that are tried if the user names none.
 pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;

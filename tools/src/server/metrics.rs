@@ -15,6 +15,7 @@ use admin::inboxes::history;
 use admin::status::health::snake_case;
 use admin::status::repair::RepairEstimate;
 use admin::status::survey;
+use admin::text::utc_time::now_ms;
 use heliograph::health::Health;
 use heliograph::{Client, ClientError, Histories, Options, Routing, report_of};
 use prometheus_client::collector::Collector;
@@ -26,7 +27,6 @@ use proto::condition::NodeCondition;
 use proto::counters::{Histogram, NodeCounters};
 use proto::links::link_of;
 use proto::refusal::Refusal;
-use terminal::utc_time::now_ms;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::InboxMetrics;

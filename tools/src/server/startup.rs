@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use disk::DataDir;
 use node::config::Flags;
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle};
-use terminal::exit::{Cause, Failure, with_salvage_remedy};
 
 use crate::server::{gateways, owners, readiness};
+use crate::terminal::exit::{Cause, Failure, with_salvage_remedy};
 
 /// The checked configuration of a node. Flags override the file.
 pub fn configuration(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, Failure> {

@@ -44,7 +44,7 @@ pub enum Format {
 #[derive(Debug, PartialEq, Eq)]
 pub enum StreamPiece {
     /// A whole frame.
-    FrameScanner(Format, Vec<u8>),
+    Frame(Format, Vec<u8>),
     /// A frame that is cut or damaged. Its bytes follow as skipped ones.
     Broken(Format),
     /// The stream begins with something else.
@@ -211,7 +211,7 @@ impl Splitter {
             (Ok(length), _) => {
                 self.broken_jpeg = BrokenJpeg::default();
                 self.trailers.on_frame(self.offset + length as u64);
-                return Some(Some(StreamPiece::FrameScanner(format, self.take_bytes(length))));
+                return Some(Some(StreamPiece::Frame(format, self.take_bytes(length))));
             }
             (Err(sound), Some(FrameScanner::Jpeg(photo))) => {
                 let embedded = photo.embedded();
@@ -264,7 +264,7 @@ fn decoded_frame(part: StreamView<'_>) -> Option<Option<StreamPiece>> {
     let Ok(buffer) = BASE64_STANDARD.decode(letters) else { return Some(None) };
     let mut splitter = Splitter { buffer, is_ended: true, ..Splitter::default() };
     Some(match (splitter.take_piece(), splitter.take_piece()) {
-        (frame @ Some(StreamPiece::FrameScanner(..)), None) => frame,
+        (frame @ Some(StreamPiece::Frame(..)), None) => frame,
         _ => None,
     })
 }

@@ -129,15 +129,12 @@ fn png() -> Vec<u8> {
 fn frames(pieces: &[StreamPiece]) -> Vec<&[u8]> {
     pieces
         .iter()
-        .filter_map(|piece| if let StreamPiece::FrameScanner(_, bytes) = piece { Some(&bytes[..]) } else { None })
+        .filter_map(|piece| if let StreamPiece::Frame(_, bytes) = piece { Some(&bytes[..]) } else { None })
         .collect()
 }
 
 fn is_loss(piece: &StreamPiece) -> bool {
-    !matches!(
-        piece,
-        StreamPiece::FrameScanner(..) | StreamPiece::Skipped(SkippedRun { kind: SkipReason::Harmless, .. })
-    )
+    !matches!(piece, StreamPiece::Frame(..) | StreamPiece::Skipped(SkippedRun { kind: SkipReason::Harmless, .. }))
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -215,7 +212,7 @@ fn frame_goes_with_its_last_byte_and_an_oversized_chunk_is_not_awaited() {
     let mut splitter = Splitter::default();
     for frame in [maker.with_thumbnail(), maker.photo(&[]).concat()] {
         splitter.push(&frame);
-        assert_eq!(splitter.take_piece(), Some(StreamPiece::FrameScanner(Format::Jpeg, frame)));
+        assert_eq!(splitter.take_piece(), Some(StreamPiece::Frame(Format::Jpeg, frame)));
     }
     splitter.push(&[PNG_START, b"\x7f\0\0\0IDAT"].concat());
     assert_eq!(splitter.take_piece(), Some(StreamPiece::Broken(Format::Png)));
@@ -334,7 +331,7 @@ fn frame_of_a_part_does_not_wait_for_the_next_boundary_which_may_be_new() {
         splitter.push(
             &[format!("\r\n--shot{}\r\nContent-Type: image/jpeg\r\n\r\n", number / 2).as_bytes(), &frame].concat(),
         );
-        assert_eq!(splitter.take_piece(), Some(StreamPiece::FrameScanner(Format::Jpeg, frame)));
+        assert_eq!(splitter.take_piece(), Some(StreamPiece::Frame(Format::Jpeg, frame)));
     }
 }
 

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-use archive::{Archive, ArchiveLocation, Damage, Error, IndexSearch, LatestStages, OpenMode};
+use archive::{Archive, ArchiveLocation, Damage, IndexSearch, LatestStages, OpenMode};
 use heliograph::Query;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use super::connect::Nodes;
+use crate::error::{AccessError, Error};
+use crate::observer::{Notice, Observer};
 
 /// Of `nodes`, only the timeout counts.
-pub fn open(address: &Path, intent: OpenMode, nodes: &Nodes) -> Result<Archive, Error> {
+pub fn open(address: &Path, intent: OpenMode, nodes: &Nodes) -> Result<Archive, archive::Error> {
     // They pay in a node. Here each thread that waits for a request would hold several.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     Archive::open(&ArchiveLocation::parse(address.as_os_str())?, intent, Duration::from_secs(nodes.timeout.max(1)))
@@ -22,7 +22,7 @@ pub fn search<'a>(
     archive: &'a Archive,
     query: &Query,
     latest: Option<&'a LatestStages>,
-) -> Result<IndexSearch<'a>, Error> {
+) -> Result<IndexSearch<'a>, archive::Error> {
     match latest {
         Some(latest) => latest.search(archive, query),
         None => archive.search(query),
@@ -35,42 +35,41 @@ pub fn latest(
     query: &Query,
     labels: Option<&[String]>,
     until_ms: Option<i64>,
-) -> Result<Option<LatestStages>, Error> {
+    observer: &dyn Observer,
+) -> Result<Option<LatestStages>, archive::Error> {
     let Some(labels) = labels else { return Ok(None) };
     let latest = LatestStages::find(archive, query, labels, until_ms)?;
     for key in latest.unseen() {
-        note!("--latest: none of these pictures has the label {key}. If some should, check its spelling.");
+        observer.on_notice(Notice::UnseenLabel { key });
     }
     Ok(Some(latest))
 }
 
 /// As `Client::check_path`.
-pub fn check_path(archive: &Archive, query: &Query) -> Result<(), Failure> {
+pub fn check_path(archive: &Archive, query: &Query) -> Result<(), Error> {
     let Some([part, whole]) = query.path_probes() else { return Ok(()) };
     let finds_any = |query: &Query| archive.search(query)?.next_row().map(|row| row.is_some());
     if finds_any(&part)? && !finds_any(&whole)? {
-        return Err(Failure::new(Cause::Refused, query.partial_path_message()));
+        return Err(AccessError::PartialPath { query: Box::new(query.clone()) }.into());
     }
     Ok(())
 }
 
 /// Names the unreadable files, and fails if there are any.
-pub fn check_damage(damage: &Damage) -> Result<(), Failure> {
+pub fn check_damage(damage: &Damage, observer: &dyn Observer) -> Result<(), Error> {
     if damage.is_empty() {
         return Ok(());
     }
-    damage.values().for_each(|text| note!("{text}"));
-    let files = counted(damage.len() as u64, "file");
-    Err(Failure::new(Cause::Damaged, format!("{files} of the index cannot be read, so images may have been left out")))
+    for reason in damage.values() {
+        observer.on_notice(Notice::UnreadableIndexFile { reason });
+    }
+    Err(AccessError::IndexUnreadable { files: damage.len() as u64 }.into())
 }
 
 /// Says what a search could not see.
-pub fn check_search(search: &IndexSearch<'_>) -> Result<(), Failure> {
+pub fn check_search(search: &IndexSearch<'_>, observer: &dyn Observer) -> Result<(), Error> {
     if search.has_hidden() {
-        note!(
-            "The archive has sealed images, which hide their paths, labels, types and file times. Find those with \
-             --since, --until, --sender and --image."
-        );
+        observer.on_notice(Notice::SealedInArchive);
     }
-    check_damage(search.damage())
+    check_damage(search.damage(), observer)
 }

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use heliograph::{Client, KeySource, Options};
-use terminal::exit::{Cause, Failure};
 
 use super::known_clusters::{self, FirstUse};
-use crate::secret_file::file_failure;
+use crate::error::{AccessError, Error};
+use crate::observer::{Notice, Observer};
 use crate::status::survey;
 
 /// Where a node listens unless it is told otherwise.
@@ -53,15 +53,15 @@ pub struct StallMonitor {
 
 impl StallMonitor {
     /// Watches a command that uses these nodes; `report` prints a line.
-    pub fn start(nodes: &Nodes, report: impl Fn(&str) + Send + 'static) -> Result<StallMonitor, Failure> {
+    pub fn start(nodes: &Nodes, report: impl Fn(Notice<'_>) + Send + 'static) -> Result<StallMonitor, Error> {
         let (options, is_over) = (options(nodes)?, Arc::new(Mutex::new(false)));
         let (progress, received) = channel();
         let over = is_over.clone();
-        let report = move |text: &str| {
+        let report = move |notice: Notice<'_>| {
             // Nothing may follow the last line of the command itself.
             let is_over = over.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_over {
-                report(text);
+                report(notice);
             }
         };
         thread::spawn(move || monitor(&options, &received, report));
@@ -86,35 +86,43 @@ impl Drop for StallMonitor {
     }
 }
 
-fn monitor(options: &Options, progress: &Receiver<Option<TrafficProbe>>, report: impl Fn(&str)) {
+fn monitor(options: &Options, progress: &Receiver<Option<TrafficProbe>>, report: impl Fn(Notice<'_>)) {
     let timeout = options.deadline.unwrap_or(Duration::MAX);
-    let (mut since, mut wait) = (Instant::now(), FIRST_CHECK_AFTER);
+    let mut since = Instant::now();
+    let mut wait = FIRST_CHECK_AFTER;
     let mut has_moved: TrafficProbe = Box::new(|| false);
     loop {
         match progress.recv_timeout(wait) {
-            Ok(probe) => (since, wait, has_moved) = (Instant::now(), FIRST_CHECK_AFTER, probe.unwrap_or(has_moved)),
+            Ok(probe) => {
+                since = Instant::now();
+                wait = FIRST_CHECK_AFTER;
+                has_moved = probe.unwrap_or(has_moved);
+            }
             Err(RecvTimeoutError::Disconnected) => return,
-            Err(RecvTimeoutError::Timeout) if has_moved() => (since, wait) = (Instant::now(), REPORT_INTERVAL),
+            Err(RecvTimeoutError::Timeout) if has_moved() => {
+                since = Instant::now();
+                wait = REPORT_INTERVAL;
+            }
             // The command gives up now, or has no deadline for what it does.
             Err(RecvTimeoutError::Timeout) if since.elapsed() >= timeout => wait = Duration::MAX,
-            Err(RecvTimeoutError::Timeout) => match survey::diagnose(options).filter(|_| !has_moved()) {
-                Some(failure) => {
-                    let left = timeout.saturating_sub(since.elapsed()).as_secs_f64().ceil();
+            Err(RecvTimeoutError::Timeout) => match survey::diagnose(options) {
+                Some(cause) if !has_moved() => {
+                    let left = timeout.saturating_sub(since.elapsed());
                     if timeout.as_secs() >= u32::MAX.into() {
-                        report(&format!("helio: {failure}; trying again"));
-                    } else if left > 0.0 {
-                        report(&format!("helio: {failure}; trying again for {left} s"));
+                        report(Notice::Stalled { cause: &cause, time_left: None });
+                    } else if !left.is_zero() {
+                        report(Notice::Stalled { cause: &cause, time_left: Some(left) });
                     }
                     wait = REPORT_INTERVAL;
                 }
-                None => wait = CHECK_INTERVAL,
+                _ => wait = CHECK_INTERVAL,
             },
         }
     }
 }
 
 /// The client options that the command line asks for.
-pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
+pub fn options(nodes: &Nodes) -> Result<Options, Error> {
     let mut options = Options::new(nodes.nodes.iter().map(|node| node.trim()).filter(|node| !node.is_empty()));
     options.deadline = Some(Duration::from_secs(nodes.timeout.max(1)));
     options.key = key_file(nodes).map(KeySource::File);
@@ -124,10 +132,7 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
     options.check()?;
     if let Some(text) = &nodes.cluster {
         let Some(id) = known_clusters::parse_id(text) else {
-            return Err(Failure::new(
-                Cause::Usage,
-                format!("--cluster {text}: expected 32 hex digits, as `helio status` prints them"),
-            ));
+            return Err(AccessError::InvalidClusterId { text: text.clone() }.into());
         };
         options.cluster = id;
     }
@@ -158,41 +163,39 @@ pub fn user_folder(variable: &str, default: &str) -> Option<PathBuf> {
 }
 
 /// Where the private keys of a receiver are by default.
-pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Failure> {
+pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Error> {
     let folder = user_folder("XDG_CONFIG_HOME", ".config");
-    let missing = || Failure::new(Cause::Usage, "you have no home folder: name the file with --seal-key");
-    folder.map(|folder| folder.join(format!("{receiver}.seal-key"))).ok_or_else(missing)
+    Ok(folder.ok_or(AccessError::NoHomeForSealKey)?.join(format!("{receiver}.seal-key")))
 }
 
 /// The file with a receiver's private keys: the one that `--seal-key` names, or else the usual one, which need not exist.
-pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Failure> {
+pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Error> {
     match named {
-        Some(path) if !path.exists() => {
-            Err(Failure::new(Cause::File, format!("--seal-key {}: there is no such file", path.display())))
-        }
+        Some(path) if !path.exists() => Err(AccessError::SealKeyMissing { path: path.to_owned() }.into()),
         Some(path) => Ok(Some(path.to_owned())),
         None => Ok(seal_key_path(receiver).ok()),
     }
 }
 
 /// The private keys in such a file.
-pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
-    let text = heliograph::files::text_file::read(path).map_err(file_failure(path))?;
+pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Error> {
+    let text = heliograph::files::text_file::read(path).map_err(Error::in_file(path))?;
     heliograph::warn_if_public(path);
-    seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
+    seal::Keys::parse(&text)
+        .map_err(|error| AccessError::SealKeyMalformed { path: path.to_owned(), reason: error.to_string() }.into())
 }
 
 /// As `options`, for the cluster that earlier commands found at these addresses. Fails if another has replaced it.
-pub fn pinned_options(nodes: &Nodes) -> Result<Options, Failure> {
+pub fn pinned_options(nodes: &Nodes) -> Result<Options, Error> {
     check_pin(nodes, FirstUse::Remember)
 }
 
 /// The same, but only on a machine that administers the cluster. A camera goes on with one that was rebuilt.
-pub fn pinned_options_if_known(nodes: &Nodes) -> Result<Options, Failure> {
+pub fn pinned_options_if_known(nodes: &Nodes) -> Result<Options, Error> {
     check_pin(nodes, FirstUse::Ignore)
 }
 
-fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
+fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Error> {
     let options = options(nodes)?;
     let named = std::env::var_os("HELIO_KNOWN_CLUSTERS").filter(|path| !path.is_empty()).map(PathBuf::from);
     match named.or_else(|| Some(user_folder("XDG_CONFIG_HOME", ".config")?.join("known-clusters"))) {
@@ -202,22 +205,26 @@ fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
 }
 
 /// As `pinned_options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
-pub fn verified_options(nodes: &Nodes) -> Result<Options, Failure> {
+pub fn verified_options(nodes: &Nodes) -> Result<Options, Error> {
     Ok(heliograph::choose_cluster(pinned_options(nodes)?, None))
 }
 
 /// A client of the cluster.
-pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
+pub fn client(nodes: &Nodes) -> Result<Client, Error> {
     Ok(Client::new(verified_options(nodes)?)?)
 }
 
 /// A client, and a `StallMonitor` for what it does.
-pub fn monitored(nodes: &Nodes) -> Result<(StallMonitor, Client), Failure> {
-    monitored_for(nodes, None)
+pub fn monitored(nodes: &Nodes, observer: &'static dyn Observer) -> Result<(StallMonitor, Client), Error> {
+    monitored_for(nodes, None, observer)
 }
 
 /// The same, for a command about `receiver` whose first question does not name it.
-pub fn monitored_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(StallMonitor, Client), Failure> {
+pub fn monitored_for(
+    nodes: &Nodes,
+    receiver: Option<&String>,
+    observer: &'static dyn Observer,
+) -> Result<(StallMonitor, Client), Error> {
     let client = Client::new(heliograph::choose_cluster(pinned_options(nodes)?, receiver.map(String::as_str)))?;
-    Ok((StallMonitor::start(nodes, |text| note!("{text}"))?, client))
+    Ok((StallMonitor::start(nodes, |notice| observer.on_notice(notice))?, client))
 }

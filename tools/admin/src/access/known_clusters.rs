@@ -11,11 +11,11 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use heliograph::Options;
-use heliograph::files::folder::shell_quote;
 use proto::checksum::crc64;
 use proto::ids::ClusterId;
 use tempfile::NamedTempFile;
-use terminal::exit::{Cause, Failure};
+
+use crate::error::{AccessError, Error};
 
 /// What a command does at addresses that have no note.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) enum FirstUse {
 
 /// Names the known cluster in the options. Fails if only others answer. A cluster that the user has named is an order,
 /// and changes no note.
-pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Result<Options, Failure> {
+pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Result<Options, Error> {
     let is_unusable = folder.exists() && !folder.is_dir();
     if options.cluster != ClusterId::UNKNOWN || is_unusable {
         return Ok(options);
@@ -49,14 +49,10 @@ pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Res
         // A command must work without a home that it can write to.
         let _ = new.iter().try_for_each(|pin_file| write(folder, pin_file, cluster));
     } else if let Some((other, addresses)) = found.first_key_value() {
-        let text = format!(
-            "{} belongs to cluster {other}, but earlier commands found cluster {cluster} there, so nothing was done. \
-             A node may have started without its data: check its volume. To use the new cluster once, add \
-             --cluster {other}. If the change is intended, run this and start again: rm {}",
-            addresses.join(", "),
-            shell_quote(&pinned)
+        let addresses = addresses.clone();
+        return Err(
+            AccessError::ClusterReplaced { addresses, found: *other, pinned: cluster, pin_files: pinned }.into()
         );
-        return Err(Failure::new(Cause::Refused, text));
     }
     Ok(Options { cluster, ..options })
 }

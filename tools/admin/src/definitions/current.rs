@@ -10,8 +10,8 @@ use proto::grants::{Grant, KeyId};
 use proto::ids::ClusterId;
 use proto::links::{ALL_REMOTE, Link, link_of};
 use proto::versions::Version;
-use terminal::exit::{Cause, Failure};
 
+use crate::error::{ApplyError, Error};
 use crate::inboxes::{history, pages};
 use crate::settings;
 
@@ -52,7 +52,7 @@ pub struct KeyDefinition {
 
 impl CurrentDefinitions {
     /// Fails without a leader, or without an administrator's key.
-    pub fn read(client: &mut Client, timeout_seconds: u64) -> Result<CurrentDefinitions, Failure> {
+    pub fn read(client: &mut Client, timeout_seconds: u64) -> Result<CurrentDefinitions, Error> {
         // Only administrators may ask this. The other lists would silently leave out what a key may not see.
         client.links()?;
         wait_for_defaults(client, timeout_seconds)?;
@@ -111,7 +111,7 @@ impl CurrentDefinitions {
     }
 
     /// Adds the receivers behind links, which only this prefix lists.
-    fn find_remote_receivers(&mut self, client: &mut Client) -> Result<(), Failure> {
+    fn find_remote_receivers(&mut self, client: &mut Client) -> Result<(), Error> {
         let mut after = Some(String::new());
         while let Some(last) = after {
             let page = client.inboxes(ALL_REMOTE, &last)?;
@@ -126,12 +126,11 @@ impl CurrentDefinitions {
 
 /// A new cluster chooses its retention and its limits a moment after it has formed. A plan that was made earlier would
 /// skip the settings that only seem to be there.
-fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Failure> {
+fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Error> {
     let began = Instant::now();
     while client.status()?.is_enabling {
         if began.elapsed().as_secs() >= timeout_seconds.max(1) {
-            let text = "the cluster is still forming or upgrading, or has no leader: see `helio status`, and try again";
-            return Err(Failure::new(Cause::Unreachable, text));
+            return Err(ApplyError::StillForming.into());
         }
         thread::sleep(FORMING_PAUSE);
     }

@@ -12,16 +12,16 @@ use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::is_remote;
 use proto::name::{check_link_name, check_name, check_prefix, check_receiver, is_address};
 use serde::Deserialize;
-use terminal::exit::{Cause, Failure};
-use terminal::utc_time;
 use toml::Spanned;
 
 use super::current::{InboxDefinition, KeyDefinition, normalize_retention};
 use super::table_reader::{DefinitionError, Table, TableReader};
+use crate::error::{ApplyError, Error};
 use crate::inboxes::retention::RetentionArguments;
 use crate::inboxes::rules::{RuleArguments, parse_duration};
 use crate::routing::conditions::Conditions;
 use crate::settings::SettingFlags;
+use crate::text::utc_time;
 
 /// Each entry has the offset of its table in the file.
 #[derive(Default)]
@@ -76,18 +76,20 @@ struct RouteTables {
 }
 
 impl DesiredDefinitions {
-    pub fn parse(path: &Path, text: String) -> Result<DesiredDefinitions, Failure> {
+    pub fn parse(path: &Path, text: String) -> Result<DesiredDefinitions, Error> {
         let mut desired = DesiredDefinitions { path: path.to_owned(), text, ..DesiredDefinitions::default() };
         match desired.read() {
             Ok(()) => Ok(desired),
-            Err(DefinitionError { offset, text }) => Err(desired.failure(Cause::Usage, offset, &text)),
+            Err(DefinitionError { offset, text }) => {
+                Err(desired.error_at(offset, ApplyError::Invalid { reason: text }))
+            }
         }
     }
 
     /// Names the file and the line.
-    pub fn failure(&self, cause: Cause, offset: usize, text: &str) -> Failure {
+    pub fn error_at(&self, offset: usize, cause: impl Into<Error>) -> Error {
         let line = self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
-        Failure::new(cause, format!("{}, line {line}: {text}", self.path.display()))
+        Error::AtLine { path: self.path.clone(), line, cause: Box::new(cause.into()) }
     }
 
     fn read(&mut self) -> Result<(), DefinitionError> {
@@ -187,7 +189,7 @@ impl DesiredInbox {
             retention: fields.flags()?,
         };
         fields.finish()?;
-        inbox.retention.check().map_err(|failure| fields.error(failure))?;
+        inbox.retention.check().map_err(|error| fields.error(error))?;
         let has_rules = inbox.is_pool.is_some() || inbox.rules != Rules::default() || inbox.retention.is_given();
         if is_remote(name.get_ref()) && has_rules {
             return Err(fields.error("a receiver in another cluster has only `seal` here: set its rules there"));
@@ -241,7 +243,7 @@ impl DesiredRoute {
             if number.is_none() {
                 targets.sort_unstable();
             }
-            let mut rule = conditions.rule(targets).map_err(|failure| fields.error(failure))?;
+            let mut rule = conditions.rule(targets).map_err(|error| fields.error(error))?;
             rule.number = number.unwrap_or(0);
             route.rules.push(rule);
         }

@@ -9,11 +9,11 @@ use heliograph::files::utc;
 use heliograph::{Route, RouteRule};
 use proto::cluster_change::ClusterSettings;
 use proto::links::Link;
-use terminal::utc_time;
 
 use super::current::{CurrentDefinitions, InboxDefinition, KeyDefinition};
 use crate::inboxes::rules::format_duration;
 use crate::settings::named;
+use crate::text::utc_time;
 
 /// The first line of an export.
 pub const HEADER: &str = "# Definitions of a Heliograph cluster, for `helio definitions apply`. They hold no secret.\n";

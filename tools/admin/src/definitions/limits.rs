@@ -13,11 +13,11 @@ use proto::limits::{GRANTS_MAX, LINKS_MAX};
 use proto::links::{LinkAction, LinkChange, OUTBOXES};
 use proto::pools::{InboxAction, InboxChange, POOLS_MAX};
 use proto::routes::ROUTES_MAX;
-use terminal::exit::{Cause, Failure};
 
 use super::current::CurrentDefinitions;
 use super::plan::ApplyPlan;
 use super::step::{ApplyStep, change_between};
+use crate::error::{ApplyError, Error};
 use crate::status::survey;
 
 /// How many of each thing a plan adds.
@@ -30,11 +30,10 @@ struct Added {
     keys: usize,
 }
 
-pub fn check(plan: &ApplyPlan<'_>, current: &CurrentDefinitions, options: &Options) -> Result<(), Failure> {
+pub fn check(plan: &ApplyPlan<'_>, current: &CurrentDefinitions, options: &Options) -> Result<(), Error> {
     for change in &plan.changes {
-        let subject = &change.subject;
         if let Some(reason) = validate_step(&change.step, current) {
-            return Err(unchanged(Cause::Refused, &format!("{subject}: {reason}")));
+            return Err(ApplyError::WouldBeRefused { subject: change.subject.clone(), reason }.into());
         }
     }
     check_links(plan, current)?;
@@ -61,7 +60,7 @@ impl Added {
         added
     }
 
-    fn check_counts(&self, current: &CurrentDefinitions) -> Result<(), Failure> {
+    fn check_counts(&self, current: &CurrentDefinitions) -> Result<(), Error> {
         let pools = current.inboxes.values().filter(|inbox| inbox.is_pool).count();
         for (what, count, limit, remedy) in [
             ("pools", pools + self.pools, POOLS_MAX, ", or unregister others first"),
@@ -70,15 +69,14 @@ impl Added {
             ("keys", current.keys.len() + current.sign_ins + self.keys, GRANTS_MAX, ", or revoke others first"),
         ] {
             if count > limit {
-                let text = format!("that makes {count} {what}, and a cluster has up to {limit}: add fewer{remedy}");
-                return Err(unchanged(Cause::Refused, &text));
+                return Err(ApplyError::TooMany { what, count, limit, remedy }.into());
             }
         }
         Ok(())
     }
 
     /// The leader registers a name while any memory is left. Links come first, and their outboxes are never refused.
-    fn check_memory(&self, options: &Options) -> Result<(), Failure> {
+    fn check_memory(&self, options: &Options) -> Result<(), Error> {
         if self.inboxes == 0 {
             return Ok(());
         }
@@ -89,12 +87,7 @@ impl Added {
         if self.inboxes as u64 <= capacity {
             return Ok(());
         }
-        let text = format!(
-            "the cluster's memory has room for {capacity} of {} new inboxes: add fewer, receive or drop images, or raise \
-             `memory_bytes`, on node {} first",
-            self.inboxes, memory.node.0
-        );
-        Err(unchanged(Cause::NoSpace, &text))
+        Err(ApplyError::NoMemory { capacity, inboxes: self.inboxes, node: memory.node }.into())
     }
 }
 
@@ -130,7 +123,7 @@ fn validate_step(step: &ApplyStep<'_>, current: &CurrentDefinitions) -> Option<S
 }
 
 /// Each link leads to another cluster.
-fn check_links(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<(), Failure> {
+fn check_links(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<(), Error> {
     let mut names: BTreeMap<_, _> = current.links.values().map(|link| (link.cluster, &link.name)).collect();
     for change in &plan.changes {
         let ApplyStep::Link(LinkAction::Add, link) = &change.step else { continue };
@@ -142,11 +135,7 @@ fn check_links(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<(),
         } else {
             continue;
         };
-        return Err(unchanged(Cause::Refused, &format!("{}: {reason}", change.subject)));
+        return Err(ApplyError::WouldBeRefused { subject: change.subject.clone(), reason }.into());
     }
     Ok(())
-}
-
-fn unchanged(cause: Cause, text: &str) -> Failure {
-    Failure::new(cause, format!("{text}. Nothing was changed"))
 }

@@ -11,10 +11,11 @@ use heliograph::{Client, ClientError, Credentials, KeySource, Options, find_link
 use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::{Link, link_of};
 use proto::refusal::Refusal;
-use terminal::exit::{Cause, Failure};
 
 use super::current::CurrentDefinitions;
 use super::desired::{DesiredDefinitions, DesiredLink};
+use crate::error::{ApplyError, Error};
+use crate::observer::{Notice, Observer};
 
 /// For each address of another cluster.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,17 +29,20 @@ pub struct RemoteClusters {
 }
 
 impl RemoteClusters {
-    pub fn query(desired: &DesiredDefinitions, current: &CurrentDefinitions) -> Result<RemoteClusters, Failure> {
+    pub fn query(
+        desired: &DesiredDefinitions,
+        current: &CurrentDefinitions,
+        observer: &dyn Observer,
+    ) -> Result<RemoteClusters, Error> {
         let mut remotes = RemoteClusters::default();
         let mut unreachable = Vec::new();
         for (name, entry) in &desired.links {
             let known = current.links.get(name);
             if known.is_some_and(|known| entry.cluster.is_some_and(|cluster| cluster != known.cluster)) {
-                note!("link {name}: it leads to another cluster than the file says, and stays as it is.");
+                observer.on_notice(Notice::LinkLeadsElsewhere { link: name });
             } else if !known.is_some_and(|known| is_satisfied(entry, known)) {
-                let located =
-                    |failure: Failure| desired.failure(failure.cause, entry.offset, &format!("link {name}: {failure}"));
-                let (link, has_answered) = link_for(name, entry, known).map_err(located)?;
+                let located = |error: Error| desired.error_at(entry.offset, error.about(format!("link {name}")));
+                let (link, has_answered) = link_for(name, entry, known, observer).map_err(located)?;
                 unreachable.extend((!has_answered).then_some(name.as_str()));
                 remotes.links.insert(name.clone(), link);
             }
@@ -48,16 +52,16 @@ impl RemoteClusters {
             let Some(link) = remotes.links.get(name).or(current.links.get(name)) else { continue };
             match remote_seal(link, receiver) {
                 Ok(seal) if entry.seal.as_ref().is_some_and(|own| *own != seal) => {
-                    note!("{receiver} has another public key there: `helio register {receiver}` fetches it.");
+                    observer.on_notice(Notice::RemoteSealDiffers { receiver });
                 }
                 Ok(seal) => _ = remotes.seals.insert(receiver.clone(), seal),
                 Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => {
-                    let text = format!("the cluster '{name}' does not know {receiver}: register it there first");
-                    return Err(desired.failure(Cause::Refused, entry.offset, &text));
+                    let error = ApplyError::UnknownRemoteReceiver { link: name.to_owned(), receiver: receiver.clone() };
+                    return Err(desired.error_at(entry.offset, error));
                 }
                 // An interrupted rebuild continues, too.
                 Err(error) if desired.links.get(name).is_some_and(|link| link.cluster.is_some()) => {
-                    note!("link {name}: its receivers are registered unchecked: {error}");
+                    observer.on_notice(Notice::ReceiversUnchecked { link: name, cause: &error });
                     unreachable.push(name);
                 }
                 Err(error) => return Err(error.into()),
@@ -75,18 +79,28 @@ fn is_satisfied(entry: &DesiredLink, known: &Link) -> bool {
 }
 
 /// Also returns whether the other cluster has answered.
-fn link_for(name: &str, entry: &DesiredLink, known: Option<&Link>) -> Result<(Link, bool), Failure> {
+fn link_for(
+    name: &str,
+    entry: &DesiredLink,
+    known: Option<&Link>,
+    observer: &dyn Observer,
+) -> Result<(Link, bool), Error> {
     let access = match known {
         Some(known) => known.access.clone(),
         None => read_access(name, entry)?,
     };
     let cluster = entry.cluster.or(known.map(|known| known.cluster));
-    let mut found = Err(Failure::already_printed(Cause::Unreachable));
-    for address in &entry.addresses {
-        found = found.or_else(|_| match find_link(name, address, &access, CONTACT_TIMEOUT)? {
-            link if cluster.is_none_or(|cluster| cluster == link.cluster) => Ok(link),
-            link => Err(Failure::new(Cause::Refused, format!("{address} is of another cluster, {}", link.cluster))),
-        });
+    let contact = |address: &String| -> Result<Link, Error> {
+        let link = find_link(name, address, &access, CONTACT_TIMEOUT)?;
+        if cluster.is_some_and(|cluster| cluster != link.cluster) {
+            return Err(ApplyError::OtherCluster { address: address.clone(), cluster: link.cluster }.into());
+        }
+        Ok(link)
+    };
+    let (first, others) = entry.addresses.split_first().expect("parsing refuses a link without an address");
+    let mut found = contact(first);
+    for address in others {
+        found = found.or_else(|_| contact(address));
     }
     let addresses = entry.addresses.clone();
     let Some((cluster, image_bytes_max)) = entry.cluster.zip(entry.image_bytes_max) else {
@@ -96,22 +110,18 @@ fn link_for(name: &str, entry: &DesiredLink, known: Option<&Link>) -> Result<(Li
         link.image_bytes_max = entry.image_bytes_max.unwrap_or(link.image_bytes_max);
         return Ok((link, true));
     };
-    if let Err(failure) = &found {
-        note!("link {name}: {failure}");
-        note!("Its images will wait here. If that cluster is new or refuses the key, use `helio link reset`.");
+    if let Err(cause) = &found {
+        observer.on_notice(Notice::LinkUnreachable { link: name, cause });
     }
     let mut key = [0; 16];
-    getrandom::fill(&mut key).map_err(|error| Failure::new(Cause::Machine, error))?;
+    getrandom::fill(&mut key).map_err(|error| ApplyError::NoRandomKey { error })?;
     let key = u128::from_le_bytes(key);
     Ok((Link { addresses, name: name.to_owned(), cluster, key, image_bytes_max, is_open: true, access }, found.is_ok()))
 }
 
-fn read_access(name: &str, entry: &DesiredLink) -> Result<String, Failure> {
+fn read_access(name: &str, entry: &DesiredLink) -> Result<String, Error> {
     let Some(path) = &entry.access else { return Ok(String::new()) };
-    let unusable = |error: String| {
-        let remedy = format!("name the key file that '{name}' made for this cluster with --access {name}=FILE");
-        Failure::new(Cause::File, format!("{}: {error}; {remedy}", path.display()))
-    };
+    let unusable = |reason| ApplyError::AccessUnusable { link: name.to_owned(), path: path.clone(), reason };
     let text = text_file::read(path).map_err(|error| unusable(error.to_string()))?;
     Credentials::parse(&text).map_err(|error| unusable(error.to_string()))?;
     warn_if_public(path);

@@ -12,13 +12,14 @@ use heliograph::{Route, RouteRule, Rules};
 use proto::cluster_change::ClusterSettings;
 use proto::grants::Grant;
 use proto::links::{LinkAction, is_remote, link_of};
-use terminal::exit::{Cause, Failure};
 
 use super::current::{CurrentDefinitions, InboxDefinition, KeyDefinition};
 use super::desired::DesiredDefinitions;
 use super::export::{self, differences};
 use super::links::RemoteClusters;
 use super::step::{ApplyStep, change_between};
+use crate::error::{ApplyError, Error};
+use crate::observer::{Notice, Observer};
 use crate::routing::routes::conditions;
 use crate::settings;
 
@@ -41,7 +42,7 @@ pub struct PlannedChange<'a> {
 #[derive(Clone, Copy)]
 pub enum ChangeKind {
     Add,
-    PlannedChange,
+    Change,
     Remove,
     Revoke,
 }
@@ -50,14 +51,14 @@ impl ChangeKind {
     pub fn word(self) -> &'static str {
         match self {
             ChangeKind::Add => "add",
-            ChangeKind::PlannedChange => "change",
+            ChangeKind::Change => "change",
             ChangeKind::Remove => "remove",
             ChangeKind::Revoke => "revoke",
         }
     }
 
     fn on<T>(before: Option<T>) -> ChangeKind {
-        if before.is_some() { ChangeKind::PlannedChange } else { ChangeKind::Add }
+        if before.is_some() { ChangeKind::Change } else { ChangeKind::Add }
     }
 }
 
@@ -68,12 +69,11 @@ impl<'a> ApplyPlan<'a> {
         current: &'a CurrentDefinitions,
         remotes: &RemoteClusters,
         prunes: bool,
-    ) -> Result<ApplyPlan<'a>, Failure> {
+        observer: &dyn Observer,
+    ) -> Result<ApplyPlan<'a>, Error> {
         let ClusterSettings { inbox_images_max, inbox_bytes_max, .. } = desired.settings;
         if current.awaits_founder && desired.retain_ms.or(inbox_images_max).or(inbox_bytes_max).is_some() {
-            let text =
-                "the cluster has not chosen its defaults, which may replace these settings: start all nodes first";
-            return Err(Failure::new(Cause::Unreachable, text));
+            return Err(ApplyError::DefaultsUndecided.into());
         }
         let mut plan = ApplyPlan { changes: Vec::new(), kept: Vec::new(), desired, current, prunes };
         let last = settings::changed(&current.settings, &desired.settings);
@@ -97,7 +97,7 @@ impl<'a> ApplyPlan<'a> {
         plan.change_routes(remotes)?;
         plan.set(&first, &last);
         plan.retain(longest_ms, retain_ms);
-        plan.grant_keys()?;
+        plan.grant_keys(observer)?;
         plan.remove_others();
         Ok(plan)
     }
@@ -115,11 +115,10 @@ impl<'a> ApplyPlan<'a> {
     }
 
     /// The settings while the inboxes change. An inbox cannot get a limit above the cluster's, but may keep one.
-    fn loosened(&self, last: &ClusterSettings) -> Result<ClusterSettings, Failure> {
+    fn loosened(&self, last: &ClusterSettings) -> Result<ClusterSettings, Error> {
         let ApplyPlan { desired, current, .. } = *self;
         if let Some(copies) = desired.settings.copies.filter(|copies| usize::from(*copies) > current.nodes) {
-            let text = format!("copies = {copies} needs as many nodes: add nodes first, or lower it in the file");
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(ApplyError::TooFewNodes { copies }.into());
         }
         let mut first = *last;
         first.inbox_images_max = last.inbox_images_max.max(current.settings.inbox_images_max);
@@ -133,8 +132,7 @@ impl<'a> ApplyPlan<'a> {
                 ("bytes", max_bytes, desired.settings.inbox_bytes_max, &mut first.inbox_bytes_max),
             ] {
                 if own > *limit && named.is_none() {
-                    let text = format!("max_{unit} is above the cluster's limit: raise inbox_{unit}_max in [settings]");
-                    return Err(desired.failure(Cause::Refused, entry.offset, &text));
+                    return Err(desired.error_at(entry.offset, ApplyError::AboveClusterLimit { unit }));
                 }
                 *limit = own.max(*limit);
             }
@@ -152,7 +150,7 @@ impl<'a> ApplyPlan<'a> {
                 change.copies = self.desired.settings.copies;
             }
             let step = ApplyStep::Settings(change);
-            self.push(ChangeKind::PlannedChange, "settings".to_owned(), details, step);
+            self.push(ChangeKind::Change, "settings".to_owned(), details, step);
         }
     }
 
@@ -161,11 +159,11 @@ impl<'a> ApplyPlan<'a> {
             [before_ms, after_ms].map(|ms| export::settings_fields(&ClusterSettings::default(), Some(ms)));
         if before_ms != after_ms {
             let details = differences(&before, &after);
-            self.push(ChangeKind::PlannedChange, "settings".to_owned(), details, ApplyStep::DefaultRetention(after_ms));
+            self.push(ChangeKind::Change, "settings".to_owned(), details, ApplyStep::DefaultRetention(after_ms));
         }
     }
 
-    fn change_inboxes(&mut self, remotes: &RemoteClusters) -> Result<(), Failure> {
+    fn change_inboxes(&mut self, remotes: &RemoteClusters) -> Result<(), Error> {
         let ApplyPlan { desired, current, .. } = *self;
         for (name, entry) in &desired.inboxes {
             let before = current.inboxes.get(name);
@@ -175,7 +173,7 @@ impl<'a> ApplyPlan<'a> {
             };
             let after = entry.applied_to(before.unwrap_or(&new), self.prunes);
             if let Some(conflict) = self.inbox_conflict(name, before, &after) {
-                return Err(desired.failure(Cause::Refused, entry.offset, &format!("inbox {name}: {conflict}")));
+                return Err(desired.error_at(entry.offset, ApplyError::InboxConflict { name: name.clone(), conflict }));
             }
             let fields = export::inbox_fields(&after);
             let pruned = export::inbox_fields(&entry.applied_to(&after, true));
@@ -217,7 +215,7 @@ impl<'a> ApplyPlan<'a> {
         }
     }
 
-    fn change_routes(&mut self, remotes: &RemoteClusters) -> Result<(), Failure> {
+    fn change_routes(&mut self, remotes: &RemoteClusters) -> Result<(), Error> {
         let ApplyPlan { desired, current, prunes, .. } = *self;
         for (name, entry) in &desired.routes {
             let known = current.routes.get(name).map(|status| &*status.route);
@@ -225,7 +223,7 @@ impl<'a> ApplyPlan<'a> {
             let has_inbox = self.has_inbox(name);
             let after = entry.applied_to(&before, has_inbox, prunes);
             if let Some(conflict) = self.route_conflict(&after, remotes) {
-                return Err(desired.failure(Cause::Refused, entry.offset, &format!("route {name}: {conflict}")));
+                return Err(desired.error_at(entry.offset, ApplyError::RouteConflict { name: name.clone(), conflict }));
             }
             let pruned = entry.applied_to(&after, has_inbox, true);
             let kept = after.rules.iter().filter(|rule| !pruned.rules.contains(rule)).map(text_of_rule);
@@ -277,7 +275,7 @@ impl<'a> ApplyPlan<'a> {
         }
     }
 
-    fn grant_keys(&mut self) -> Result<(), Failure> {
+    fn grant_keys(&mut self, observer: &dyn Observer) -> Result<(), Error> {
         let ApplyPlan { desired, current, .. } = *self;
         let fields_of =
             |key: &KeyDefinition| [vec![("name", key.grant.name.clone())], export::rights_fields(key)].concat();
@@ -286,12 +284,11 @@ impl<'a> ApplyPlan<'a> {
             let before = current.keys.get(&key.grant.key);
             let is_restricted = key.is_restricted || before.is_some_and(|before| before.is_restricted);
             if is_restricted && key.grant.administer {
-                let text = format!("{subject} was made with --no-manage: make a new key for an administrator");
-                return Err(desired.failure(Cause::Refused, *offset, &text));
+                return Err(desired.error_at(*offset, ApplyError::RestrictedAdministrator { subject }));
             }
             let after = KeyDefinition { grant: key.grant.clone(), is_restricted };
             if before.is_some_and(|before| before.grant.is_revoked()) {
-                note!("{subject} stays revoked. Write `revoked = true` there, or a new cluster would admit it.");
+                observer.on_notice(Notice::KeyStaysRevoked { subject: &subject });
             } else if before != Some(&after) {
                 let details = match before {
                     Some(before) => differences(&fields_of(before), &fields_of(&after)),

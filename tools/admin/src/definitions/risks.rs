@@ -5,20 +5,21 @@ use proto::cluster_change::ClusterSettings;
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
 use ring::digest::{SHA256, digest};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
-use terminal::utc_time::now_ms;
 
 use super::current::{CurrentDefinitions, InboxDefinition};
 use super::plan::ApplyPlan;
 use super::step::{ApplyStep, change_between};
+use crate::error::{ApplyError, Error};
 use crate::inboxes::history;
 use crate::inboxes::limit_changes::{DeletionEstimate, explain_cluster_limits};
+use crate::observer::{Notice, Observer};
 use crate::routing::effects::{risk, starvation_warning};
 use crate::settings;
+use crate::text::numbers::counted;
+use crate::text::utc_time::now_ms;
 
 /// A plan that took the rights of its own key could neither finish nor be repeated.
-pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Failure> {
+pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Error> {
     let Some(Ok(own)) = options.key.as_ref().map(|key| key.load()) else { return Ok(()) };
     let hash = digest(&SHA256, own.certificate().map_or(own.token(), |certificate| certificate.as_ref()));
     let is_own = |id: &KeyId| id.0 == hash.as_ref();
@@ -31,16 +32,19 @@ pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Fail
             _ => false,
         };
         if ends_own_key {
-            let remedy = "keep it in the file, or use another administrator's key";
-            let text = format!("{} runs this command, and would lose its rights: {remedy}", change.subject);
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(ApplyError::EndsOwnKey { subject: change.subject.clone() }.into());
         }
     }
     Ok(())
 }
 
 /// Each reason to ask first.
-pub fn risks(client: &mut Client, plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<Vec<String>, Failure> {
+pub fn risks(
+    client: &mut Client,
+    plan: &ApplyPlan<'_>,
+    current: &CurrentDefinitions,
+    observer: &dyn Observer,
+) -> Result<Vec<String>, Error> {
     let mut set = ClusterSettings::default();
     let mut default_ms = current.retain_ms;
     for change in &plan.changes {
@@ -51,20 +55,21 @@ pub fn risks(client: &mut Client, plan: &ApplyPlan<'_>, current: &CurrentDefinit
         }
     }
     let limits = Rules { max_images: set.inbox_images_max, max_bytes: set.inbox_bytes_max, ..Rules::default() };
-    let mut images = explain_cluster_limits(client, limits)?.images + trimmed(client, plan, default_ms)?;
+    let mut images =
+        explain_cluster_limits(client, limits, observer)?.images + trimmed(client, plan, default_ms, observer)?;
     let mut risks = Vec::new();
     let mut keys = 0;
     for change in &plan.changes {
         match &change.step {
             ApplyStep::Inbox { name, before: Some(before), after } => {
-                images += over_limits(client, name, before, after, limits)?;
+                images += over_limits(client, name, before, after, limits, observer)?;
                 if !before.seal.is_empty() && before.seal != after.seal {
                     risks.push(format!("'{name}' would get another public key"));
                 }
             }
             ApplyStep::RemoveInbox { name, seen } => {
                 let inbox = client.inbox(name)?;
-                images += removed_with(client, seen.get_or_init(|| inbox))?;
+                images += removed_with(client, seen.get_or_init(|| inbox), observer)?;
             }
             ApplyStep::Route { name, desired, has_inbox, prunes } => {
                 let known = current.routes.get(*name);
@@ -95,7 +100,8 @@ fn over_limits(
     before: &InboxDefinition,
     after: &InboxDefinition,
     limits: Rules,
-) -> Result<u64, Failure> {
+    observer: &dyn Observer,
+) -> Result<u64, Error> {
     let mut change = change_between(before.rules, after.rules).limits();
     if change == Rules::default() {
         return Ok(0);
@@ -107,13 +113,13 @@ fn over_limits(
     }
     let inbox = client.inbox(name)?;
     let mut loss = DeletionEstimate::default();
-    loss.add(client, &inbox, change)?;
-    loss.add_expiring(client, &inbox, change)?;
+    loss.add(client, &inbox, change, observer)?;
+    loss.add_expiring(client, &inbox, change, observer)?;
     Ok(loss.images + loss.retained())
 }
 
 /// What inboxes lose by their own new retention, or by the cluster's.
-fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64) -> Result<u64, Failure> {
+fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64, observer: &dyn Observer) -> Result<u64, Error> {
     let all = client.histories()?;
     let mut loss = DeletionEstimate::default();
     for inbox in all.inboxes.iter().filter(|inbox| inbox.images > 0 && plan.has_inbox(&inbox.name)) {
@@ -123,21 +129,24 @@ fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64) -> Result
         });
         let after = planned.unwrap_or(inbox.retention);
         if after != inbox.retention {
-            loss.add_trimmed(client, inbox, after)?;
+            loss.add_trimmed(client, inbox, after, observer)?;
         }
         if after.is_none() && default_ms < all.default_ms {
-            loss.add_trimmed(client, inbox, Some(Retention::new(Some(default_ms), None)))?;
+            loss.add_trimmed(client, inbox, Some(Retention::new(Some(default_ms), None)), observer)?;
         }
     }
     Ok(loss.retained())
 }
 
 /// As for `helio unregister`, the default history needs no consent.
-fn removed_with(client: &mut Client, inbox: &InboxStatus) -> Result<u64, Failure> {
+fn removed_with(client: &mut Client, inbox: &InboxStatus, observer: &dyn Observer) -> Result<u64, Error> {
     let history = history::for_inbox(client, &inbox.name)?.unwrap_or_default();
     if inbox.images + history.images > 0 {
-        let retained = counted(history.images, "retained image");
-        note!("{}: removing it deletes {} and {retained}.", inbox.name, counted(inbox.images, "waiting image"));
+        observer.on_notice(Notice::RemovalDeletes {
+            inbox: &inbox.name,
+            waiting: inbox.images,
+            retained: history.images,
+        });
     }
     Ok(inbox.images + history.retention.map_or(0, |_| history.images))
 }

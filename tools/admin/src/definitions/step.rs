@@ -9,10 +9,10 @@ use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction};
 use proto::reasons::Reason;
-use terminal::exit::{Cause, Failure};
 
 use super::current::{InboxDefinition, KeyDefinition};
 use super::desired::DesiredRoute;
+use crate::error::{ApplyError, Error};
 
 pub enum ApplyStep<'a> {
     Settings(ClusterSettings),
@@ -46,7 +46,7 @@ pub enum StepOutcome {
 }
 
 impl ApplyStep<'_> {
-    pub fn apply(&self, client: &mut Client) -> Result<StepOutcome, Failure> {
+    pub fn apply(&self, client: &mut Client) -> Result<StepOutcome, Error> {
         match self {
             ApplyStep::Settings(settings) => client.change_cluster(ClusterChange::Set(*settings))?,
             ApplyStep::DefaultRetention(ms) => client.retain_by_default(Duration::from_millis(*ms))?,
@@ -86,7 +86,7 @@ fn change_inbox(
     name: &str,
     before: Option<&InboxDefinition>,
     after: &InboxDefinition,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let is_new = before.is_none();
     let before = before.cloned().unwrap_or_default();
     let change = change_between(before.rules, after.rules);
@@ -123,7 +123,7 @@ fn change_route(
     client.divert_route(name, |route| *route = desired.applied_to(route, has_inbox, prunes))
 }
 
-fn grant(client: &mut Client, key: &KeyDefinition) -> Result<StepOutcome, Failure> {
+fn grant(client: &mut Client, key: &KeyDefinition) -> Result<StepOutcome, Error> {
     let granted = if key.is_restricted {
         client.grant_restricted(key.grant.clone())
     } else {
@@ -137,9 +137,9 @@ fn grant(client: &mut Client, key: &KeyDefinition) -> Result<StepOutcome, Failur
 }
 
 /// Nobody was asked about an inbox that was empty, so images that came since keep it.
-fn unregister(client: &mut Client, seen: &InboxStatus) -> Result<(), Failure> {
+fn unregister(client: &mut Client, seen: &InboxStatus) -> Result<(), Error> {
     if client.unregister(seen, seen.images > 0, |_| {})?.left.images > 0 {
-        return Err(Failure::new(Cause::Refused, "images have arrived meanwhile, so it stays"));
+        return Err(ApplyError::ImagesArrived.into());
     }
     Ok(())
 }

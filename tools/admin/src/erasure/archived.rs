@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use archive::{Archive, Damage, ErasureReach, Error, Family, IndexRow, ObjectName, OpenMode};
+use archive::{Archive, Damage, ErasureReach, Family, IndexRow, ObjectName, OpenMode};
 use heliograph::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
-use terminal::exit::{Cause, Failure};
-use terminal::progress::ProgressMeter;
-use terminal::table::counted;
-use terminal::utc_time::now_ms;
 
 use super::cluster::ClusterErasure;
 use super::counterparts;
 use super::report::ArchiveReport;
 use super::request::ErasureOptions;
 use crate::access::archives;
-use crate::inboxes::filters;
+use crate::error::{ErasureError, Error, Remainder};
+use crate::observer::{Notice, Observer, Task};
+use crate::text::numbers::counted;
+use crate::text::utc_time::now_ms;
 
 /// What arrives during an erasure was accepted after its start, by a clock that may be this far behind.
 const CLOCK_SLACK_MS: u64 = 3_600_000;
@@ -28,18 +27,18 @@ pub struct ArchiveErasure {
 }
 
 /// Changes nothing before `confirm` has agreed to the number of images. One that cluster and archives have counts once.
-pub fn with_archives(
+pub fn with_archives<E: From<Error>>(
     request: &ErasureOptions<'_>,
     query: Query,
-    confirm: impl FnOnce(u64, &[Overturned]) -> Result<(), Failure>,
-) -> Result<ArchiveErasure, Failure> {
+    confirm: impl FnOnce(u64, &[Overturned]) -> Result<(), E>,
+) -> Result<ArchiveErasure, E> {
     let began_ms = now_ms();
     let opened = request.archive.iter().map(|address| archives::open(address, OpenMode::Open, request.nodes));
-    let mut opened = opened.collect::<Result<Vec<_>, _>>()?;
+    let mut opened = opened.collect::<Result<Vec<_>, _>>().map_err(Error::from)?;
     let mut names = BTreeSet::new();
     opened.retain(|archive| names.insert(archive.name().to_owned()));
     if !request.everywhere {
-        filters::echo_times("archive", &query);
+        request.observer.on_notice(Notice::TimeRanges { name: "archive", query: &query });
     }
     let ErasureSelection { mut cluster, mut plans, known, overturned, spared } = select(request, &query, &opened)?;
     let all = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.rounds.iter().flatten()));
@@ -51,15 +50,18 @@ pub fn with_archives(
     confirm(images, &overturned)?;
     if !request.dry_run {
         execute(request, &query, &mut plans, cluster.as_mut())?;
-        plans
-            .iter_mut()
-            .try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms, &spared))
-            .map_err(unfinished)?;
+        for plan in &mut plans {
+            plan.count_arrivals(query.clone(), began_ms, &spared).map_err(unfinished)?;
+        }
     }
     // Only now, so that the repetition of an erasure that has no rows left still finishes it.
     if images == 0 {
-        cluster.as_mut().map_or(Ok(()), |cluster| cluster.client.check_path(&query))?;
-        opened.iter().try_for_each(|archive| archives::check_path(archive, &query))?;
+        if let Some(cluster) = &mut cluster {
+            cluster.client.check_path(&query).map_err(Error::from)?;
+        }
+        for archive in &opened {
+            archives::check_path(archive, &query)?;
+        }
     }
     let damage = Damage::from_iter(plans.iter().flat_map(|plan| plan.damage.clone()));
     let reports = Vec::from_iter(plans.into_iter().map(ArchivePlan::into_report));
@@ -82,15 +84,17 @@ fn select<'a>(
     request: &ErasureOptions<'_>,
     query: &Query,
     archives: &'a [Archive],
-) -> Result<ErasureSelection<'a>, Failure> {
+) -> Result<ErasureSelection<'a>, Error> {
     let mut overturned = Vec::new();
     let mut spared = BTreeSet::<ObjectName>::new();
     loop {
         let ids = BTreeSet::from_iter(spared.iter().map(|name| (name.image(), name.checksum())));
         let is_erasable = |image: &FoundImage| !ids.contains(&(image.image, image.fingerprint.checksum));
         // Images move from the cluster to an archive, so in this order no image passes between the searches.
-        let cluster = request.everywhere.then(|| ClusterErasure::search_among(request, query.clone(), is_erasable));
-        let mut cluster = cluster.transpose()?;
+        let mut cluster = None;
+        if request.everywhere {
+            cluster = Some(ClusterErasure::search_among(request, query.clone(), is_erasable)?);
+        }
         let mut family = Family::new(archives, request.derived).with_labels(&query.details);
         let (plans, known) = plan(request, query, archives, &spared, &mut family, cluster.as_mut())?;
         let contradictions = family.overturned();
@@ -107,11 +111,10 @@ fn select<'a>(
             } else if request.derived && contradiction.stages.iter().any(|name| spared.contains(name)) {
                 return Err(stage.refusal().into());
             } else {
-                let text = "nothing was erased, since labels were corrected during the search: run it again";
-                return Err(Failure::new(Cause::Refused, text));
+                return Err(ErasureError::LabelsChanged.into());
             }
         }
-        note!("Searching again, without the pictures whose later stage contradicts the filter.");
+        request.observer.on_notice(Notice::SearchingAgain);
     }
 }
 
@@ -123,7 +126,7 @@ fn plan<'a>(
     spared: &BTreeSet<ObjectName>,
     family: &mut Family<'_>,
     mut cluster: Option<&mut ClusterErasure>,
-) -> Result<(Vec<ArchivePlan<'a>>, usize), Failure> {
+) -> Result<(Vec<ArchivePlan<'a>>, usize), Error> {
     let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, family))?;
     let plans =
         archives.iter().enumerate().map(|(at, archive)| ArchivePlan::search(archive, at, query, spared, family));
@@ -141,16 +144,12 @@ fn plan<'a>(
         family.complete()?;
     }
     for (at, plan) in plans.iter_mut().enumerate() {
-        plan.extend(family.reached(at), &known)?;
+        plan.extend(family.reached(at), &known, request.observer)?;
     }
     if let Some(damage) = plans.iter().flat_map(|plan| plan.damage.values()).next()
         && family.has_later_stages()
     {
-        let text = format!(
-            "{damage}. Nothing was erased: it may have other stages, which could not be found afterwards. If it is \
-             lost, delete it"
-        );
-        return Err(Failure::new(Cause::Damaged, text));
+        return Err(ErasureError::IndexDamaged { damage: damage.clone() }.into());
     }
     Ok((plans, known.len()))
 }
@@ -161,7 +160,7 @@ fn execute(
     query: &Query,
     plans: &mut [ArchivePlan<'_>],
     mut cluster: Option<&mut ClusterErasure>,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let derived = if request.derived { "--derived " } else { "" };
     let audit = |cluster: &mut Option<&mut ClusterErasure>, plan: &ArchivePlan<'_>, state: &str, images| {
         let Some(ClusterErasure { client, .. }) = cluster else { return Ok(()) };
@@ -176,9 +175,11 @@ fn execute(
     for round in (0..plans[0].rounds.len()).rev() {
         plans.iter().try_for_each(|plan| plan.archive.list_as_erased(&plan.rounds[round])).map_err(unfinished)?;
     }
-    cluster.as_deref_mut().map_or(Ok(()), ClusterErasure::execute)?;
+    if let Some(cluster) = &mut cluster {
+        cluster.execute(request.observer)?;
+    }
     for plan in plans {
-        plan.execute().map_err(unfinished)?;
+        plan.execute(request.observer).map_err(unfinished)?;
         let state = match (plan.damage.is_empty(), plan.archive.store().has_versions()) {
             (false, _) => "incomplete",
             (true, true) => "hidden, not destroyed",
@@ -190,21 +191,16 @@ fn execute(
 }
 
 /// A rebuilt or restored cluster uses ids again, and several clusters may share an archive.
-fn check_id(names: &BTreeSet<&ObjectName>, query: &Query) -> Result<(), Failure> {
+fn check_id(names: &BTreeSet<&ObjectName>, query: &Query) -> Result<(), Error> {
     let count = names.iter().filter(|name| Some(name.image()) == query.image).count();
     if count < 2 {
         return Ok(());
     }
-    let text = format!(
-        "{count} different images have this id, so nothing was erased: tell them apart with --since, --until or \
-         --path, or add --all"
-    );
-    Err(Failure::new(Cause::Refused, text))
+    Err(ErasureError::AmbiguousId { images: count }.into())
 }
 
-fn unfinished(error: impl Into<Failure>) -> Failure {
-    let failure = error.into();
-    Failure::new(failure.cause, format!("{failure}. The erasure is not finished: the same command continues"))
+fn unfinished(error: impl Into<Error>) -> Error {
+    error.into().unfinished(Remainder::Erasure)
 }
 
 /// For one archive.
@@ -223,7 +219,7 @@ impl<'a> ArchivePlan<'a> {
         query: &Query,
         spared: &BTreeSet<ObjectName>,
         family: &mut Family<'_>,
-    ) -> Result<ArchivePlan<'a>, Error> {
+    ) -> Result<ArchivePlan<'a>, archive::Error> {
         let mut report =
             ArchiveReport { name: archive.name().to_owned(), id: archive.id(), ..ArchiveReport::default() };
         let mut search = archive.search(query)?.with_erased();
@@ -243,7 +239,12 @@ impl<'a> ArchivePlan<'a> {
     }
 
     /// `known` are the cluster's images, which may be archived at any moment.
-    fn extend(&mut self, reached: ErasureReach, known: &BTreeSet<ObjectName>) -> Result<(), Error> {
+    fn extend(
+        &mut self,
+        reached: ErasureReach,
+        known: &BTreeSet<ObjectName>,
+        observer: &dyn Observer,
+    ) -> Result<(), archive::Error> {
         let ids = |names: &[ObjectName]| names.iter().map(|name| name.image().to_string()).collect();
         self.report.results = ids(&reached.results);
         self.report.suspected = ids(&reached.suspects);
@@ -256,7 +257,7 @@ impl<'a> ArchivePlan<'a> {
         let images = (self.rounds.iter().map(Vec::len).sum::<usize>() + sizes.iter().flatten().count()) as u64;
         self.report.relatives = images - self.report.images;
         self.report.images = images;
-        note!("{}: {}", self.archive.name(), counted(images, "image"));
+        observer.on_notice(Notice::ToErase { name: self.archive.name(), images });
         self.rounds[0].extend(others);
         self.rounds[0].sort_unstable();
         Ok(())
@@ -271,22 +272,27 @@ impl<'a> ArchivePlan<'a> {
         self.rounds.iter().flatten().fold(0, |sum, name| sum.wrapping_add(crc64(name.to_string().as_bytes()) as u32))
     }
 
-    fn execute(&mut self) -> Result<(), Error> {
+    fn execute(&mut self, observer: &dyn Observer) -> Result<(), archive::Error> {
         // An earlier run may have listed results that only the cluster knew.
         let days = self.archive.unfinished_days()?;
-        let mut steps = ProgressMeter::new(days.len() as u64, "day", "of the archive done");
+        let mut progress = observer.on_task(Task::EraseArchiveDays, days.len() as u64);
         for (done, day) in days.into_iter().enumerate() {
             match self.archive.finish_erasures(day) {
                 Ok(damage) => self.damage.extend(damage),
                 Err(error) => error.note_in(&mut self.damage)?,
             }
-            steps.show(done as u64 + 1);
+            progress.on_progress(done as u64 + 1);
         }
         Ok(())
     }
 
     /// Cameras and workers went on after the search. Nobody has agreed to erase what they added.
-    fn count_arrivals(&mut self, mut query: Query, began_ms: u64, spared: &BTreeSet<ObjectName>) -> Result<(), Error> {
+    fn count_arrivals(
+        &mut self,
+        mut query: Query,
+        began_ms: u64,
+        spared: &BTreeSet<ObjectName>,
+    ) -> Result<(), archive::Error> {
         query.since_ms = query.since_ms.max(Some(began_ms.saturating_sub(CLOCK_SLACK_MS) as i64));
         let mut search = self.archive.search(&query)?.with_erased();
         while let Some(row) = search.next_row()? {

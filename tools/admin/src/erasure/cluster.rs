@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use heliograph::{Client, Erasure, FoundImage, Overturned, Query};
 use proto::archives::KnownArchive;
 use proto::ids::ImageId;
-use terminal::exit::Failure;
-use terminal::progress::ProgressMeter;
-use terminal::table::counted;
 
 use super::request::ErasureOptions;
 use crate::access::connect::{self, StallMonitor};
+use crate::error::{Error, Remainder};
 use crate::inboxes::filters;
 use crate::inboxes::relatives::{RelativeSearch, Separated};
+use crate::observer::{Notice, Observer, Task};
 
 /// An erasure that is planned.
 pub struct ClusterErasure {
@@ -48,7 +47,7 @@ pub struct ErasureOutcome {
 
 impl ClusterErasure {
     /// The caller asks for consent.
-    pub fn search(request: &ErasureOptions<'_>, query: Query) -> Result<ClusterErasure, Failure> {
+    pub fn search(request: &ErasureOptions<'_>, query: Query) -> Result<ClusterErasure, Error> {
         let mut cluster = ClusterErasure::search_among(request, query.clone(), |_| true)?;
         if cluster.erasure.left() == 0 {
             cluster.client.check_path(&query)?;
@@ -61,19 +60,19 @@ impl ClusterErasure {
         request: &ErasureOptions<'_>,
         mut query: Query,
         is_erasable: impl Fn(&FoundImage) -> bool,
-    ) -> Result<ClusterErasure, Failure> {
-        let (monitor, mut client) = connect::monitored(request.nodes)?;
+    ) -> Result<ClusterErasure, Error> {
+        let (monitor, mut client) = connect::monitored(request.nodes, request.observer)?;
         if !request.everywhere {
             query.inbox = client.inbox(&query.name)?.inbox;
         }
         heliograph::describe_query(&query)?; // Refuses an empty filter before the search.
-        let sealed = filters::explain(&mut client, &query)?;
+        let sealed = filters::explain(&mut client, &query, request.observer)?;
         let mut matches = client.find_all_to_erase(&query)?;
         matches.retain(is_erasable);
         let erasure = client.plan_erasure_among(&query, &matches, request.reach())?;
         erasure.check_inbox()?;
         for (name, places) in places_by_inbox(&erasure) {
-            note!("{name}: {}", counted(places, "image"));
+            request.observer.on_notice(Notice::ToErase { name, images: places });
         }
         let search = RelativeSearch::new(&mut client, &erasure)?;
         let overturned = erasure.overturned().to_vec();
@@ -82,7 +81,7 @@ impl ClusterErasure {
     }
 
     /// For an erasure that the caller has planned.
-    pub fn new(monitor: StallMonitor, mut client: Client, erasure: Erasure) -> Result<ClusterErasure, Failure> {
+    pub fn new(monitor: StallMonitor, mut client: Client, erasure: Erasure) -> Result<ClusterErasure, Error> {
         let search = RelativeSearch::new(&mut client, &erasure)?;
         Ok(ClusterErasure {
             client,
@@ -103,7 +102,7 @@ impl ClusterErasure {
         mut images: Vec<FoundImage>,
         request: &ErasureOptions<'_>,
         order: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         images.extend(self.erasure.images().cloned());
         self.erasure = self.client.plan_erasure_of(&images, order, request.reach())?;
         if !self.overturned.is_empty() {
@@ -115,25 +114,21 @@ impl ClusterErasure {
         Ok(())
     }
 
-    pub fn execute(&mut self) -> Result<(), Failure> {
+    pub fn execute(&mut self, observer: &dyn Observer) -> Result<(), Error> {
         let all = self.erasure.left();
-        let mut steps = ProgressMeter::new(all, "image", "erased");
+        let mut progress = observer.on_task(Task::EraseImages, all);
         while self.erasure.left() > 0 {
-            if let Err(failure) = self.client.continue_erasure(&mut self.erasure).map_err(Failure::from) {
-                let left = counted(self.erasure.left(), "image");
-                return Err(Failure::new(
-                    failure.cause,
-                    format!("{failure}; up to {left} left: the same command continues"),
-                ));
+            if let Err(error) = self.client.continue_erasure(&mut self.erasure) {
+                return Err(Error::from(error).unfinished(Remainder::ImagesAtMost(self.erasure.left())));
             }
             self.monitor.on_progress();
-            steps.show(all.saturating_sub(self.erasure.left()));
+            progress.on_progress(all.saturating_sub(self.erasure.left()));
         }
         Ok(())
     }
 
     /// Looks for what the erasure leaves behind.
-    pub fn finish(self) -> Result<ErasureOutcome, Failure> {
+    pub fn finish(self) -> Result<ErasureOutcome, Error> {
         let ClusterErasure { mut client, erasure, orphans, query, sealed, search, .. } = self;
         let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
         let mut results = Vec::from_iter(erasure.remaining().map(|image| image.image));

@@ -7,20 +7,18 @@ use heliograph::working::worker::INPUT_LABEL;
 use heliograph::{FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::WAITING_PAGE;
-use terminal::exit::{Cause, Failure};
 
 use super::cluster::{ClusterErasure, Orphans};
+use crate::error::{ErasureError, Error};
 use crate::inboxes::relatives;
 
 /// With more ids, one pass over the cluster's images is cheaper than two searches for each.
 const SEARCHED_IDS_MAX: usize = 16;
 
 /// Adds the images that the cluster erases. Returns the names that they have in any archive, or would get there.
-pub fn take_planned(cluster: &mut ClusterErasure, family: &mut Family<'_>) -> Result<BTreeSet<ObjectName>, Failure> {
+pub fn take_planned(cluster: &mut ClusterErasure, family: &mut Family<'_>) -> Result<BTreeSet<ObjectName>, Error> {
     if !cluster.erasure.is_everywhere() {
-        let text =
-            "nothing was erased: only an administrator's key sees all images that are on their way to the archive";
-        return Err(Failure::new(Cause::Refused, text));
+        return Err(ErasureError::NotAdministrator.into());
     }
     let timelines = cluster.client.timelines()?;
     let id = cluster.client.cluster();
@@ -41,7 +39,7 @@ pub fn unplanned(
     cluster: &mut ClusterErasure,
     family: &mut Family<'_>,
     settled: &mut BTreeSet<ObjectName>,
-) -> Result<Vec<FoundImage>, Failure> {
+) -> Result<Vec<FoundImage>, Error> {
     let id = cluster.client.cluster();
     let mut records = BTreeSet::new();
     let mut ids = BTreeSet::new();
@@ -86,7 +84,7 @@ fn offer(
     cluster: &mut ClusterErasure,
     family: &mut Family<'_>,
     mut queries: Vec<Query>,
-) -> Result<Vec<FoundImage>, Failure> {
+) -> Result<Vec<FoundImage>, Error> {
     let mut offered = Vec::new();
     if queries.is_empty() {
         return Ok(offered);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use heliograph::ErasureScope;
 
 use crate::access::connect::Nodes;
+use crate::observer::Observer;
 
 /// The fields mean what the flags of `helio erase` mean.
 pub struct ErasureOptions<'a> {
@@ -14,6 +15,7 @@ pub struct ErasureOptions<'a> {
     pub derived: bool,
     pub all: bool,
     pub dry_run: bool,
+    pub observer: &'static dyn Observer,
 }
 
 impl ErasureOptions<'_> {

@@ -2,7 +2,8 @@
 
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::PoolStage;
-use terminal::exit::{Cause, Failure};
+
+use crate::error::{Error, InboxError};
 
 /// Whether it is a failed image of a pool.
 pub fn has_failed(image: &WaitingImage) -> bool {
@@ -16,7 +17,9 @@ pub fn may_have_more_failed(inbox: &InboxStatus, last: &WaitingImage, found: u64
 }
 
 /// Fails for an ordered inbox.
-pub fn require_pool(inbox: &InboxStatus) -> Result<(), Failure> {
-    let text = || format!("'{}' is an ordered inbox, not a pool: its images never fail", inbox.name);
-    inbox.pool.map(drop).ok_or_else(|| Failure::new(Cause::Refused, text()))
+pub fn require_pool(inbox: &InboxStatus) -> Result<(), Error> {
+    if inbox.pool.is_none() {
+        return Err(InboxError::NotAPool { name: inbox.name.clone() }.into());
+    }
+    Ok(())
 }

@@ -8,11 +8,13 @@ use heliograph::{Client, ClientError, Details, Fate, Query};
 use proto::ids::ImageId;
 use proto::limits::PATH_BYTES_MAX;
 use proto::name::{check_internal_name, check_name};
+use proto::time::WallTime;
 use serde::Serialize;
-use terminal::exit::{Cause, Failure};
-use terminal::{details, local_time};
 
 use super::history;
+use crate::error::{ArgumentError, Error};
+use crate::observer::{Notice, Observer};
+use crate::text::{details, local_time};
 
 /// As they were typed. A replay is recognised by their JSON, so a further field must be skipped there when it is not given.
 #[derive(Args, Debug, Serialize)]
@@ -79,14 +81,14 @@ impl Filters {
     }
 
     /// For erasing: refuses an end that may have been meant as a much earlier time.
-    pub fn check_ends(&self) -> Result<(), Failure> {
+    pub fn check_ends(&self, observer: &dyn Observer) -> Result<(), Error> {
         for (flag, text) in [("--until", &self.until), ("--modified-until", &self.modified_until)] {
             let Some(text) = text else { continue };
-            if let Some(ambiguity) = local_time::ambiguity(text) {
-                return Err(Failure::new(Cause::Usage, format!("{flag} '{text}': {ambiguity}")));
+            if let Some(error) = local_time::ambiguity(text) {
+                return Err(ArgumentError::Time { flag: flag.to_owned(), text: text.clone(), error }.into());
             }
             if local_time::units_of(text).eq(["m"]) {
-                note!("{flag} '{text}': m means minutes. For months, write days, as in 180d.");
+                observer.on_notice(Notice::MinutesNotMonths { flag, text });
             }
         }
         Ok(())
@@ -117,34 +119,28 @@ impl Filters {
     }
 
     /// What they mean now, for this inbox.
-    pub fn query(&self, name: &str) -> Result<Query, Failure> {
+    pub fn query(&self, name: &str) -> Result<Query, Error> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
         self.apply_to(Query::of(name))
     }
 
     /// The same for all inboxes.
-    pub fn query_everywhere(&self) -> Result<Query, Failure> {
+    pub fn query_everywhere(&self) -> Result<Query, Error> {
         if self.place.is_some() {
-            return Err(Failure::new(
-                Cause::Usage,
-                "--place counts within one inbox: name that instead of --everywhere",
-            ));
+            return Err(ArgumentError::PlaceEverywhere.into());
         }
         self.apply_to(Query::everywhere())
     }
 
     /// The same for an archive.
-    pub fn query_of_archive(&self) -> Result<Query, Failure> {
+    pub fn query_of_archive(&self) -> Result<Query, Error> {
         if self.place.is_some() || !self.state.is_empty() {
-            return Err(Failure::new(
-                Cause::Usage,
-                "--place and --state are about inboxes: leave them out with --archive",
-            ));
+            return Err(ArgumentError::InboxFilterForArchive.into());
         }
         self.query_everywhere()
     }
 
-    fn apply_to(&self, mut query: Query) -> Result<Query, Failure> {
+    fn apply_to(&self, mut query: Query) -> Result<Query, Error> {
         (query.since_ms, query.until_ms) = time_range("--", self.since.as_deref(), self.until.as_deref())?;
         (query.modified_since_ms, query.modified_until_ms) =
             time_range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
@@ -152,12 +148,12 @@ impl Filters {
         query.sender = self.sender.clone().unwrap_or_default();
         query.path = self.path.clone().unwrap_or_default();
         if query.path.len() > PATH_BYTES_MAX {
-            return Err(Failure::new(Cause::Usage, format!("--path: a path has at most {PATH_BYTES_MAX} bytes")));
+            return Err(ArgumentError::PathTooLong.into());
         }
         query.content_type = self.content_type.clone().unwrap_or_default();
         query.details = details::from_labels(&self.labels)?;
         if let Some(origin) = &self.origin {
-            let invalid = |error| Failure::new(Cause::Usage, format!("--origin {origin}: {error}"));
+            let invalid = |error| ArgumentError::Origin { origin: origin.clone(), error };
             query.details = query.details.with_origin(origin).map_err(invalid)?;
         }
         for state in &self.state {
@@ -177,76 +173,55 @@ impl Filters {
 }
 
 /// Echoes the times of a query, and says what it cannot find. Returns the inboxes whose images it cannot see.
-pub fn explain(client: &mut Client, query: &Query) -> Result<Vec<String>, Failure> {
+pub fn explain(client: &mut Client, query: &Query, observer: &dyn Observer) -> Result<Vec<String>, Error> {
     let name = if query.name.is_empty() { "all inboxes" } else { &query.name };
-    echo_times(name, query);
+    observer.on_notice(Notice::TimeRanges { name, query });
     if query.fates == 0 || query.fates & Fate::Received.bit() != 0 {
-        explain_history_range(client, query)?;
+        explain_history_range(client, query, observer)?;
     }
     let sealed = if query.needs_details() { client.sealed_inboxes(&query.name)? } else { Vec::new() };
     for name in &sealed {
-        note!(
-            "{name}: sealing hides paths, labels, types and file times. Find sealed images with --since, --until and --sender."
-        );
+        observer.on_notice(Notice::SealedInbox { inbox: name });
     }
     Ok(sealed)
 }
 
-/// Shows how the times of a query were understood.
-pub fn echo_times(name: &str, query: &Query) {
-    let ranges =
-        [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
-    for (what, since_ms, until_ms) in ranges {
-        let ends = [("since", since_ms), ("before", until_ms)].into_iter();
-        let ends: Vec<String> =
-            ends.filter_map(|(word, ms)| Some(format!("{word} {}", local_time::format(ms?)))).collect();
-        if !ends.is_empty() {
-            note!("{name}: images {what} {}.", ends.join(" and "));
-        }
-    }
-}
-
 /// How far back the history reaches.
-fn explain_history_range(client: &mut Client, query: &Query) -> Result<(), Failure> {
+fn explain_history_range(client: &mut Client, query: &Query, observer: &dyn Observer) -> Result<(), Error> {
     let name = &query.name;
     let Some(inbox) = history::for_inbox(client, name)? else { return Ok(()) };
     if let Some(oldest) = client.find_first(&history::retained_by(&inbox), 1)?.pop() {
         let has_range = query.since_ms.or(query.until_ms).is_some();
         if has_range && query.since_ms < Some(oldest.accepted_ms as i64) {
-            note!(
-                "{name}: the range begins before the oldest retained image, which was accepted {}.",
-                local_time::format(oldest.accepted_ms)
-            );
+            let oldest = WallTime::from_millis(oldest.accepted_ms);
+            observer.on_notice(Notice::RangeBeforeHistory { inbox: name, oldest });
         }
         return Ok(());
     }
-    let is_off = match inbox.retention {
+    let is_history_off = match inbox.retention {
         Some(retention) => retention.is_off(),
         None => client.histories()?.default_ms == 0,
     };
-    let remedy = is_off.then(|| format!(" `helio register {name} --retain-for 7d` turns history on."));
-    note!("{name}: no received image is retained.{}", remedy.unwrap_or_default());
+    observer.on_notice(Notice::NothingRetained { inbox: name, is_history_off });
     Ok(())
 }
 
 /// The times of the flags `since` and `until` with this prefix.
 pub fn time_range(
-    prefix: &str,
+    prefix: &'static str,
     since: Option<&str>,
     until: Option<&str>,
-) -> Result<(Option<i64>, Option<i64>), Failure> {
+) -> Result<(Option<i64>, Option<i64>), Error> {
     let read = |flag: &str, text: &str| {
         let ms = local_time::now().and_then(|now| local_time::parse(text, &now));
-        ms.map_err(|error| Failure::new(Cause::Usage, format!("{prefix}{flag} '{text}': {error}")))
+        ms.map_err(|error| ArgumentError::Time { flag: format!("{prefix}{flag}"), text: text.to_owned(), error })
     };
     let since_ms = since.map(|text| read("since", text)).transpose()?;
     let until_ms = until.map(|text| read("until", text)).transpose()?;
-    if let Some((since_ms, until_ms)) = since_ms.zip(until_ms).filter(|(since_ms, until_ms)| since_ms >= until_ms) {
-        let [since, until] = [since_ms, until_ms].map(local_time::format);
-        let text = format!(
-            "{prefix}until ({until}) must be later than {prefix}since ({since}); for a whole day, end with the next one"
-        );
-        return Err(Failure::new(Cause::Usage, text));
+    if let (Some(since_ms), Some(until_ms)) = (since_ms, until_ms)
+        && since_ms >= until_ms
+    {
+        return Err(ArgumentError::EmptyTimeRange { prefix, since_ms, until_ms }.into());
     }
     Ok((since_ms, until_ms))
 }

@@ -5,7 +5,8 @@ use proto::ids::InboxId;
 use proto::name::check_name;
 use proto::refusal::Refusal;
 use serde_json::{Value, json};
-use terminal::details;
+
+use crate::text::details;
 
 /// A search that is under way. It holds one answer at a time.
 pub struct PagedSearch {

@@ -1,4 +1,4 @@
-//! Before a new or tighter limit deletes waiting or retained images: says how many, and finds out whether that is meant.
+//! Counts the waiting and retained images that a new or tighter limit would delete.
 
 use std::time::Duration;
 
@@ -7,11 +7,10 @@ use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::postponed_limits::GRACE_MS;
-use terminal::consent::{has_terminal, require_consent};
-use terminal::exit::Failure;
-use terminal::table::{counted, grouped};
 
-use super::{history, pages, retention, rules};
+use super::{history, pages};
+use crate::error::Error;
+use crate::observer::{Notice, Observer};
 
 /// How long the former limits hold if nobody confirms the new ones.
 pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
@@ -21,38 +20,48 @@ pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 pub struct DeletionEstimate {
     /// Those that wait.
     pub images: u64,
-    expiring: u64,           // retained, and too old for `--ttl`
-    has_own_retention: bool, // their inbox
-    trimmed: u64,            // retained, and over the new retention
-}
-
-/// When a change begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LimitStart {
-    Now,
-    AfterGrace,
+    /// Retained, and too old for `--ttl`.
+    expiring: u64,
+    /// Whether the inbox of those has a retention of its own.
+    pub has_own_retention: bool,
+    /// Retained, and over the new retention.
+    pub trimmed: u64,
 }
 
 impl DeletionEstimate {
     /// Adds what one inbox loses, and tells the user.
-    pub fn add(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
+    pub fn add(
+        &mut self,
+        client: &mut Client,
+        inbox: &InboxStatus,
+        change: Rules,
+        observer: &dyn Observer,
+    ) -> Result<(), Error> {
         let images = client.preview_limits(&inbox.name, change)?.images;
         if images > 0 {
-            let all = counted(inbox.images.max(images), "waiting image");
-            note!("{}: this deletes {} of {all} within 10 minutes.", inbox.name, grouped(images));
+            observer.on_notice(Notice::DeletesWaiting { inbox: &inbox.name, images, total: inbox.images.max(images) });
         }
         self.images += images;
         Ok(())
     }
 
     /// Adds the retained images that a lower `--ttl` deletes.
-    pub fn add_expiring(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
+    pub fn add_expiring(
+        &mut self,
+        client: &mut Client,
+        inbox: &InboxStatus,
+        change: Rules,
+        observer: &dyn Observer,
+    ) -> Result<(), Error> {
         if let Some(keep_ms) = inbox.rules.tightened_by(Rules::default(), change).keep_ms
             && let Some(history) = history::for_inbox(client, &inbox.name)?
         {
             self.expiring = client.preview_expiry(&history.name, keep_ms)?.images;
             self.has_own_retention = history.retention.is_some();
-            note_retained(&history, "--ttl", self.expiring);
+            if self.expiring > 0 {
+                let total = history.images.max(self.expiring);
+                observer.on_notice(Notice::TtlDeletesRetained { inbox: &history.name, images: self.expiring, total });
+            }
         }
         Ok(())
     }
@@ -63,9 +72,13 @@ impl DeletionEstimate {
         client: &mut Client,
         inbox: &InboxHistory,
         after: Option<Retention>,
-    ) -> Result<(), Failure> {
+        observer: &dyn Observer,
+    ) -> Result<(), Error> {
         let images = client.preview_retention(&inbox.name, after)?.images;
-        note_retained(inbox, "the new retention", images);
+        if images > 0 {
+            let total = inbox.images.max(images);
+            observer.on_notice(Notice::RetentionDeletesRetained { inbox: &inbox.name, images, total });
+        }
         self.trimmed += images;
         Ok(())
     }
@@ -74,41 +87,24 @@ impl DeletionEstimate {
     pub fn retained(&self) -> u64 {
         self.expiring.max(self.trimmed)
     }
-
-    /// Asks on a terminal, unless nothing is lost or `--yes` has answered. A script cannot answer, so its limits are postponed, and
-    /// its retention is refused.
-    pub fn confirm(self, is_confirmed: bool) -> Result<LimitStart, Failure> {
-        let all = self.images + self.retained();
-        if all == 0 || is_confirmed {
-            return Ok(LimitStart::Now);
-        }
-        if has_terminal() || self.trimmed > 0 {
-            let prompt = format!("Delete {}?", counted(all, "image"));
-            return require_consent(false, &prompt, "the limits were not changed").map(|()| LimitStart::Now);
-        }
-        // History that nobody has asked for holds up no script.
-        if self.images == 0 && !self.has_own_retention {
-            return Ok(LimitStart::Now);
-        }
-        Ok(LimitStart::AfterGrace)
-    }
 }
 
 /// The postponed change of an inbox, or of the cluster.
-pub fn postponed_of(client: &mut Client, inbox: Option<InboxId>) -> Result<Option<PostponedLimits>, Failure> {
+pub fn postponed_of(client: &mut Client, inbox: Option<InboxId>) -> Result<Option<PostponedLimits>, Error> {
     Ok(client.postponed_limits()?.into_iter().find(|postponed| postponed.inbox == inbox))
 }
 
 /// Says what new limits of the cluster mean, and how many images they delete from inboxes that drop their oldest.
-pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<DeletionEstimate, Failure> {
+pub fn explain_cluster_limits(
+    client: &mut Client,
+    limits: Rules,
+    observer: &dyn Observer,
+) -> Result<DeletionEstimate, Error> {
     let mut loss = DeletionEstimate::default();
     if limits == Rules::default() {
         return Ok(loss);
     }
-    note!(
-        "Beyond {}, an inbox refuses new images, or deletes its oldest if it has --when-full drop-oldest.",
-        rules::size_in_words(limits)
-    );
+    observer.on_notice(Notice::ClusterLimits { limits });
     let exceeds = |inbox: &&InboxStatus| {
         limits.max_images.is_some_and(|most| inbox.images > most)
             || limits.max_bytes.is_some_and(|most| inbox.bytes > most)
@@ -119,39 +115,31 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Dele
     loop {
         // Outboxes have no rules.
         for inbox in page.inboxes.iter().filter(exceeds).filter(|inbox| check_name(&inbox.name).is_ok()) {
-            loss.add(client, inbox, limits)?;
+            loss.add(client, inbox, limits, observer)?;
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
         page = client.inboxes("", &last.name)?;
     }
     if loss.images == 0 {
-        note!("This change deletes no waiting image now.");
+        observer.on_notice(Notice::DeletesNothing);
     }
     Ok(loss)
 }
 
 /// Says what a new default retention means, and adds what it deletes.
-pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut DeletionEstimate) -> Result<(), Failure> {
+pub fn explain_default_retention(
+    client: &mut Client,
+    for_ms: u64,
+    loss: &mut DeletionEstimate,
+    observer: &dyn Observer,
+) -> Result<(), Error> {
     // The node must be up to date.
     client.find(&heliograph::Query::everywhere().at(0))?;
-    let after = Some(Retention::new(Some(for_ms), None));
-    note!("An inbox without a retention of its own {}.", retention::text_of(after));
+    let retention = Retention::new(Some(for_ms), None);
+    observer.on_notice(Notice::DefaultRetention { retention });
     let all = client.histories()?;
-    let mut following = all.inboxes.iter().filter(|inbox| inbox.retention.is_none());
-    following.try_for_each(|inbox| loss.add_trimmed(client, inbox, after))
-}
-
-fn note_retained(inbox: &InboxHistory, limit: &str, images: u64) {
-    if images > 0 {
-        let all = counted(inbox.images.max(images), "retained image");
-        note!("{}: {limit} deletes up to {} of {all} within 10 minutes.", inbox.name, grouped(images));
+    for inbox in all.inboxes.iter().filter(|inbox| inbox.retention.is_none()) {
+        loss.add_trimmed(client, inbox, Some(retention), observer)?;
     }
-}
-
-/// Follows a change that was postponed.
-pub fn note_grace(begins_in: Duration) {
-    let minutes = counted(begins_in.as_secs().div_ceil(60), "more minute");
-    note!(
-        "The former limits hold for {minutes}. If this was a mistake, set the limit again now. --yes applies it at once."
-    );
+    Ok(())
 }

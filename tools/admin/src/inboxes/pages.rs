@@ -6,14 +6,15 @@ use std::time::Duration;
 use heliograph::{Client, ClientError};
 use proto::ids::LogIndex;
 use proto::inboxes::InboxPage;
-use terminal::exit::{Cause, Failure};
+
+use crate::error::{Error, InboxError};
 
 /// Pause before asking a node again that has not applied everything committed before the command began.
 const LAG_WAIT: Duration = Duration::from_millis(10);
 
 /// The first page of a node that has applied everything committed before this command began. If no leader is found in
 /// time, the page may be older, and has no `contact`.
-pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
+pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Error> {
     let mut read_barrier: Option<LogIndex> = None;
     loop {
         let page = client.inboxes(prefix, "")?;
@@ -33,17 +34,14 @@ pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failur
 }
 
 /// Fails if the node that answered has no leader.
-pub fn require_leader_contact(page: &InboxPage) -> Result<(), Failure> {
+pub fn require_leader_contact(page: &InboxPage) -> Result<(), Error> {
     if !page.contact {
-        let text = "no leader can be reached: recent changes may be missing from the list";
-        return Err(Failure::new(Cause::Unreachable, format!("{text} (as of log index {})", page.applied)));
+        return Err(InboxError::ListOutdated { applied: page.applied }.into());
     }
     Ok(())
 }
 
-/// For commands that show what one node knows, and succeed without a leader.
-pub fn warn_if_outdated(client: &mut Client) {
-    if client.inboxes("", "").is_ok_and(|page| !page.contact) {
-        note!("helio: the node that answers has no leader, so this may be out of date; see `helio status`");
-    }
+/// Whether the node that answers has no leader.
+pub fn is_outdated(client: &mut Client) -> bool {
+    client.inboxes("", "").is_ok_and(|page| !page.contact)
 }

@@ -4,10 +4,10 @@ use clap::Args;
 use heliograph::Retention;
 use proto::units::size;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use super::rules::{duration_in_words, parse_duration};
+use crate::error::{ArgumentError, Error};
+use crate::text::numbers::counted;
 
 /// A retention that deletes nothing.
 const UNLIMITED: Retention = Retention::new(None, None);
@@ -51,13 +51,12 @@ impl RetentionArguments {
     }
 
     /// `off` and `default` are about the whole retention, so the other flag cannot say something else.
-    pub fn check(&self) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Error> {
         let is_whole = |limit| matches!(limit, RetentionLimit::Default | RetentionLimit::AtMost(0));
         match self.retain_for.zip(self.retain_bytes) {
-            Some((time, bytes)) if time != bytes && (is_whole(time) || is_whole(bytes)) => Err(Failure::new(
-                Cause::Usage,
-                "--retain-for and --retain-bytes contradict each other: off, 0 and default stand alone; `unlimited` removes one limit",
-            )),
+            Some((time, bytes)) if time != bytes && (is_whole(time) || is_whole(bytes)) => {
+                Err(ArgumentError::ContradictoryRetention.into())
+            }
             _ => Ok(()),
         }
     }

@@ -5,7 +5,8 @@ use heliograph::{PostponedLimits, Rules};
 use proto::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, WORK_MS_MAX};
 use proto::units::{SECONDS, duration, size};
 use serde_json::{Value, json};
-use terminal::table::counted;
+
+use crate::text::numbers::counted;
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Rules (0 removes one)")]

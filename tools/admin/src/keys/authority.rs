@@ -26,7 +26,6 @@ use rcgen::{
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName};
-use terminal::exit::{Cause, Failure};
 
 use super::key_file::{AUTHORITY_NAME, KeyFileContent, blocks, names_in, trusts_any, without_authorities};
 use crate::secret_file::{StagedFile, make_folder};
@@ -436,10 +435,4 @@ fn node_of(file: &str) -> Option<NodeId> {
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> KeysError {
     move |error| KeysError::File { path: path.to_owned(), error }
-}
-
-impl From<KeysError> for Failure {
-    fn from(error: KeysError) -> Failure {
-        Failure::new(Cause::File, error)
-    }
 }

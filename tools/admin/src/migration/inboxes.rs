@@ -6,11 +6,12 @@ use std::thread;
 
 use clap::Args;
 use heliograph::{Client, Options, Routing};
-use terminal::exit::{Cause, Failure};
 
 use crate::access::connect::{self, Nodes, StallMonitor};
+use crate::error::{Error, ErrorKind, MigrationError};
 use crate::migration::progress::ProgressFolder;
 use crate::migration::transfer::{InDoubt, InboxTransfer, StoppedCluster, TransferOptions, TransferOutcome};
+use crate::observer::Observer;
 
 /// Inboxes that are sent at a time. Each has one image under way, and one chunk in memory.
 const INBOXES_AT_ONCE: usize = 8;
@@ -32,7 +33,7 @@ pub struct DestinationArguments {
 }
 
 /// As `send`, but only reads and checks the images.
-pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Failure>, Failure> {
+pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Error>, Error> {
     for (number, inbox) in source.inboxes.iter().enumerate() {
         for position in 0..inbox.images.len() {
             let outcome =
@@ -44,35 +45,39 @@ pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Failure>, Failure> {
 }
 
 /// Returns why inboxes are unfinished.
-pub fn send(source: &StoppedCluster<'_>, destination: &DestinationArguments) -> Result<Vec<Failure>, Failure> {
+pub fn send(
+    source: &StoppedCluster<'_>,
+    destination: &DestinationArguments,
+    observer: &'static dyn Observer,
+) -> Result<Vec<Error>, Error> {
     let default = || Some(connect::user_folder("XDG_STATE_HOME", ".local/state")?.join("migrations"));
     let Some(folder) = destination.progress.clone().or_else(default) else {
-        return Err(Failure::new(Cause::Usage, "you have no home folder: name a folder with --progress"));
+        return Err(MigrationError::NoHome.into());
     };
     check_outside(&folder, "--progress", source.paths)?;
-    let watch = StallMonitor::start(&destination.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&destination.nodes, |notice| observer.on_notice(notice))?;
     // Each image has a connection of its own, so looking for the best node would cost more than it saves.
     let mut options = Options { routing: Routing::Any, ..connect::pinned_options(&destination.nodes)? };
     let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
     options.cluster = status?.cluster;
-    drop(watch);
+    drop(monitor);
     let progress = ProgressFolder::open(&folder.join(format!("{}-{}", source.cluster, options.cluster)))?;
     options.seals.kept = Some(progress.sealed_folder());
     let choices = TransferOptions { append: destination.append, in_doubt: destination.in_doubt };
     let numbers = Mutex::new(0..source.inboxes.len());
-    let failures = Mutex::new(Vec::<Failure>::new());
-    let failed = || failures.lock().unwrap_or_else(PoisonError::into_inner);
+    let errors = Mutex::new(Vec::<Error>::new());
+    let failed = || errors.lock().unwrap_or_else(PoisonError::into_inner);
     let next = || {
         // Without a cluster, every further inbox would only wait for its timeout.
-        let is_unreachable = failed().iter().any(|failure| failure.cause == Cause::Unreachable);
+        let is_unreachable = failed().iter().any(|error| error.kind() == ErrorKind::Unreachable);
         numbers.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !is_unreachable)
     };
     let work = || {
         while let Some(number) = next() {
-            if let Err(failure) =
+            if let Err(error) =
                 InboxTransfer::begin(source, number, choices, &options, &progress).and_then(InboxTransfer::run)
             {
-                failed().push(Failure::new(failure.cause, format!("{}: {failure}", source.inboxes[number].name)));
+                failed().push(error.about(&source.inboxes[number].name));
             }
         }
     };
@@ -84,23 +89,11 @@ pub fn send(source: &StoppedCluster<'_>, destination: &DestinationArguments) -> 
     Ok(std::mem::take(&mut *failed()))
 }
 
-/// Prints what `send` returned, and fails unless that is nothing.
-pub fn check_finished(what: &str, failures: &[Failure]) -> Result<(), Failure> {
-    let Some(first) = failures.first() else { return Ok(()) };
-    failures.iter().for_each(|failure| note!("{failure}"));
-    Err(Failure::new(first.cause, format!("{what} is not finished, for the reasons above; run it again to go on")))
-}
-
 /// Refuses a folder that lies in one of the `inputs`, or would once it is made.
-pub fn check_outside(folder: &Path, flag: &str, inputs: &[&Path]) -> Result<(), Failure> {
+pub fn check_outside(folder: &Path, flag: &'static str, inputs: &[&Path]) -> Result<(), Error> {
     let real = resolved(folder);
     let Some(input) = inputs.iter().find(|input| real.starts_with(resolved(input))) else { return Ok(()) };
-    let text = format!(
-        "{} is in {}, which must not change: name another folder with {flag}",
-        folder.display(),
-        input.display()
-    );
-    Err(Failure::new(Cause::Usage, text))
+    Err(MigrationError::InsideInput { folder: folder.to_owned(), input: input.to_path_buf(), flag }.into())
 }
 
 /// Where a path leads, although its last parts may not exist.

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use heliograph::files::text_file;
 use proto::ids::InboxId;
-use terminal::exit::{Cause, Failure};
 
+use crate::error::{Error, MigrationError};
 use crate::secret_file::{StagedFile, make_folder};
 
 /// The folder of one migration. One process uses it at a time.
@@ -42,20 +42,15 @@ pub struct InboxJournal {
 }
 
 impl ProgressFolder {
-    pub fn open(path: &Path) -> Result<ProgressFolder, Failure> {
-        let lock = make_folder(path).and_then(|()| File::open(path)).map_err(failure(path))?;
+    pub fn open(path: &Path) -> Result<ProgressFolder, Error> {
+        let lock = make_folder(path).and_then(|()| File::open(path)).map_err(journal_error(path))?;
         match lock.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                return Err(Failure::new(
-                    Cause::Refused,
-                    "another `helio migrate` or `helio salvage` is sending these images: wait until it has ended",
-                ));
-            }
-            Err(TryLockError::Error(error)) => return Err(failure(path)(error)),
+            Err(TryLockError::WouldBlock) => return Err(MigrationError::AlreadyRunning.into()),
+            Err(TryLockError::Error(error)) => return Err(journal_error(path)(error)),
         }
         let progress = ProgressFolder { path: path.to_owned(), _lock: lock };
-        File::open(progress.parent()).and_then(|parent| parent.sync_all()).map_err(failure(path))?;
+        File::open(progress.parent()).and_then(|parent| parent.sync_all()).map_err(journal_error(path))?;
         Ok(progress)
     }
 
@@ -68,18 +63,17 @@ impl ProgressFolder {
         self.path.join("sealed")
     }
 
-    pub fn journal(&self, old: u64, new: InboxId) -> Result<InboxJournal, Failure> {
+    pub fn journal(&self, old: u64, new: InboxId) -> Result<InboxJournal, Error> {
         let path = self.path.join(format!("{old}-{}", new.0));
         let mut bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(failure(&path))?,
+            read => read.map_err(journal_error(&path))?,
         };
         // An editor may have saved it in its own way. What a crash left need not be text at all.
         let decoded = text_file::decode(&bytes).ok();
-        let other_remedy =
-            if decoded.is_some() { "" } else { ". If an editor has saved the file, save it as UTF-8 instead" };
+        let is_text = decoded.is_some();
         if let Some(text) = decoded.filter(|text| text.as_bytes() != bytes) {
-            StagedFile::new(&path, &text).and_then(StagedFile::replace).map_err(failure(&path))?;
+            StagedFile::new(&path, &text).and_then(StagedFile::replace).map_err(journal_error(&path))?;
             bytes = text.into_bytes();
         }
         // A crash may have cut off the last line.
@@ -87,14 +81,7 @@ impl ProgressFolder {
         let (attempts, done) = (BTreeMap::new(), BTreeSet::new());
         let mut journal = InboxJournal { path, file: None, whole_bytes: whole.len() as u64, attempts, done };
         match String::from_utf8_lossy(whole).lines().position(|line| journal.parse(line).is_none()) {
-            Some(line) => Err(Failure::new(
-                Cause::File,
-                format!(
-                    "{}: line {} is damaged: delete that line; its image may then arrive twice{other_remedy}",
-                    journal.path.display(),
-                    line + 1
-                ),
-            )),
+            Some(line) => Err(MigrationError::JournalDamaged { path: journal.path, line: line + 1, is_text }.into()),
             None => Ok(journal),
         }
     }
@@ -115,18 +102,18 @@ impl InboxJournal {
     }
 
     /// On return this line and all before it are durable.
-    pub fn begin(&mut self, image: &str, attempt: SendAttempt) -> Result<(), Failure> {
+    pub fn begin(&mut self, image: &str, attempt: SendAttempt) -> Result<(), Error> {
         self.append(&format!("begin {image} {} {}\n", attempt.session, attempt.inbox_end))
-            .map_err(failure(&self.path))?;
+            .map_err(journal_error(&self.path))?;
         self.sync()
     }
 
-    pub fn finish(&mut self, image: &str) -> Result<(), Failure> {
-        self.append(&format!("done {image}\n")).map_err(failure(&self.path))
+    pub fn finish(&mut self, image: &str) -> Result<(), Error> {
+        self.append(&format!("done {image}\n")).map_err(journal_error(&self.path))
     }
 
-    pub fn sync(&self) -> Result<(), Failure> {
-        self.file.iter().try_for_each(File::sync_data).map_err(failure(&self.path))
+    pub fn sync(&self) -> Result<(), Error> {
+        self.file.iter().try_for_each(File::sync_data).map_err(journal_error(&self.path))
     }
 
     fn parse(&mut self, line: &str) -> Option<()> {
@@ -160,13 +147,8 @@ impl InboxJournal {
     }
 }
 
-fn failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| {
-        Failure::new(
-            Cause::File,
-            format!("{}: {error}; --progress must name a folder that this user can write to", path.display()),
-        )
-    }
+fn journal_error(path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |error| MigrationError::JournalIo { path: path.to_owned(), error }.into()
 }
 
 #[cfg(test)]
@@ -181,7 +163,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let unmarked: Vec<u8> = "a b\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(folder.path().join("1-2"), unmarked).unwrap();
-        let failure = ProgressFolder::open(folder.path()).unwrap().journal(1, InboxId(2)).err().unwrap();
-        assert!(format!("{failure:?}").contains("save it as UTF-8"), "{failure:?}");
+        let error = ProgressFolder::open(folder.path()).unwrap().journal(1, InboxId(2)).err().unwrap();
+        assert!(error.to_string().contains("save it as UTF-8"), "{error:?}");
     }
 }

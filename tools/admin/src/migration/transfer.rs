@@ -13,13 +13,12 @@ use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
 use proto::links::is_remote;
 use proto::refusal::Refusal;
-use terminal::exit::{Cause, Failure, send_failure};
-use terminal::table::counted;
 
 use super::progress::{InboxJournal, ProgressFolder, SendAttempt};
+use crate::error::{Error, MigrationError};
 
 /// The checked bytes of an image, if they exist.
-type ReadResult = Result<Option<Arc<dyn ImageSource>>, Failure>;
+type ReadResult = Result<Option<Arc<dyn ImageSource>>, Error>;
 
 /// A stopped cluster. Its functions take the number of an inbox, and the position of an image in it.
 pub struct StoppedCluster<'a> {
@@ -100,50 +99,42 @@ impl<'a> InboxTransfer<'a> {
         choices: TransferOptions,
         options: &'a Options,
         progress: &ProgressFolder,
-    ) -> Result<InboxTransfer<'a>, Failure> {
+    ) -> Result<InboxTransfer<'a>, Error> {
         let mut client = Client::new(options.clone())?;
         let source = &old.inboxes[number];
         let target = register(&mut client, source)?;
         let journal = progress.journal(source.id, target.inbox)?;
         if journal.is_empty() && end_of(&target) > 0 && !source.images.is_empty() && !choices.append {
-            let text = format!(
-                "has got {} in the new cluster already, and {} has no record of them. If an earlier run sent them, name its \
-                 folder with --progress. Otherwise add --append: the old images then come after those",
-                counted(end_of(&target), "image"),
-                progress.parent().display()
-            );
-            return Err(Failure::new(Cause::Refused, text));
+            let progress = progress.parent().to_owned();
+            return Err(MigrationError::InboxInUse { images: end_of(&target), progress }.into());
         }
         let route = route_of(&mut client, &source.name)?;
         Ok(InboxTransfer { old, number, source, target, route, in_doubt: choices.in_doubt, options, client, journal })
     }
 
     /// Stops at the first image that the cluster does not accept, so that no later one overtakes it.
-    pub fn run(mut self) -> Result<(), Failure> {
+    pub fn run(mut self) -> Result<(), Error> {
         for (position, image) in self.source.images.iter().enumerate() {
-            let named = |failure: Failure| Failure::new(failure.cause, format!("{}: {failure}", image.title));
-            let outcome = self.send(position, image).map_err(named)?;
+            let outcome = self.send(position, image).map_err(|error| error.about(&image.title))?;
             (self.old.on_image)(self.number, position, outcome);
         }
         self.journal.sync()
     }
 
-    fn send(&mut self, position: usize, image: &OldImage) -> Result<TransferOutcome, Failure> {
+    fn send(&mut self, position: usize, image: &OldImage) -> Result<TransferOutcome, Error> {
         let label = &image.label;
         if self.journal.is_done(label) {
             return Ok(TransferOutcome::Moved);
         }
         let Some(bytes) = (self.old.bytes_of)(self.number, position)? else { return Ok(TransferOutcome::Lost) };
-        self.check_route(image, "was not sent, since it would follow")?;
+        if self.is_diverted(image) {
+            return Err(MigrationError::Routed { route: self.source.name.clone(), was_sent: false }.into());
+        }
         let key = format!("migrate {} {} {label}", self.old.cluster, self.target.inbox.0);
         let options = Options { idempotency_key: Some(key), ..self.options.clone() };
         let sender = Sender::connect(options, &image.sender)?;
         if image.fingerprint.length > sender.image_bytes_max() {
-            let text = format!(
-                "is too large for the new cluster: run `helio cluster set --image-bytes-max {}`",
-                self.largest()
-            );
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(MigrationError::TooLarge { largest_bytes: self.largest() }.into());
         }
         let session = sender.session().0;
         match self.journal.attempt(label) {
@@ -163,28 +154,23 @@ impl<'a> InboxTransfer<'a> {
             outgoing = outgoing.fingerprint(image.fingerprint);
         }
         let pending = sender.start(outgoing);
-        pending.and_then(|pending| pending.wait()).map_err(|error| send_failure(&error))?;
+        pending.and_then(|pending| pending.wait())?;
         self.journal.finish(label)?;
         self.route = route_of(&mut self.client, &self.source.name)?;
-        self.check_route(image, "was sent, and `helio find` shows where it is: it may have followed")?;
+        if self.is_diverted(image) {
+            return Err(MigrationError::Routed { route: self.source.name.clone(), was_sent: true }.into());
+        }
         Ok(TransferOutcome::Moved)
     }
 
     /// An old image is for its inbox alone. Other targets of a route have their own copy, or must not get one.
-    fn check_route(&self, image: &OldImage, fate: &str) -> Result<(), Failure> {
-        let name = &self.source.name;
-        if self.route.as_ref().is_none_or(|route| route.choose(&image.sender, &image.description).targets == [name]) {
-            return Ok(());
-        }
-        let text = format!(
-            "{fate} the route {name:?}, which does not lead to this inbox alone: remove the route with `helio route remove`, \
-             and add it again when the old images are there"
-        );
-        Err(Failure::new(Cause::Refused, text))
+    fn is_diverted(&self, image: &OldImage) -> bool {
+        let Some(route) = &self.route else { return false };
+        route.choose(&image.sender, &image.description).targets != [&self.source.name]
     }
 
     /// Whether an attempt succeeded that the cluster has forgotten. If so, the image got a place after `inbox_end`.
-    fn has_arrived(&mut self, image: &OldImage, attempt: SendAttempt) -> Result<bool, Failure> {
+    fn has_arrived(&mut self, image: &OldImage, attempt: SendAttempt) -> Result<bool, Error> {
         let mut after = InboxSeq(attempt.inbox_end);
         let mut seen = 0;
         // Images for another cluster wait in an outbox.
@@ -207,11 +193,7 @@ impl<'a> InboxTransfer<'a> {
         match (is_hidden, self.in_doubt) {
             (false, _) | (true, Some(InDoubt::Send)) => Ok(false),
             (true, Some(InDoubt::Skip)) => Ok(true),
-            (true, None) => Err(Failure::new(
-                Cause::Refused,
-                "was under way when an earlier run ended, too long ago for the cluster to tell whether it arrived: ask the receiver, \
-                 then add `--in-doubt skip` if it has the image, or `--in-doubt send`",
-            )),
+            (true, None) => Err(MigrationError::InDoubt.into()),
         }
     }
 

@@ -12,28 +12,25 @@ use heliograph::working::worker::INPUT_LABEL;
 use heliograph::{Client, Query};
 use proto::checksum::session_key;
 use proto::ids::InboxSeq;
+use proto::time::WallTime;
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::local_time;
-use terminal::progress::ProgressMeter;
-use terminal::table::counted;
-use terminal::utc_time::now_ms;
 
 use super::copies::CopyDetector;
 use super::journal::{JournalHeader, ReplayJournal};
 use super::replayer::random_key;
 use super::report::ReplayReport;
 use super::request::ReplayOptions;
-use super::stages::{StageDetector, report_left_out};
+use super::stages::StageDetector;
 use super::uploader::{ArchiveUploader, UploadOutcome};
 use crate::access::{archives, connect};
-use crate::inboxes::filters;
+use crate::error::{Error, Remainder, ReplayError};
+use crate::observer::{Notice, Observer, Task, TaskObserver};
+use crate::text::utc_time::now_ms;
 
 /// Between two lines of the journal.
 const STEP_IMAGES: usize = 256;
 /// With more seconds that have a skipped image, the journal stops advancing.
 const SKIPPED_SECONDS_MAX: usize = 1_000_000;
-const ONE_STAGE: &str = "--latest sends only the last one";
 
 /// `on_report` gets the report and the archive's name, also of a replay that has failed midway.
 pub fn from_archive(
@@ -41,17 +38,18 @@ pub fn from_archive(
     request: &ReplayOptions<'_>,
     receivers: &[String],
     on_report: impl FnOnce(&ReplayReport, &str),
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
+    let observer = request.observer;
     let query = request.filters.query_of_archive()?;
     let archive = archives::open(address, OpenMode::Open, request.nodes)?;
     archives::check_path(&archive, &query)?;
-    let (watch, mut client) = connect::monitored(request.nodes)?;
+    let (monitor, mut client) = connect::monitored(request.nodes, observer)?;
     let uploader = ArchiveUploader::new(request, &archive, &mut client, receivers)?;
-    drop(watch);
+    drop(monitor);
     let mut report = ReplayReport { is_dry_run: request.dry_run, to: receivers.to_vec(), ..ReplayReport::default() };
     if request.dry_run {
-        filters::echo_times(archive.name(), &query);
-        let latest = archives::latest(&archive, &query, request.latest, None)?;
+        observer.on_notice(Notice::TimeRanges { name: archive.name(), query: &query });
+        let latest = archives::latest(&archive, &query, request.latest, None, observer)?;
         let mut search = archives::search(&archive, &query, latest.as_ref())?;
         let mut stages = StageDetector::default();
         let mut copies = CopyDetector::default();
@@ -67,10 +65,9 @@ pub fn from_archive(
                 note_stage(&mut stages, &row);
             }
         }
-        report_left_out(archive.name(), left_out);
-        stages.report(archive.name(), ONE_STAGE);
+        report_repeats(archive.name(), left_out, &stages, observer);
         on_report(&report, archive.name());
-        return archives::check_search(&search);
+        return archives::check_search(&search, observer);
     }
     let command = json!([archive.name(), uploader.destination(), request.filters, request.idempotency_key]);
     let command = match request.latest {
@@ -80,28 +77,22 @@ pub fn from_archive(
     };
     let mut journal = ReplayJournal::open(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
     let plan = match if request.restart { None } else { journal.load()? } {
-        Some(plan) => resume(plan, &mut journal, &mut client)?,
+        Some(plan) => resume(plan, &mut journal, &mut client, observer)?,
         None => {
             let plan = plan(&archive, &query, request, &client)?;
             journal.begin(&plan).map(|()| plan)?
         }
     };
-    let mut replay = ArchiveReplay { archive: &archive, client, uploader, journal, report, postponed: None };
+    let mut replay = ArchiveReplay { archive: &archive, client, uploader, journal, report, postponed: None, observer };
     let outcome = replay.send(query, &plan, request.latest);
     on_report(&replay.report, archive.name());
-    if let Some(failure) = outcome.err().or(replay.postponed) {
-        return Err(Failure::new(failure.cause, format!("{failure}; the same command continues")));
+    if let Some(error) = outcome.err().or(replay.postponed) {
+        return Err(error.unfinished(Remainder::Unknown));
     }
     replay.journal.remove()?;
     match replay.report.skipped {
         0 => Ok(()),
-        missing => Err(Failure::new(
-            Cause::Damaged,
-            format!(
-                "{} missing, and not replayed. The replay is finished, so do not repeat it",
-                counted(missing, "image")
-            ),
-        )),
+        images => Err(ReplayError::MissingInArchive { images }.into()),
     }
 }
 
@@ -111,8 +102,8 @@ fn plan(
     query: &Query,
     request: &ReplayOptions<'_>,
     client: &Client,
-) -> Result<JournalHeader, Failure> {
-    filters::echo_times(archive.name(), query);
+) -> Result<JournalHeader, Error> {
+    request.observer.on_notice(Notice::TimeRanges { name: archive.name(), query });
     let mut newest = Query::everywhere();
     newest.is_backwards = true;
     let mut search = archive.search(&newest)?.with_erased();
@@ -130,11 +121,16 @@ fn plan(
     })
 }
 
-fn resume(plan: JournalHeader, journal: &mut ReplayJournal, client: &mut Client) -> Result<JournalHeader, Failure> {
-    note!("Continuing the replay of {}. --restart gives it up.", local_time::format(plan.began_ms));
+fn resume(
+    plan: JournalHeader,
+    journal: &mut ReplayJournal,
+    client: &mut Client,
+    observer: &dyn Observer,
+) -> Result<JournalHeader, Error> {
+    observer.on_notice(Notice::ContinuingArchiveReplay { began: WallTime::from_millis(plan.began_ms) });
     let timelines = client.timelines()?;
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
-        note!("The cluster was restored since, so it is asked again about each image.");
+        observer.on_notice(Notice::ClusterRestored);
         journal.begin(&plan)?;
     }
     Ok(plan)
@@ -146,6 +142,15 @@ fn note_stage(stages: &mut StageDetector, row: &IndexRow) {
     stages.on_image(row.original.or_else(input).unwrap_or(row.object.image()), row.object.checksum());
 }
 
+fn report_repeats(archive: &str, copies: u64, stages: &StageDetector, observer: &dyn Observer) {
+    if copies > 0 {
+        observer.on_notice(Notice::CopiesLeftOut { name: archive, images: copies });
+    }
+    if stages.has_several() {
+        observer.on_notice(Notice::SeveralStagesInArchive { archive });
+    }
+}
+
 fn place_of(row: &IndexRow) -> InboxSeq {
     InboxSeq(row.object.accepted_s() as u64 + 1)
 }
@@ -155,16 +160,17 @@ struct ArchiveReplay<'a> {
     client: Client,
     uploader: ArchiveUploader<'a>,
     journal: ReplayJournal,
+    observer: &'a dyn Observer,
     report: ReplayReport,
-    postponed: Option<Failure>, // an image that a later run can send
+    postponed: Option<Error>, // an image that a later run can send
 }
 
 impl ArchiveReplay<'_> {
-    fn send(&mut self, mut query: Query, plan: &JournalHeader, labels: Option<&[String]>) -> Result<(), Failure> {
+    fn send(&mut self, mut query: Query, plan: &JournalHeader, labels: Option<&[String]>) -> Result<(), Error> {
         [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms] = plan.times;
         // A stage from after the plan is not sent, so it must not hide the one before it.
         let until_ms = query.until_ms.max(Some(plan.began_ms as i64 - plan.began_ms as i64 % 1000));
-        let latest = archives::latest(self.archive, &query, labels, until_ms)?;
+        let latest = archives::latest(self.archive, &query, labels, until_ms, self.observer)?;
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
         let mut first_left = None;
         let mut stages = StageDetector::default();
@@ -186,18 +192,17 @@ impl ArchiveReplay<'_> {
             }
         }
         drop(copies); // It is large.
-        report_left_out(self.archive.name(), left_out.len() as u64);
-        stages.report(self.archive.name(), ONE_STAGE);
+        report_repeats(self.archive.name(), left_out.len() as u64, &stages, self.observer);
         query.since_ms = first_left.or(query.until_ms);
         let is_whole = search.damage().is_empty();
-        let counted = archives::check_search(&search);
+        let counted = archives::check_search(&search, self.observer);
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
-        let mut progress = ProgressMeter::new(self.report.images, "image", "replayed");
+        let mut progress = self.observer.on_task(Task::Replay, self.report.images);
         while let mut rows = search.next_rows(STEP_IMAGES)?
             && let Some(last) = rows.last().map(place_of)
         {
             rows.retain(|row| self.is_left(row) && !left_out.contains(&row.object));
-            let skipped = self.send_step(&plan.key, &rows, &mut progress)?;
+            let skipped = self.send_step(&plan.key, &rows, progress.as_mut())?;
             let pasts = self.uploader.pasts();
             if !rows.is_empty()
                 && is_whole
@@ -208,7 +213,7 @@ impl ArchiveReplay<'_> {
                 self.journal.checkpoint(&[last.max(self.journal.next_place())], &skipped, past)?;
             }
         }
-        counted.and_then(|()| archives::check_damage(search.damage()))
+        counted.and_then(|()| archives::check_damage(search.damage(), self.observer))
     }
 
     fn is_left(&self, row: &IndexRow) -> bool {
@@ -221,8 +226,8 @@ impl ArchiveReplay<'_> {
         &mut self,
         key: &str,
         mut rows: &[IndexRow],
-        progress: &mut ProgressMeter,
-    ) -> Result<Vec<InboxSeq>, Failure> {
+        progress: &mut dyn TaskObserver,
+    ) -> Result<Vec<InboxSeq>, Error> {
         let mut skipped = Vec::new();
         while !rows.is_empty() {
             for (row, outcome) in rows.iter().zip(self.uploader.send_some(key, &mut rows, progress)?) {
@@ -231,7 +236,7 @@ impl ArchiveReplay<'_> {
                 }
                 self.count(outcome);
             }
-            progress.show(self.report.replayed + self.report.skipped);
+            progress.on_progress(self.report.replayed + self.report.skipped);
         }
         Ok(skipped)
     }
@@ -244,10 +249,9 @@ impl ArchiveReplay<'_> {
                 self.report.earlier += 1;
             }
             UploadOutcome::Missing => self.report.skipped += 1,
-            UploadOutcome::Postponed(cause) => {
+            UploadOutcome::Postponed(kind) => {
                 self.report.skipped += 1;
-                let images = counted(self.report.skipped, "image");
-                self.postponed = Some(Failure::new(cause, format!("{images} not replayed, for the reasons above")));
+                self.postponed = Some(ReplayError::Postponed { images: self.report.skipped, kind }.into());
             }
         }
     }

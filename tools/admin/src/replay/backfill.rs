@@ -4,15 +4,13 @@
 
 use std::slice;
 
-use terminal::exit::{Cause, Failure};
-
 use super::replayer::Replayer;
+use crate::error::{Error, ReplayError};
 
 /// Divides the `joint` replay among its receivers. It fails if the rules cannot be applied for one of them.
-pub fn divide<'a>(mut joint: Replayer<'a>, name: &str) -> Result<Vec<Replayer<'a>>, Failure> {
+pub fn divide<'a>(mut joint: Replayer<'a>, name: &str) -> Result<Vec<Replayer<'a>>, Error> {
     let request = joint.request;
-    let text = format!("--before-route: {name:?} is none of the routes that your key may read: see `helio route list`");
-    let route = joint.client.route(name)?.ok_or_else(|| Failure::new(Cause::Usage, text))?;
+    let route = joint.client.route(name)?.ok_or_else(|| ReplayError::UnknownRoute { name: name.to_owned() })?;
     let mut replays = Vec::new();
     for receiver in &joint.receivers {
         let missed = joint.query.clone().missed_by(&route, receiver);

@@ -17,9 +17,9 @@ use heliograph::administering::replay_plan::PlaceRanges;
 use proto::ids::{InboxSeq, LogIndex};
 use proto::timelines::TimelinePosition;
 use serde::{Deserialize, Serialize};
-use terminal::exit::{Cause, Failure};
 
 use crate::access::connect;
+use crate::error::{Error, ReplayError};
 use crate::secret_file::{make_folder, sync_parent};
 
 /// What is fixed at the start.
@@ -59,13 +59,12 @@ pub struct ReplayJournal {
 
 impl ReplayJournal {
     /// Opens or creates it.
-    pub fn open(name: &str) -> Result<ReplayJournal, Failure> {
-        let no_home = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
-        let folder = connect::user_folder("XDG_STATE_HOME", ".local/state").ok_or_else(no_home)?.join("replays");
+    pub fn open(name: &str) -> Result<ReplayJournal, Error> {
+        let folder = connect::user_folder("XDG_STATE_HOME", ".local/state").ok_or(ReplayError::NoHome)?.join("replays");
         ReplayJournal::lock(&folder, name)
     }
 
-    fn lock(folder: &Path, name: &str) -> Result<ReplayJournal, Failure> {
+    fn lock(folder: &Path, name: &str) -> Result<ReplayJournal, Error> {
         let path = folder.join(name);
         let open = |()| File::options().read(true).append(true).create(true).mode(0o600).open(&path);
         let file = make_folder(folder).and_then(open).map_err(unusable(&path))?;
@@ -74,9 +73,7 @@ impl ReplayJournal {
             Ok(()) if file.metadata().map_err(unusable(&path))?.nlink() > 0 => {
                 Ok(ReplayJournal { path, file, progress: ReplayCheckpoint::default() })
             }
-            Ok(()) | Err(TryLockError::WouldBlock) => {
-                Err(Failure::new(Cause::Refused, "another process is running this replay: let it finish"))
-            }
+            Ok(()) | Err(TryLockError::WouldBlock) => Err(ReplayError::AlreadyRunning.into()),
             Err(TryLockError::Error(error)) => Err(unusable(&path)(error)),
         }
     }
@@ -88,17 +85,11 @@ impl ReplayJournal {
     }
 
     /// Reads the plan and the progress, if a replay has begun.
-    pub fn load(&mut self) -> Result<Option<JournalHeader>, Failure> {
+    pub fn load(&mut self) -> Result<Option<JournalHeader>, Error> {
         let mut bytes = Vec::new();
         self.file.read_to_end(&mut bytes).map_err(unusable(&self.path))?;
         bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1));
-        let damaged = |error: serde_json::Error| {
-            let text = format!(
-                "the journal {} is damaged ({error}): --restart begins anew, and may repeat images",
-                self.path.display()
-            );
-            Failure::new(Cause::File, text)
-        };
+        let damaged = |error| ReplayError::JournalDamaged { path: self.path.clone(), error };
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
         let plan: Option<JournalHeader> = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
         self.progress.past = plan.as_ref().and_then(|plan| plan.past);
@@ -115,7 +106,7 @@ impl ReplayJournal {
     }
 
     /// Replaces whatever it held.
-    pub fn begin(&mut self, plan: &JournalHeader) -> Result<(), Failure> {
+    pub fn begin(&mut self, plan: &JournalHeader) -> Result<(), Error> {
         self.file.set_len(0).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))?;
         self.progress = ReplayCheckpoint { past: plan.past, ..ReplayCheckpoint::default() };
         self.append(plan)
@@ -127,7 +118,7 @@ impl ReplayJournal {
         left: &[InboxSeq],
         missing: &[InboxSeq],
         past: Option<TimelinePosition>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let step = ReplayCheckpoint {
             upto: left.first().map_or(u64::MAX, |next| next.0 - 1),
             missing: missing.iter().map(|place| place.0).collect(),
@@ -160,11 +151,11 @@ impl ReplayJournal {
     }
 
     /// From now on the same command is a new replay.
-    pub fn remove(self) -> Result<(), Failure> {
+    pub fn remove(self) -> Result<(), Error> {
         fs::remove_file(&self.path).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))
     }
 
-    fn append(&mut self, line: &impl Serialize) -> Result<(), Failure> {
+    fn append(&mut self, line: &impl Serialize) -> Result<(), Error> {
         let line = serde_json::to_string(line).expect("it has only texts and numbers") + "\n";
         self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data()).map_err(unusable(&self.path))
     }
@@ -178,13 +169,8 @@ impl Drop for ReplayJournal {
     }
 }
 
-fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| {
-        Failure::new(
-            Cause::File,
-            format!("cannot keep the journal {}: {error}; XDG_STATE_HOME says where it is", path.display()),
-        )
-    }
+fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |error| ReplayError::JournalIo { path: path.to_owned(), error }.into()
 }
 
 #[cfg(test)]
@@ -216,6 +202,6 @@ mod tests {
         }
         journal.remove().unwrap();
         fs::write(&path, whole.replace("upto", "u")).unwrap();
-        assert!(lock().load().unwrap_err().text.contains("--restart"));
+        assert!(lock().load().unwrap_err().to_string().contains("--restart"));
     }
 }

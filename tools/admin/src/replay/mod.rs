@@ -13,14 +13,13 @@ mod stages;
 #[cfg(feature = "engine")]
 mod uploader;
 
-use terminal::exit::Failure;
-
 #[cfg(feature = "engine")]
 pub use self::archived::from_archive;
 use self::journal::ReplayJournal;
 use self::replayer::{Replayer, execute};
 pub use self::report::ReplayReport;
 pub use self::request::ReplayOptions;
+use crate::error::Error;
 
 /// `receivers` are sorted, and each is named once. With a route, the replay may have several parts. The journals stay
 /// until `on_total` has returned, so a process that dies before can still learn the outcome.
@@ -29,7 +28,7 @@ pub fn from_inbox(
     receivers: &[String],
     on_part: impl Fn(&ReplayReport),
     on_total: impl FnOnce(&ReplayReport),
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let query = request.filters.query(request.name)?;
     let mut journals = Vec::new();
     // All are checked before any gets an image.

@@ -12,43 +12,37 @@ use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;
 use proto::pools::PLACES_MAX;
 use proto::refusal::Refusal;
+use proto::time::WallTime;
 use proto::timelines::{TimelinePosition, Timelines};
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::local_time;
-use terminal::progress::ProgressMeter;
-use terminal::table::{counted, grouped};
-use terminal::utc_time::now_ms;
 
 use super::journal::{JournalHeader, ReplayJournal};
 use super::report::ReplayReport;
 use super::request::ReplayOptions;
-use super::stages::{StageDetector, report_left_out};
+use super::stages::StageDetector;
 use crate::access::connect::{self, StallMonitor};
+use crate::error::{Error, ErrorKind, Remainder, ReplayError};
 use crate::inboxes::filters;
+use crate::observer::{Notice, Observer, Task};
 use crate::routing::routes;
+use crate::text::utc_time::now_ms;
 
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
-pub fn execute(mut replayer: Replayer<'_>, journals: &mut Vec<ReplayJournal>) -> Result<ReplayReport, Failure> {
+pub fn execute(mut replayer: Replayer<'_>, journals: &mut Vec<ReplayJournal>) -> Result<ReplayReport, Error> {
+    let observer = replayer.request.observer;
     let mut journal = replayer.journal()?;
     let unfinished = if replayer.request.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
-            note!(
-                "Continuing the replay of {}, with the images that it found then. --restart gives it up.",
-                local_time::format(plan.began_ms)
-            );
+            observer.on_notice(Notice::ContinuingInboxReplay { began: WallTime::from_millis(plan.began_ms) });
             plan
         }
         None => {
             if journal.has_sibling(&replayer.endpoints_id()) {
-                note!(
-                    "Another replay to these receivers is unfinished, with other filters or another key. Images \
-                     that fit both arrive twice."
-                );
+                observer.on_notice(Notice::OtherReplayUnfinished);
             }
             let plan = replayer.plan()?;
             journal.begin(&plan)?;
@@ -86,11 +80,11 @@ pub struct Replayer<'a> {
 }
 
 impl<'a> Replayer<'a> {
-    pub fn connect(request: &'a ReplayOptions<'a>, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
+    pub fn connect(request: &'a ReplayOptions<'a>, receivers: &[String], mut query: Query) -> Result<Self, Error> {
         let sender = request.sender()?;
-        let (monitor, mut client) = connect::monitored(request.nodes)?;
+        let (monitor, mut client) = connect::monitored(request.nodes, request.observer)?;
         let source = routes::require_inbox(&mut client, request.name)?;
-        let inboxes = check_receivers(&mut client, &source.name, receivers)?;
+        let inboxes = check_receivers(&mut client, &source.name, receivers, request.observer)?;
         query.inbox = source.inbox;
         let receivers = receivers.to_vec();
         Ok(Self { request, client, query, monitor, source, sender, receivers, inboxes })
@@ -103,7 +97,7 @@ impl<'a> Replayer<'a> {
     }
 
     /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
-    fn journal(&self) -> Result<ReplayJournal, Failure> {
+    fn journal(&self) -> Result<ReplayJournal, Error> {
         ReplayJournal::open(&match &self.request.idempotency_key {
             Some(key) => self.identity_under(key),
             None => self.identity_of(&json!(self.request.filters)),
@@ -126,7 +120,7 @@ impl<'a> Replayer<'a> {
 
     /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
     /// and skip their images.
-    fn key(&self) -> Result<String, Failure> {
+    fn key(&self) -> Result<String, Error> {
         let ReplayOptions { idempotency_key, restart, .. } = self.request;
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
@@ -144,7 +138,7 @@ impl<'a> Replayer<'a> {
         self.client.forward(&self.forward(key), &[])
     }
 
-    pub fn dry_run(&mut self) -> Result<ReplayReport, Failure> {
+    pub fn dry_run(&mut self) -> Result<ReplayReport, Error> {
         let ReplayPlan { left, bytes, .. } = self.select(None)?;
         Ok(ReplayReport {
             is_dry_run: true,
@@ -155,7 +149,7 @@ impl<'a> Replayer<'a> {
         })
     }
 
-    fn plan(&mut self) -> Result<JournalHeader, Failure> {
+    fn plan(&mut self) -> Result<JournalHeader, Error> {
         let key = self.key()?;
         let earlier = self.progress(&key)?;
         let mut selected = self.select(Some(LogIndex(earlier.session.0)))?;
@@ -174,8 +168,9 @@ impl<'a> Replayer<'a> {
     }
 
     /// Finds the images that fit. Warns of those that a receiver may get twice.
-    fn select(&mut self, end: Option<LogIndex>) -> Result<ReplayPlan, Failure> {
-        filters::explain(&mut self.client, &self.query)?;
+    fn select(&mut self, end: Option<LogIndex>) -> Result<ReplayPlan, Error> {
+        let observer = self.request.observer;
+        filters::explain(&mut self.client, &self.query, observer)?;
         let named = self.query.last.map_or(0, |last| last - self.query.first + 1);
         let mut plan = ReplayPlan::from_search(self.query.clone(), end);
         let mut unreceived = 0;
@@ -194,46 +189,43 @@ impl<'a> Replayer<'a> {
         }
         let name = &self.source.name;
         if let absent @ 1.. = named.saturating_sub(found) {
-            note!("{name}: {} of these places have no image that fits.", grouped(absent));
+            observer.on_notice(Notice::EmptyPlaces { inbox: name, places: absent });
         }
         if unreceived > 0 && self.receivers.contains(name) {
-            note!(
-                "{name}: this includes {} not received yet; --state received leaves those out.",
-                counted(unreceived, "image")
-            );
+            observer.on_notice(Notice::IncludesUnreceived { inbox: name, images: unreceived });
         }
-        stages.report(name, "--sender or --place picks one");
-        report_left_out(name, found - plan.left.count());
+        if stages.has_several() {
+            observer.on_notice(Notice::SeveralStagesInInbox { inbox: name });
+        }
+        let copies = found - plan.left.count();
+        if copies > 0 {
+            observer.on_notice(Notice::CopiesLeftOut { name, images: copies });
+        }
         Ok(plan)
     }
 
     /// What neither the journal nor the cluster knows to be over.
-    fn rest_of(&mut self, plan: &JournalHeader, journal: &ReplayJournal) -> Result<Replay, Failure> {
+    fn rest_of(&mut self, plan: &JournalHeader, journal: &ReplayJournal) -> Result<Replay, Error> {
         let known = self.progress(&plan.key)?;
         let left: Vec<InboxSeq> =
             plan.places.iter().filter(|place| *place > known.upto.0 && journal.is_left(*place)).map(InboxSeq).collect();
         if known.session.0 != plan.session && known.upto.0 == 0 && !left.is_empty() {
-            let step = counted(left.len().min(PLACES_MAX) as u64, "image");
-            note!(
-                "The cluster has forgotten this replay. If it was killed during a step, up to {step} may arrive twice."
-            );
+            let images_at_risk = left.len().min(PLACES_MAX) as u64;
+            self.request.observer.on_notice(Notice::ReplayForgotten { images_at_risk });
         }
         Ok(Replay::from_places(self.forward(&plan.key), left))
     }
 
-    fn send(&mut self, replay: &mut Replay, journal: &mut ReplayJournal, images: u64) -> Result<(), Failure> {
+    fn send(&mut self, replay: &mut Replay, journal: &mut ReplayJournal, images: u64) -> Result<(), Error> {
         let timeout = Duration::from_secs(self.request.nodes.timeout.max(1));
-        let mut progress = ProgressMeter::new(images, "image", "replayed");
+        let mut progress = self.request.observer.on_task(Task::Replay, images);
         let mut progressed_at = Instant::now();
         let mut has_waited = false;
         while let left @ 1.. = replay.left().len() {
-            progress.show(images - left as u64);
+            progress.on_progress(images - left as u64);
             let missing = replay.missing().len();
             let outcome = self.client.continue_replay(replay);
-            let unfinished = |failure: Failure| {
-                let left = counted(replay.left().len() as u64, "image");
-                Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues"))
-            };
+            let unfinished = |error: Error| error.unfinished(Remainder::Images(replay.left().len() as u64));
             let stall = match outcome {
                 Ok(()) if replay.left().len() < left => {
                     let past =
@@ -243,14 +235,14 @@ impl<'a> Replayer<'a> {
                     progressed_at = Instant::now();
                     continue;
                 }
-                Ok(()) => Failure::new(Cause::NoSpace, "the receivers take no image"),
+                Ok(()) => Error::from(ReplayError::ReceiversFull),
                 Err(error) => error.into(),
             };
-            if stall.cause != Cause::NoSpace || progressed_at.elapsed() >= timeout {
+            if stall.kind() != ErrorKind::NoSpace || progressed_at.elapsed() >= timeout {
                 return Err(unfinished(stall));
             }
             if !std::mem::replace(&mut has_waited, true) {
-                progress.note(&format!("Waiting: {stall}"));
+                progress.on_notice(Notice::WaitingForSpace { cause: &stall });
             }
             thread::sleep(FULL_PAUSE);
         }
@@ -259,26 +251,27 @@ impl<'a> Replayer<'a> {
 }
 
 /// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
-fn check_past(journal: &ReplayJournal, timelines: &Timelines) -> Result<Option<TimelinePosition>, Failure> {
+fn check_past(journal: &ReplayJournal, timelines: &Timelines) -> Result<Option<TimelinePosition>, Error> {
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
-        let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
-                    may have other images: --restart begins anew, and may repeat images";
-        return Err(Failure::new(Cause::Refused, text));
+        return Err(ReplayError::ClusterRestored.into());
     }
     Ok(timelines.latest())
 }
 
 /// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns
 /// their inboxes.
-fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> Result<Vec<u64>, Failure> {
+fn check_receivers(
+    client: &mut Client,
+    source: &str,
+    receivers: &[String],
+    observer: &dyn Observer,
+) -> Result<Vec<u64>, Error> {
     let mut inboxes = Vec::new();
     let seal = client.seals(&[source.to_owned()])?;
     for name in receivers {
         check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
         match routes::lookup(client, name)? {
-            Some(status) if status.has_inbox => {
-                note!("{name}: a replay goes to this inbox alone, not through its route.")
-            }
+            Some(status) if status.has_inbox => observer.on_notice(Notice::BypassesRoute { receiver: name }),
             Some(_) => return Err(routes::no_inbox(name)),
             None => {}
         }
@@ -288,18 +281,14 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
             Err(error) => return Err(error.into()),
         }
         if client.seals(std::slice::from_ref(name))? != seal {
-            let text = format!(
-                "'{source}' and '{name}' do not have the same public key: save the images with `helio find`, \
-                 and send them anew"
-            );
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(ReplayError::DifferentSeals { inbox: source.to_owned(), receiver: name.clone() }.into());
         }
     }
     Ok(inboxes)
 }
 
-pub fn random_key() -> Result<String, Failure> {
+pub fn random_key() -> Result<String, Error> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| Failure::new(Cause::Failed, format!("no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| ReplayError::NoRandomKey { error })?;
     Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
 }

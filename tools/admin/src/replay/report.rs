@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+use crate::error::{Error, ReplayError};
 
 /// Of one replay, or the sum of several.
 #[derive(Default)]
@@ -34,15 +33,13 @@ impl ReplayReport {
     }
 
     /// Fails if some images were not replayed.
-    pub fn outcome(&self) -> Result<(), Failure> {
-        let (count, why) = match (self.skipped, self.missing.len() as u64) {
-            (0, 0) => return Ok(()),
-            (0, missing) => (missing, "deleted or lost meanwhile. The replay is finished, so do not repeat it"),
-            (skipped, _) => (
-                skipped,
-                "an earlier run with this key passed over them, since they did not fit then. Use --place for them",
-            ),
-        };
-        Err(Failure::new(Cause::Damaged, format!("{} not replayed: {why}", counted(count, "image"))))
+    pub fn outcome(&self) -> Result<(), Error> {
+        if self.skipped > 0 {
+            return Err(ReplayError::SkippedEarlier { images: self.skipped }.into());
+        }
+        if !self.missing.is_empty() {
+            return Err(ReplayError::MissingInInbox { images: self.missing.len() as u64 }.into());
+        }
+        Ok(())
     }
 }

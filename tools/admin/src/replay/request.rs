@@ -4,10 +4,11 @@ use std::path::Path;
 
 use heliograph::ClientError;
 use proto::name::check_name;
-use terminal::exit::Failure;
 
 use crate::access::connect::{self, Nodes};
+use crate::error::Error;
 use crate::inboxes::filters::Filters;
+use crate::observer::Observer;
 
 /// The fields mean what the flags of `helio replay` mean.
 pub struct ReplayOptions<'a> {
@@ -21,11 +22,12 @@ pub struct ReplayOptions<'a> {
     pub idempotency_key: Option<&'a str>,
     pub dry_run: bool,
     pub restart: bool,
+    pub observer: &'static dyn Observer,
 }
 
 impl ReplayOptions<'_> {
     /// The name under which the images are sent.
-    pub(super) fn sender(&self) -> Result<String, Failure> {
+    pub(super) fn sender(&self) -> Result<String, Error> {
         let own = connect::options(self.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
         let sender = self.from.map(str::to_owned).or(own).unwrap_or_else(|| "helio".to_owned());
         check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;

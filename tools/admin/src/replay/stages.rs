@@ -1,9 +1,8 @@
-//! Says that a replay sends several stages of one picture, or leaves out copies.
+//! Detects that a replay includes several stages of one image.
 
 use std::collections::HashSet;
 
 use proto::ids::ImageId;
-use terminal::table::counted;
 
 /// Stages mostly lie close together, so the search begins anew after so many pictures.
 const IMAGES_MAX: usize = 500_000;
@@ -23,16 +22,7 @@ impl StageDetector {
         self.is_found = self.is_found || !self.seen.insert((original, checksum));
     }
 
-    /// `remedy` says how to send only one.
-    pub fn report(&self, source: &str, remedy: &str) {
-        if self.is_found {
-            note!("{source}: this includes several stages of one picture, and sends each as an image; {remedy}.");
-        }
-    }
-}
-
-pub fn report_left_out(source: &str, copies: u64) {
-    if copies > 0 {
-        note!("{source}: leaving out {} that earlier replays have made of these.", counted(copies, "image"));
+    pub fn has_several(&self) -> bool {
+        self.is_found
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archive, Error, IndexRow, ObjectName, in_parallel};
+use archive::{Archive, IndexRow, ObjectName, in_parallel};
 use heliograph::{
     Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
 };
@@ -14,13 +14,13 @@ use proto::reasons::Reason;
 use proto::refusal::Refusal;
 use proto::timelines::TimelinePosition;
 use serde_json::json;
-use terminal::details;
-use terminal::exit::{Cause, Failure, send_failure};
-use terminal::progress::ProgressMeter;
 
 use super::request::ReplayOptions;
 use crate::access::connect;
+use crate::error::{Error, ErrorKind, ReplayError};
+use crate::observer::{Notice, TaskObserver};
 use crate::routing::routes;
+use crate::text::details;
 
 /// What is in memory at a time, unless one image is larger.
 const IMAGES_MAX: usize = 64;
@@ -35,7 +35,7 @@ pub enum UploadOutcome {
     Earlier,
     Missing,
     /// A later run can send it, once the user has removed the obstacle.
-    Postponed(Cause),
+    Postponed(ErrorKind),
 }
 
 struct PendingUpload {
@@ -65,13 +65,13 @@ impl<'a> ArchiveUploader<'a> {
         archive: &'a Archive,
         client: &mut Client,
         receivers: &'a [String],
-    ) -> Result<ArchiveUploader<'a>, Failure> {
+    ) -> Result<ArchiveUploader<'a>, Error> {
         let name = request.sender()?;
         let mut inboxes = Vec::new();
         for name in receivers {
             check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
             if routes::lookup(client, name)?.is_some() {
-                note!("{name} is a route: images from an archive follow its rules, as new ones do.");
+                request.observer.on_notice(Notice::FollowsRoute { receiver: name });
             }
             match client.inbox(name) {
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
@@ -109,8 +109,8 @@ impl<'a> ArchiveUploader<'a> {
         &mut self,
         key: &str,
         rows: &mut &[IndexRow],
-        progress: &ProgressMeter,
-    ) -> Result<Vec<UploadOutcome>, Failure> {
+        progress: &dyn TaskObserver,
+    ) -> Result<Vec<UploadOutcome>, Error> {
         let mut bytes = 0;
         let fits = |row: &&IndexRow| {
             bytes += row.bytes;
@@ -122,29 +122,29 @@ impl<'a> ArchiveUploader<'a> {
         let mut outcomes = Vec::new();
         let mut images = Vec::new();
         for (row, read) in some.iter().zip(in_parallel(some, |row| download(archive, row))?) {
-            let is_missing = matches!(read, Err(Error::Missing(_)));
-            match read.map_err(Failure::from).and_then(|bytes| self.image_of(row, bytes)) {
+            let is_missing = matches!(read, Err(archive::Error::Missing(_)));
+            match read.map_err(Error::from).and_then(|bytes| self.image_of(row, bytes)) {
                 Ok(image) => {
                     let key = format!("replay {key} {} {}", self.destination, row.object);
                     images.push(PendingUpload { object: row.object, key, image });
                     outcomes.push(None);
                 }
-                Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
-                    progress.note(&failure.text);
+                Err(error) if matches!(error.kind(), ErrorKind::Damaged | ErrorKind::Sealed) => {
+                    progress.on_notice(Notice::ImageSkipped { cause: &error });
                     outcomes.push(Some(if is_missing {
                         UploadOutcome::Missing
                     } else {
-                        UploadOutcome::Postponed(failure.cause)
+                        UploadOutcome::Postponed(error.kind())
                     }));
                 }
-                Err(failure) => return Err(failure),
+                Err(error) => return Err(error),
             }
         }
         let mut sent = self.send_all(&images, progress)?.into_iter();
         Ok(outcomes.into_iter().filter_map(|outcome| outcome.or_else(|| sent.next())).collect())
     }
 
-    fn send_all(&mut self, images: &[PendingUpload], progress: &ProgressMeter) -> Result<Vec<UploadOutcome>, Failure> {
+    fn send_all(&mut self, images: &[PendingUpload], progress: &dyn TaskObserver) -> Result<Vec<UploadOutcome>, Error> {
         let mut outcomes = Vec::new();
         let mut progressed_at = Instant::now();
         let mut window = IMAGES_MAX;
@@ -159,22 +159,22 @@ impl<'a> ArchiveUploader<'a> {
                 progressed_at = Instant::now();
                 self.pasts.extend(sender.pasts());
             }
-            let Err(stall) = sent.map_err(|error| send_failure(&error)) else {
+            let Err(stall) = sent.map_err(Error::from) else {
                 self.sender = Some(sender);
                 continue;
             };
-            if stall.cause != Cause::NoSpace || progressed_at.elapsed().as_secs() >= self.request.nodes.timeout {
+            if stall.kind() != ErrorKind::NoSpace || progressed_at.elapsed().as_secs() >= self.request.nodes.timeout {
                 return Err(stall);
             }
             if !std::mem::replace(&mut self.has_waited, true) {
-                progress.note(&format!("Waiting: {stall}"));
+                progress.on_notice(Notice::WaitingForSpace { cause: &stall });
             }
             thread::sleep(FULL_PAUSE);
         }
         Ok(outcomes)
     }
 
-    fn image_of(&mut self, row: &IndexRow, bytes: Vec<u8>) -> Result<Image, Failure> {
+    fn image_of(&mut self, row: &IndexRow, bytes: Vec<u8>) -> Result<Image, Error> {
         let is_sealed = row.is_sealed() && bytes.starts_with(seal::MAGIC);
         let (bytes, description) = if is_sealed { self.unseal(row, &bytes)? } else { (bytes, row.description.clone()) };
         let origin = description.details().origin().unwrap_or(&row.sender);
@@ -185,29 +185,31 @@ impl<'a> ArchiveUploader<'a> {
     }
 
     /// The sender seals it again, for the keys that its receivers have now.
-    fn unseal(&mut self, row: &IndexRow, sealed: &[u8]) -> Result<(Vec<u8>, Description), Failure> {
-        let unopened = |why: &str| Failure::new(Cause::Sealed, format!("{} is sealed: {why}", row.object));
+    fn unseal(&mut self, row: &IndexRow, sealed: &[u8]) -> Result<(Vec<u8>, Description), Error> {
+        let object = row.object.to_string();
         if !self.are_sealed {
-            return Err(unopened("register the receivers with --seal, or save it with `helio find`"));
+            return Err(ReplayError::ReceiversNotSealed { object }.into());
         }
         if !self.keys.contains_key(&row.pool) {
             let file = connect::seal_key_file(self.request.seal_key, &row.pool)?;
-            let file = file.filter(|path| path.exists()).ok_or_else(|| unopened("name its key with --seal-key"))?;
+            let Some(file) = file.filter(|path| path.exists()) else {
+                return Err(ReplayError::NoSealKey { object }.into());
+            };
             self.keys.insert(row.pool.clone(), connect::seal_keys(&file)?);
         }
         let mut bytes = Vec::new();
         let inside = seal::open_with(&self.keys[&row.pool], sealed, &mut bytes);
-        let inside = inside.map_err(|error| unopened(&format!("{error}; name its key with --seal-key")))?;
+        let inside = inside.map_err(|error| ReplayError::Unopened { object, error })?;
         Ok((bytes, details::unsealed(&row.description, inside)))
     }
 }
 
 /// The inner error concerns only this image.
-fn download(archive: &Archive, row: &IndexRow) -> Result<Result<Vec<u8>, Error>, Error> {
+fn download(archive: &Archive, row: &IndexRow) -> Result<Result<Vec<u8>, archive::Error>, archive::Error> {
     let mut bytes = Vec::new();
     let read = archive.read(row, |piece| {
         bytes.extend_from_slice(piece);
-        Ok::<(), Error>(())
+        Ok::<(), archive::Error>(())
     });
     match read {
         Err(error) if !error.concerns_one_object() => Err(error),
@@ -220,7 +222,7 @@ fn attempt(
     sender: &Sender,
     images: &[PendingUpload],
     outcomes: &mut Vec<UploadOutcome>,
-    progress: &ProgressMeter,
+    progress: &dyn TaskObserver,
 ) -> Result<(), SendError> {
     let keys = images.iter().map(|upload| sender.open_key(&upload.key)).collect::<Result<Vec<_>, _>>()?;
     let mut started = Vec::new();
@@ -242,8 +244,8 @@ fn attempt(
             Ok(Some(_)) => UploadOutcome::Sent,
             Ok(None) => UploadOutcome::Earlier,
             Err(error) if concerns_one_image(&error) => {
-                progress.note(&format!("{}: {error}", upload.object));
-                UploadOutcome::Postponed(Cause::Refused)
+                progress.on_notice(Notice::ImageRefused { object: &upload.object.to_string(), cause: &error });
+                UploadOutcome::Postponed(ErrorKind::Refused)
             }
             Err(error) => return Err(error),
         });

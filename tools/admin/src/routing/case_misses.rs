@@ -2,9 +2,9 @@
 
 use heliograph::{RouteRule, RouteStatus};
 use serde_json::{Value, json};
-use terminal::table::counted;
 
 use super::routes::conditions;
+use crate::text::numbers::counted;
 
 pub struct CaseMiss<'a> {
     route: &'a str,

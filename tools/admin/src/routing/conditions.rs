@@ -3,10 +3,10 @@
 use clap::Args;
 use heliograph::RouteRule;
 use proto::name::check_prefix;
-use terminal::exit::{Cause, Failure};
-use terminal::{details, local_time};
 
+use crate::error::{ArgumentError, Error};
 use crate::inboxes::filters::{parse_content_type, time_range};
+use crate::text::{details, local_time};
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Conditions (an image must meet all; * in a pattern stands for any text)")]
@@ -36,15 +36,13 @@ pub struct Conditions {
 
 impl Conditions {
     /// The rule that sends such images to these inboxes.
-    pub fn rule(&self, targets: Vec<String>) -> Result<RouteRule, Failure> {
+    pub fn rule(&self, targets: Vec<String>) -> Result<RouteRule, Error> {
         let since = self.modified_since.as_deref();
         let until = self.modified_until.as_deref();
         let mut rule = RouteRule::to(targets);
         (rule.modified_since_ms, rule.modified_until_ms) = time_range("--modified-", since, until)?;
         if let Some(time) = since.into_iter().chain(until).find(|time| local_time::is_relative(time)) {
-            let text =
-                format!("a rule's times do not move with the clock: write '{time}' as a date, like 2026-12-26T08:00");
-            return Err(Failure::new(Cause::Usage, text));
+            return Err(ArgumentError::RelativeTimeInRule { time: time.to_owned() }.into());
         }
         rule.sender = self.from.clone().unwrap_or_default();
         rule.origin = self.origin.clone().unwrap_or_default();
@@ -54,14 +52,14 @@ impl Conditions {
         Ok(rule)
     }
 
-    /// Points out what is valid, but may be meant otherwise.
-    pub fn advise(&self) {
-        if let Some(path) = self.path.as_ref().filter(|path| !path.contains('*')) {
-            note!("--path {path} must be the whole path or file name; '*{path}*' matches a part.");
-        }
-        for label in self.labels.iter().filter(|label| label.contains(['*', '?', ',', '|'])) {
-            note!("--label {label} matches only this very text; add a rule for each value.");
-        }
+    /// The pattern for paths, if it has no wildcard. The user may have meant a part of the path.
+    pub fn literal_path(&self) -> Option<&str> {
+        self.path.as_deref().filter(|path| !path.contains('*'))
+    }
+
+    /// The labels that look like a pattern or a list, and are neither.
+    pub fn pattern_like_labels(&self) -> impl Iterator<Item = &String> {
+        self.labels.iter().filter(|label| label.contains(['*', '?', ',', '|']))
     }
 }
 

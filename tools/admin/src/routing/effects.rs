@@ -1,7 +1,8 @@
 //! What the rules of a route mean together: whether images are refused, and what an inbox of the same name still gets.
 
 use heliograph::{Route, RouteRule, RouteStatus};
-use terminal::utc_time::{age, now_ms};
+
+use crate::text::utc_time::{age, now_ms};
 
 /// Whether `wide` certainly matches every image that `narrow` matches.
 pub fn covers(wide: &RouteRule, narrow: &RouteRule) -> bool {

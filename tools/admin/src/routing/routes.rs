@@ -4,8 +4,9 @@ use heliograph::files::file_name::printable;
 use heliograph::{Client, ClientError, RouteRule, RouteStatus};
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
-use terminal::exit::{Cause, Failure};
-use terminal::{details, utc_time};
+
+use crate::error::{Error, InboxError};
+use crate::text::{details, utc_time};
 
 /// The route of a name. Outboxes and receivers in other clusters have none here.
 pub fn lookup(client: &mut Client, name: &str) -> Result<Option<RouteStatus>, ClientError> {
@@ -13,7 +14,7 @@ pub fn lookup(client: &mut Client, name: &str) -> Result<Option<RouteStatus>, Cl
 }
 
 /// As `Client::inbox`, but fails for a route, which that call shows as an unused inbox.
-pub fn require_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Failure> {
+pub fn require_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Error> {
     let inbox = client.inbox(name)?;
     let is_unused = inbox.images == 0 && inbox.acked.0 == 0;
     if is_unused && lookup(client, name)?.is_some_and(|status| !status.has_inbox) {
@@ -23,10 +24,8 @@ pub fn require_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Fai
 }
 
 /// A route was named where an inbox is needed.
-pub fn no_inbox(name: &str) -> Failure {
-    let text =
-        format!("'{name}' is a route, not an inbox: name one of the inboxes that `helio route list {name}` shows");
-    Failure::new(Cause::Refused, text)
+pub fn no_inbox(name: &str) -> Error {
+    InboxError::IsRoute { name: name.to_owned() }.into()
 }
 
 /// A rule's conditions in words, the same on every machine.

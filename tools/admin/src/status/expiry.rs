@@ -1,6 +1,6 @@
 //! When certificates expire.
 
-use terminal::utc_time::now_ms;
+use crate::text::utc_time::now_ms;
 
 /// When a certificate expires, in milliseconds since the Unix epoch.
 pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {

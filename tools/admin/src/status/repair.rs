@@ -2,7 +2,8 @@
 
 use proto::condition::RepairProgress;
 use serde_json::{Value, json};
-use terminal::table::{counted, grouped};
+
+use crate::text::numbers::{counted, grouped};
 
 /// A smaller minimum most likely lacks its unit.
 const RATE_MIN: u64 = 64 << 10;

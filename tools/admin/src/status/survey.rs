@@ -15,11 +15,11 @@ use proto::reasons::Reason;
 use proto::ring::Ring;
 use proto::versions::Version;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure, failure};
-use terminal::utc_time::now_ms;
 
 use super::expiry::{days_until, first_expiry_ms, valid_until_ms};
 use super::repair::RepairEstimate;
+use crate::error::{Error, ErrorKind, SilentNode, StatusError, one_line};
+use crate::text::utc_time::now_ms;
 
 /// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,16 +29,6 @@ const QUICK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// In a larger cluster, `collect_from` asks no other node: all nodes are scraped, so the work would grow with the square.
 const QUERIED_MEMBERS_MAX: usize = 9;
-
-const NOT_FORMED: &str =
-    "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
-
-/// An address that did not give a status.
-pub struct SilentNode {
-    pub address: String,
-    pub failure: Failure,
-    is_forming: bool, // it runs, and waits for the others to form the cluster
-}
 
 /// All answers together.
 #[derive(Default)]
@@ -87,7 +77,7 @@ pub fn collect_quickly(options: &Options) -> Survey {
 }
 
 /// Why the cluster cannot serve requests, if its status shows a reason.
-pub fn diagnose(options: &Options) -> Option<Failure> {
+pub fn diagnose(options: &Options) -> Option<Error> {
     collect_quickly(options).verdict().err()
 }
 
@@ -133,14 +123,14 @@ fn query_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, 
 }
 
 fn silent(address: &str, error: &ClientError) -> SilentNode {
-    let Failure { cause, text } = failure(error);
     let is_forming = error.reason() == Some(Reason::NotFormed);
-    let failure = match error {
-        ClientError::Connection { text, .. } => Failure::new(cause, text), // The address is printed beside it.
-        ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),
-        _ => Failure { cause, text },
+    let reason = match error {
+        // The address is printed beside it.
+        ClientError::Connection { text, .. } => one_line(text),
+        ClientError::Refused { text, .. } if is_forming => one_line(text),
+        _ => one_line(error),
     };
-    SilentNode { address: address.to_owned(), failure, is_forming }
+    SilentNode { address: address.to_owned(), kind: error.into(), reason, is_forming }
 }
 
 pub fn sum(status: &NodeStatus, field: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
@@ -260,50 +250,31 @@ impl Survey {
         (voters.iter().filter(|node| self.nodes.contains_key(node)).count(), voters.len())
     }
 
-    pub fn verdict(&self) -> Result<(), Failure> {
+    pub fn verdict(&self) -> Result<(), Error> {
         if self.nodes.is_empty() {
-            return Err(self.no_answer());
+            return Err(self.no_answer().into());
         }
         if self.clusters.len() > 1 {
-            let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
-            let text = format!(
-                "these nodes belong to different clusters [{}]. If one lost its data and began anew, stop it, move its new data \
-                 directory away, and start it with --rejoin and --join. If it was removed, stop it for good",
-                each.join(", ")
-            );
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(StatusError::MixedClusters { addresses: self.clusters.clone() }.into());
         }
         match self.voters() {
-            (_, 0) => Err(Failure::new(Cause::Unreachable, NOT_FORMED)),
+            (_, 0) => Err(StatusError::NotFormed.into()),
             _ if self.has_majority() => Ok(()),
-            (answered, all) => Err(Failure::new(
-                Cause::Unreachable,
-                format!(
-                    "only {answered} of {all} voters answered: no majority, nothing can be accepted; start the others"
-                ),
-            )),
+            (answered, voters) => Err(StatusError::NoMajority { answered, voters }.into()),
         }
     }
 
     /// The failure if no node gave a status, with the answer of each address.
-    fn no_answer(&self) -> Failure {
-        let replies: Vec<String> =
-            self.silent.iter().map(|silent| format!("{}: {}", silent.address, silent.failure.text)).collect();
+    fn no_answer(&self) -> StatusError {
+        let Some(first) = self.silent.first() else { return StatusError::NoAddress };
         if self.silent.iter().any(|silent| silent.is_forming) {
-            let text = format!("{NOT_FORMED} [{}]", replies.join(", "));
-            return Failure::new(Cause::Unreachable, text);
+            return StatusError::Forming { silent: self.silent.clone() };
         }
-        let mut causes = self.silent.iter().map(|silent| silent.failure.cause);
-        let first = causes.next().unwrap_or(Cause::Usage);
-        let cause = if causes.all(|cause| cause == first) { first } else { Cause::Unreachable };
-        if cause == Cause::Refused {
-            return Failure::new(cause, &replies[0]);
+        let all_agree = self.silent.iter().all(|silent| silent.kind == first.kind);
+        match if all_agree { first.kind } else { ErrorKind::Unreachable } {
+            ErrorKind::Refused => StatusError::AllRefused { first: first.clone() },
+            kind => StatusError::NoAnswer { silent: self.silent.clone(), kind },
         }
-        let remedy = match replies.len() {
-            0 => "no address given",
-            _ => "are the nodes running, and are these their client addresses (--nodes, HELIO_NODES)?",
-        };
-        Failure::new(cause, format!("no node answered: {remedy} [{}]", replies.join(", ")))
     }
 
     /// Two nodes may send one outbox: the one that gets through counts.
@@ -343,7 +314,7 @@ impl Survey {
     pub fn json(&self) -> Value {
         let nodes: Vec<Value> = self.all().into_iter().map(|node| self.node_json(node)).collect();
         let newest = self.newest();
-        let replies = |silent: &SilentNode| json!({ "address": silent.address, "error": silent.failure.text });
+        let replies = |silent: &SilentNode| json!({ "address": silent.address, "error": silent.reason });
         let silent: Vec<Value> = self.silent.iter().map(replies).collect();
         // The leader's clock dates the images.
         let clock = self.leader().and_then(|leader| self.conditions.get(&leader));

@@ -9,10 +9,10 @@ use archive::{Archive, ArchiveLocation};
 use heliograph::{Client, ClientError, Options};
 use proto::archives::{KnownArchive, truncate_address};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::Table;
 
 use super::arguments::ArchiveArguments;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::table::Table;
 
 /// So often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to forget.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);

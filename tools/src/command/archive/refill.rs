@@ -6,13 +6,14 @@ use admin::access::{archives, connect};
 use admin::inboxes::{filters, history};
 use admin::refill::{self, RefillReport};
 use admin::routing::routes;
+use admin::text::local_time;
+use admin::text::numbers::{counted, grouped};
 use archive::OpenMode;
 use heliograph::Query;
-use terminal::exit::{Cause, Failure};
-use terminal::local_time;
-use terminal::table::{counted, grouped};
 
 use super::arguments::ArchiveArguments;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::{self, Stderr};
 
 pub fn run(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(), Failure> {
     let mut query = Query::of(pool);
@@ -20,7 +21,7 @@ pub fn run(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(
         filters::time_range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
     // An empty folder is more likely a missing drive than a restored archive.
     let archive = archives::open(address, OpenMode::Open, &arguments.nodes)?;
-    let (monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let inbox = routes::require_inbox(&mut client, pool)?;
     drop(monitor);
     if inbox.pool.is_none() {
@@ -30,7 +31,7 @@ pub fn run(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(
         ));
     }
     query.inbox = inbox.inbox;
-    filters::echo_times(pool, &query);
+    notices::print_time_ranges(pool, &query);
     let retained = history::for_inbox(&mut client, pool)?.map(|history| history::retained_by(&history));
     match retained.map(|all| client.find_first(&all, 1)).transpose()?.and_then(|mut found| found.pop()) {
         Some(oldest) => {
@@ -40,7 +41,7 @@ pub fn run(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(
         None => note!("{pool}: no received image is retained, so none can be refilled."),
     }
     let mut report = RefillReport::default();
-    let outcome = refill::refill(&mut client, &query, &archive, &mut report);
+    let outcome = refill::refill(&mut client, &query, &archive, &mut report, &Stderr);
     if arguments.json {
         say!("{}", serde_json::json!(report));
     } else {
@@ -56,5 +57,6 @@ pub fn run(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(
         "Repeat each erasure in this archive since its backup, or those images are back: their lists were lost, too. \
          `helio audit --action erase` has all but those with --archive-only."
     );
-    outcome.and_then(|()| report.outcome())
+    outcome?;
+    Ok(report.outcome(&Stderr)?)
 }

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use admin::access::archives;
 use admin::inboxes::filters;
+use admin::text::numbers::{counted, grouped};
 use archive::{Error, OpenMode, VerifyFinding};
 use heliograph::Query;
 use serde::Serialize;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{counted, grouped};
 
 use super::arguments::ArchiveArguments;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices;
 
 const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 
@@ -32,7 +33,7 @@ pub fn run(address: &Path, arguments: &ArchiveArguments) -> Result<(), Failure> 
     (query.since_ms, query.until_ms) =
         filters::time_range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
     let archive = archives::open(address, OpenMode::Open, &arguments.nodes)?;
-    filters::echo_times(archive.name(), &query);
+    notices::print_time_ranges(archive.name(), &query);
     let mut totals = Totals::default();
     let mut printed_at = Instant::now();
     let damage = archive::verify(&archive, &query, &mut |finding| {

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::{Survey, collect_bounded};
+use admin::text::numbers::counted;
 use heliograph::give_up_unreadable;
 use heliograph::health::{HealthIssue, StopBlocker};
 use proto::ids::NodeId;
-use terminal::consent::{confirm, has_terminal};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+
+use crate::terminal::consent::{confirm, has_terminal};
+use crate::terminal::exit::{Cause, Failure};
 
 /// Time between two questions of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) 
     loop {
         let survey = collect_bounded(&options);
         let is_late = began.elapsed().as_secs() >= seconds;
-        if let Err(failure) = survey.verdict().and_then(|()| require_other_answers(&survey)) {
+        if let Err(failure) = survey.verdict().map_err(Failure::from).and_then(|()| require_other_answers(&survey)) {
             if is_late || answered.elapsed().as_secs() >= nodes.timeout {
                 return Err(failure);
             }
@@ -127,5 +128,6 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
 /// Fails as `helio status` does.
 pub(super) fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
     let survey = collect_bounded(&connect::pinned_options(nodes)?);
-    survey.verdict().map(|()| survey)
+    survey.verdict()?;
+    Ok(survey)
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::Survey;
+use admin::text::numbers::counted;
 use heliograph::administering::losses::{self, CoreQueries, LossSurvey, MissingImages};
 use heliograph::{ImageSource, KeySource, TakeBackClient};
 use inspect::salvage::chunks::{SalvagedBytes, SalvagedChunks};
@@ -19,10 +20,9 @@ use proto::client::NodeStatus;
 use proto::ids::{ClusterId, CoreAddress, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::ring::serving_core;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use super::maintenance::survey;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Between two looks at what is still missing.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

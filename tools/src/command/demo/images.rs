@@ -5,9 +5,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use terminal::exit::{Cause, Failure};
-
 use super::arguments::DemoArguments;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Maximum bytes of the user's own images. The demo keeps them in memory to compare.
 const BYTES_MAX: u64 = 1 << 30;

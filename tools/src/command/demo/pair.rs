@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admin::text::numbers::counted;
 use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use local::{Ledger, LocalCluster, Problem};
 use proto::links::LinkAction;
 use serde_json::json;
-use terminal::table::counted;
 
 use super::arguments::{DemoArguments, SENDER, TIMEOUT};
 use super::images::Photograph;

@@ -3,11 +3,12 @@
 use admin::access::archives;
 use admin::erasure::{self, ArchiveErasure};
 use heliograph::Overturned;
-use terminal::consent::require_consent;
-use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;
 use super::{prompt, report};
+use crate::terminal::consent::require_consent;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query_of_archive()?;
@@ -17,7 +18,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
         Some(cluster) => report::print(&cluster.finish()?, &reports, &overturned, arguments)?,
         None => report::print_without_cluster(&reports, &overturned, arguments.dry_run, arguments.json),
     }
-    archives::check_damage(&damage)?;
+    archives::check_damage(&damage, &Stderr)?;
     if reports.iter().any(|report| report.versioned) && !arguments.dry_run {
         let text = "the images are hidden, not destroyed: the bucket keeps old versions. Let it expire noncurrent \
                     versions, or delete them with the store's own tools";

@@ -7,11 +7,12 @@ use admin::erasure::ErasureOptions;
 use admin::inboxes::filters::Filters;
 use clap::Args;
 use heliograph::{Erasure, Overturned, Query};
-use terminal::consent::require_consent;
-use terminal::exit::{Cause, Failure};
 
 use super::prompt;
 use crate::arguments::reference::ReferenceArguments;
+use crate::terminal::consent::require_consent;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(
@@ -77,12 +78,20 @@ pub struct EraseArguments {
 impl EraseArguments {
     pub(super) fn request(&self) -> ErasureOptions<'_> {
         let EraseArguments { everywhere, derived, all, dry_run, .. } = *self;
-        ErasureOptions { nodes: &self.nodes, archive: &self.archive, everywhere, derived, all, dry_run }
+        ErasureOptions {
+            nodes: &self.nodes,
+            archive: &self.archive,
+            everywhere,
+            derived,
+            all,
+            dry_run,
+            observer: &Stderr,
+        }
     }
 
     /// `None` if they name an image.
     pub(super) fn query(&self) -> Result<Option<Query>, Failure> {
-        self.filters.check_ends()?;
+        self.filters.check_ends(&Stderr)?;
         let usage = |text| Err(Failure::new(Cause::Usage, text));
         match (self.filters.is_empty(), self.image.word()) {
             (true, _) if self.everywhere => usage("--everywhere needs a filter, such as --label customer=acme"),
@@ -90,14 +99,14 @@ impl EraseArguments {
                 "a plain number could mean another image: give its id (s109.1), its receiver and place, or ./NAME for a file",
             ),
             (true, _) => Ok(None),
-            (false, _) if self.everywhere => self.filters.query_everywhere().map(Some),
-            (false, Some(name)) => self.filters.query(name).map(Some),
+            (false, _) if self.everywhere => Ok(Some(self.filters.query_everywhere()?)),
+            (false, Some(name)) => Ok(Some(self.filters.query(name)?)),
             (false, None) => usage("with filters, write the place as --place"),
         }
     }
 
     pub(super) fn query_of_archive(&self) -> Result<Query, Failure> {
-        self.filters.check_ends()?;
+        self.filters.check_ends(&Stderr)?;
         if self.filters.is_empty() || !(self.everywhere || self.archive_only) {
             let text = "--archive needs --everywhere or --archive-only, and a filter such as --label customer=acme or --image s109.1";
             return Err(Failure::new(Cause::Usage, text));

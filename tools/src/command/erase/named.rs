@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use heliograph::files::file_name::printable;
 use heliograph::{Client, Erasure};
-use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;
 use crate::arguments::reference::ImageReference;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Images with one path that a command takes.
 const IMAGES_MAX: usize = 10_000;

@@ -1,8 +1,8 @@
 //! What the user is told and asked before anything is erased.
 
+use admin::text::numbers::counted;
 use heliograph::Overturned;
 use heliograph::files::file_name::printable;
-use terminal::table::counted;
 
 /// Pictures that are listed.
 const LISTED_MAX: usize = 10;

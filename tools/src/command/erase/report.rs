@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use admin::erasure::{ArchiveReport, ErasureOutcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
+use admin::text::numbers::counted;
 use heliograph::{Overturned, Whereabouts};
 use proto::archives::KnownArchive;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use super::arguments::EraseArguments;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Images that a line of text names.
 const NAMED_MAX: usize = 10;

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use admin::access::archives;
 use admin::access::connect::Nodes;
-use admin::inboxes::filters;
 use archive::{Archive, IndexRow, IndexSearch, OpenMode, in_parallel};
 use heliograph::{FoundImage, Query};
-use terminal::exit::Failure;
 
 use super::source::{ChunkSink, SearchSource};
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::{self, Stderr};
 
 /// Hits whose objects are looked for together. It begins with one, so that a rare hit shows at once.
 const HITS_MAX: usize = 256;
@@ -24,12 +24,18 @@ pub fn search(
     show: impl FnOnce(&mut dyn SearchSource) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let archive = archives::open(address, OpenMode::Open, nodes)?;
-    filters::echo_times(archive.name(), query);
-    let latest = archives::latest(&archive, query, latest, None)?;
+    notices::print_time_ranges(archive.name(), query);
+    let latest = archives::latest(&archive, query, latest, None, &Stderr)?;
     let search = archives::search(&archive, query, latest.as_ref())?;
     let mut source = ArchiveSearch { archive: &archive, search, hits: VecDeque::new(), count: 1, has_found: false };
-    show(&mut source).and(archives::check_search(&source.search))?;
-    if source.has_found { Ok(()) } else { archives::check_path(&archive, query) }
+    let shown = show(&mut source);
+    let checked = archives::check_search(&source.search, &Stderr);
+    shown?;
+    checked?;
+    if !source.has_found {
+        archives::check_path(&archive, query)?;
+    }
+    Ok(())
 }
 
 struct ArchiveSearch<'a> {

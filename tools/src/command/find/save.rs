@@ -6,15 +6,15 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect;
-use admin::secret_file::{exists, file_failure, make_folder};
+use admin::secret_file::{exists, make_folder};
+use admin::text::details::unsealed;
 use heliograph::files::file_name::safe_name;
 use heliograph::{ClientError, Export, FoundImage, Layout};
 use seal::{Keys, OpenError};
-use terminal::details::unsealed;
-use terminal::exit::{Cause, Failure};
 
 use super::source::SearchSource;
 use crate::output::new_file::NewFile;
+use crate::terminal::exit::{Cause, Failure, file_failure};
 
 /// Names that are tried for one image.
 const NAMES_MAX: u32 = 1000;

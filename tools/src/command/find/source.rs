@@ -3,7 +3,8 @@
 use admin::inboxes::history::PagedSearch;
 use heliograph::{Client, ClientError, FoundImage};
 use proto::refusal::Refusal;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure};
 
 pub type ChunkSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), ClientError>;
 

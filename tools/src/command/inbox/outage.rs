@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use heliograph::ClientError;
 use proto::refusal::Refusal;
-use terminal::exit::refusal_of;
+
+use crate::terminal::exit::refusal_of;
 
 /// Between two tries, and between two looks at the stop flag.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 use admin::keys::display::short_id;
 use admin::keys::key_file::{KeyFileContent, client_file, trusts_any};
-use admin::secret_file::{StagedFile, backup, file_failure};
+use admin::secret_file::{StagedFile, backup};
+use admin::text::utc_time::{self, now_ms};
 use heliograph::Credentials;
 use heliograph::files::text_file;
 use node::keys::key_id;
 use proto::grants::KeyId;
-use terminal::exit::{Cause, Failure};
-use terminal::utc_time::{self, now_ms};
 
 use super::s3;
+use crate::terminal::exit::{Cause, Failure, file_failure};
 
 /// Files that are written, but do not have their names yet. So the cluster gets no key that cannot be stored.
 pub struct ClientFiles<'a> {

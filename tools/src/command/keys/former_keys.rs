@@ -5,11 +5,12 @@ use std::env;
 
 use admin::access::connect::{NODES_DEFAULT, Nodes};
 use admin::keys::display::short_id;
+use admin::text::utc_time::now_ms;
 use heliograph::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
-use terminal::exit::{Cause, Failure};
-use terminal::utc_time::now_ms;
+
+use crate::terminal::exit::{Cause, Failure};
 
 /// A key's rights.
 #[derive(Clone, Copy)]

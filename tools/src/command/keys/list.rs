@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use admin::inboxes::pages::warn_if_outdated;
 use admin::keys::display::{RESTRICTION_SUFFIX, json_of, rights, short_id};
+use admin::text::utc_time;
 use heliograph::{Client, KnownKey};
 use proto::audit::AuditAction;
 use serde_json::json;
-use terminal::exit::Failure;
-use terminal::table::Table;
-use terminal::utc_time;
+
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::warn_if_outdated;
+use crate::terminal::table::Table;
 
 struct KeyRow {
     key: KnownKey,

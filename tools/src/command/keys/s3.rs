@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use admin::secret_file::{StagedFile, exists, file_failure};
+use admin::secret_file::{StagedFile, exists};
 use gateway::S3Secret;
 use heliograph::connecting::credentials::TOKEN_BYTES;
 use proto::grants::Grant;
 use proto::name::check_name;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure, file_failure};
 
 /// Writes a new secret for the doors, unless there is one: all credentials depend on it. Returns whether it did.
 pub fn make_secret(path: &Path) -> Result<bool, Failure> {

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use admin::keys::display::{self, rights};
 use admin::settings::named;
+use admin::text::details;
 use clap::ValueEnum;
 use inspect::log::record_of;
 use logic::group::log::{DecodedEntry, EntryKind, SegmentHeader};
@@ -16,7 +17,6 @@ use proto::links::LinkChange;
 use proto::record::{HolderCopies, Record, RecordBody};
 use proto::versions::{VersionRange, VersionReport};
 use serde_json::{Value, json};
-use terminal::details;
 
 use super::{changes, history};
 use crate::output::routes;

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use admin::text::utc_time;
 use clap::Args;
 use inspect::log::id_of_forward;
 use inspect::log::names::ClientNames;
@@ -10,7 +11,6 @@ use logic::group::state::returned_image_id;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId};
 use proto::record::{Ready, Record, RecordBody};
-use terminal::utc_time;
 
 use super::entry::{PrintableEntry, RecordKind};
 

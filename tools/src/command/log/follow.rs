@@ -20,12 +20,12 @@ use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{EntryError, LogPosition};
 use logic::io::events::SegmentId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use terminal::exit::{Cause, Failure, printed};
 
 use super::arguments::DumpArguments;
 use super::filter::EntryFilter;
 use super::print::EntryPrinter;
 use crate::process::signals::{SecondSignal, on_stop};
+use crate::terminal::exit::{Cause, Failure, printed};
 
 /// Time between two turns.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

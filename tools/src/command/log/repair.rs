@@ -7,10 +7,10 @@ use disk::DataDir;
 use logic::group::consensus::RecoveryPlan;
 use node::forecast;
 use serde_json::json;
-use terminal::exit::{Cause, Failure, printed};
 
 use super::arguments::RepairArguments;
 use super::verify::{cause, refusal};
+use crate::terminal::exit::{Cause, Failure, printed};
 
 /// Lists the repairs, or makes them.
 pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use admin::text::numbers::{counted, grouped};
 use inspect::log::segment::MappedSegment;
 use logic::group::log::EntryKind;
 use serde_json::{Value, json};
-use terminal::table::{Table, counted, grouped};
 
 use super::entry::PrintableEntry;
+use crate::terminal::table::Table;
 
 #[derive(Default)]
 struct KindTotals {

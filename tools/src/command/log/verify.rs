@@ -5,16 +5,16 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use admin::text::numbers::{counted, grouped};
 use inspect::verify::group::{DamagedRange, GroupReport, SegmentCheck, SnapshotCheck};
 use inspect::verify::images::ImageCheckReport;
 use inspect::verify::{VerifyOptions, VerifyReport, verify};
 use logic::group::consensus::RecoveryPlan;
 use logic::group::log::vote::LogLoss;
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure, printed, with_salvage_remedy};
-use terminal::table::{counted, grouped};
 
 use super::arguments::VerifyArguments;
+use crate::terminal::exit::{Cause, Failure, printed, with_salvage_remedy};
 
 const NAMES_LOST: &str = "rot: both copies of a page with names and labels are damaged; the node will start, and those images wait \
                           until another node supplies them. Without one, restore the files or see `helio cluster give-up`";

@@ -8,6 +8,8 @@ use admin::replay::ReplayOptions;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use crate::terminal::notices::Stderr;
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, \
@@ -84,6 +86,7 @@ impl ReplayArguments {
             idempotency_key: self.idempotency_key.as_deref(),
             dry_run: self.dry_run,
             restart: self.restart,
+            observer: &Stderr,
         }
     }
 }

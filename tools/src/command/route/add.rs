@@ -7,10 +7,11 @@ use clap::Args;
 use heliograph::{ClientError, Route, RouteRule};
 use proto::name::check_receiver;
 use serde_json::json;
-use terminal::consent::{confirm, has_terminal};
-use terminal::exit::{Cause, Failure};
 
 use super::list;
+use crate::terminal::consent::{confirm, has_terminal};
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -98,7 +99,7 @@ impl AddArguments {
 pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let rule = arguments.conditions.rule(arguments.targets()?)?;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let all = client.routes()?;
     let known = client.route(name)?;
     let before = known.as_ref().map(|status| status.route.clone());
@@ -139,7 +140,12 @@ pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     for other in all.iter().map(|other| &other.route.name).filter(|other| *other != name && rule.to.contains(other)) {
         note!("These images go to the inbox '{other}', not through the route of that name.");
     }
-    arguments.conditions.advise();
+    if let Some(path) = arguments.conditions.literal_path() {
+        note!("--path {path} must be the whole path or file name; '*{path}*' matches a part.");
+    }
+    for label in arguments.conditions.pattern_like_labels() {
+        note!("--label {label} matches only this very text; add a rule for each value.");
+    }
     effects::remarks(&status.route, status.has_inbox).iter().for_each(|remark| note!("{remark}"));
     Ok(())
 }

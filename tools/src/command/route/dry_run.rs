@@ -3,13 +3,14 @@
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::parse_sender;
 use admin::routing::routes;
+use admin::text::{details, local_time};
 use clap::Args;
 use heliograph::{Description, DetailsError};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::{details, local_time};
 
 use super::list;
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -76,7 +77,7 @@ impl TestArguments {
 pub fn run(arguments: &TestArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let description = arguments.description()?;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let route = list::readable(&mut client, name)?.route;
     let choice = route.choose_in(client.status()?.enabled, &arguments.from, &description);
     let rules = choice.rules.iter().map(|position| &route.rules[*position]);

@@ -4,13 +4,16 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::routing::case_misses::CaseMiss;
 use admin::routing::{effects, routes};
+use admin::text::local_time;
+use admin::text::numbers::{counted, grouped};
+use admin::text::utc_time::{age, now_ms};
 use clap::Args;
 use heliograph::{Client, Route, RouteRule, RouteStatus};
 use serde_json::{Value, json};
-use terminal::exit::{Cause, Failure};
-use terminal::local_time;
-use terminal::table::{Table, counted, grouped};
-use terminal::utc_time::{age, now_ms};
+
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::notices::Stderr;
+use crate::terminal::table::Table;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -31,7 +34,7 @@ pub struct RouteListArguments {
 }
 
 pub fn run(arguments: &RouteListArguments) -> Result<(), Failure> {
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let caught_up = first_page(&mut client, "")?;
     let mut all = client.routes()?;
     all.retain(|status| arguments.name.as_ref().is_none_or(|name| *name == status.route.name));

@@ -5,10 +5,11 @@ use admin::routing::{effects, routes};
 use clap::{ArgGroup, Args};
 use heliograph::{Route, RouteRule};
 use serde_json::json;
-use terminal::consent::require_consent;
-use terminal::exit::Failure;
 
 use super::list;
+use crate::terminal::consent::require_consent;
+use crate::terminal::exit::Failure;
+use crate::terminal::notices::Stderr;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
@@ -58,7 +59,7 @@ impl RemoveArguments {
 
 pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let before = list::readable(&mut client, name)?;
     for number in &arguments.numbers {
         list::position_of(&before.route, *number)?;

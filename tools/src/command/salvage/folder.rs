@@ -14,7 +14,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use admin::secret_file::{exists, file_failure, make_folder};
+use admin::secret_file::{exists, make_folder};
 use heliograph::files::file_name::{safe_name, visible_path};
 use heliograph::files::permissions::DraftPermissions;
 use heliograph::{FileSource, ImageSource};
@@ -25,7 +25,8 @@ use proto::checksum::ChunkChecksums;
 use proto::ids::{ClusterId, Fingerprint};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::Value;
-use terminal::exit::{Cause, Failure};
+
+use crate::terminal::exit::{Cause, Failure, file_failure};
 
 const LIST: &str = "@salvaged.jsonl";
 const DRAFT: &str = "@salvaging";

@@ -4,13 +4,15 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::migration::transfer::TransferOutcome;
+use admin::text::details;
+use admin::text::numbers::{counted, grouped};
 use inspect::salvage::catalog::{DeliveryState, RecordedImage};
 use inspect::salvage::inventory::{Salvage, UNKNOWN, label_of};
 use proto::ids::ClusterId;
 use serde_json::{Value, json};
-use terminal::details;
-use terminal::exit::{Cause, Failure};
-use terminal::table::{Table, counted, grouped};
+
+use crate::terminal::exit::{Cause, Failure};
+use crate::terminal::table::Table;
 
 /// Time between two lines about the progress.
 const PRINT_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::access::connect::Nodes;
+use admin::text::details::SidecarFormat;
 use clap::{Args, ValueEnum};
 use heliograph::files::sidecar::SidecarFields;
 use heliograph::limits::RATE_MIN;
 use heliograph::{ClientError, Options, Sender};
-use sources::request::InputOptions;
-use terminal::details::SidecarFormat;
+use watch::inputs::InputOptions;
 use watch::{PathLabels, Settings};
 
 /// What `helio send` waits for.

@@ -9,19 +9,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use admin::access::connect::StallMonitor;
+use admin::text::numbers::counted;
 use heliograph::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
 use proto::name::check_file_name;
 use proto::refusal::Refusal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use sources::image::ImageName;
 use splitter::{FRAME_BYTES_MAX, Format, SkipReason, SkippedRun, Splitter, StreamPiece, TRAILER_GROWTH_BYTES_MAX};
-use terminal::exit::{Cause, Failure, send_failure};
-use terminal::table::counted;
+use watch::inputs::ImageName;
 
 use super::arguments::SendArguments;
 use super::report::SendReport;
 use crate::process::signals::{self, SecondSignal};
+use crate::terminal::exit::{Cause, Failure, send_failure};
+use crate::terminal::notices;
 
 /// The frames under way have at most so many bytes, unless it is only one.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
@@ -45,7 +46,7 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     }
     check_file_name(&name_of(arguments, u64::MAX, Format::Jpeg))
         .map_err(|reason| Failure::new(Cause::Usage, format!("--name, with the number of a frame: {reason}")))?;
-    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, notices::print)?;
     let sender =
         arguments.connect_for_receivers(options).map_err(Failure::from).inspect_err(|failure| advise(failure.cause))?;
     monitor.follow(&sender);
@@ -174,7 +175,7 @@ impl FrameStream<'_> {
             self.give_up_trailer();
         }
         match piece {
-            StreamPiece::FrameScanner(format, bytes) => return self.begin(format, bytes),
+            StreamPiece::Frame(format, bytes) => return self.begin(format, bytes),
             StreamPiece::Broken(format) => {
                 self.frames += 1;
                 self.on_fault(StreamFault::Broken { name: name_of(self.arguments, self.frames, format) });

@@ -4,17 +4,18 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use admin::access::connect;
+use admin::text::numbers::counted;
 use heliograph::{Client, ClientError, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::ids::ClusterId;
 use proto::refusal::Refusal;
 use proto::timelines::TimelinePosition;
 use serde_json::json;
-use sources::image::ImageName;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+use watch::inputs::ImageName;
 
 use super::arguments::SendArguments;
+use super::report::with_name;
+use crate::terminal::exit::{Cause, Failure};
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
 pub fn wait(
@@ -52,7 +53,9 @@ pub fn wait(
         bar.inc(u64::from(missing == 0));
         if arguments.json {
             let image = receipt.image.to_string();
-            say!("{}", subject.add_to_json(json!({ "image": image, "received": missing == 0 && deleted == 0, "missing": missing, "deleted": deleted })));
+            let received = missing == 0 && deleted == 0;
+            let line = json!({ "image": image, "received": received, "missing": missing, "deleted": deleted });
+            say!("{}", with_name(line, subject));
         }
         bar.suspend(|| match missing {
             _ if deleted > 0 => {

@@ -1,19 +1,20 @@
 //! What `helio send` prints: a progress bar on a terminal, and a line for each image: accepted, or why not.
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::time::Instant;
 
+use admin::text::details;
+use admin::text::numbers::counted;
 use heliograph::files::file_name::printable;
 use heliograph::{Details, Receipt};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde_json::json;
-use sources::image::ImageName;
-use terminal::details;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
+use serde_json::{Value, json};
+use watch::inputs::ImageName;
 
 use super::arguments::{SendArguments, WaitFor};
 use crate::output::holders::node_names;
+use crate::terminal::exit::{Cause, Failure};
 
 /// The results of all images.
 pub struct SendReport<'a> {
@@ -67,7 +68,7 @@ impl SendReport<'_> {
                 "checksum": format!("{:016x}", receipt.fingerprint.checksum), "index": receipt.index.0,
                 "holders": receipt.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
                 "accepted_ms": ms });
-            say!("{}", details::add_to_json(subject.add_to_json(line), "relative_path", sent));
+            say!("{}", details::add_to_json(with_name(line, subject), "relative_path", sent));
         } else {
             let stored = match receipt.holders.is_empty() {
                 true => "and no node has it any more".to_owned(),
@@ -90,7 +91,7 @@ impl SendReport<'_> {
     /// Reports an image whose acceptance was not heard of at the time.
     pub fn accepted_earlier(&self, subject: &ImageName, image: proto::ids::ImageId) {
         if self.arguments.json {
-            say!("{}", subject.add_to_json(json!({ "accepted": true, "image": image.to_string() })));
+            say!("{}", with_name(json!({ "accepted": true, "image": image.to_string()}), subject));
         } else {
             say!("{subject}: was accepted earlier, as {image}");
         }
@@ -109,7 +110,7 @@ impl SendReport<'_> {
     pub fn skipped(&self, subject: &ImageName, failure: &Failure) {
         if self.arguments.json {
             let code = failure.cause as u8;
-            say!("{}", subject.add_to_json(json!({ "accepted": false, "error": failure.text, "exit_code": code })));
+            say!("{}", with_name(json!({ "accepted": false, "error": failure.text, "exit_code": code}), subject));
         }
         if failure.cause == Cause::NoSpace && without_numbers(&failure.text) == self.last_reason {
             return self.warn(subject, "not accepted, for the same reason");
@@ -143,6 +144,13 @@ impl SendReport<'_> {
         }
         Ok(())
     }
+}
+
+/// Adds the fields that name an image to a JSON object.
+pub fn with_name(mut object: Value, subject: &ImageName) -> Value {
+    object["file"] = subject.name.as_str().into();
+    object["path"] = subject.path.as_deref().map(Path::to_string_lossy).into();
+    object
 }
 
 /// A lack of space is the same reason, whichever node or size it names.

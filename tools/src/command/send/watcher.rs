@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect;
 use admin::status::survey;
+use admin::text::numbers::counted;
 use heliograph::files::file_name::{name_as_text, printable, printable_path};
 use heliograph::{ClientError, Details, KeySource, Options, Sender};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use sources::image::ImageName;
-use terminal::exit::{Cause, Failure, watch_failure};
-use terminal::table::counted;
+use watch::inputs::ImageName;
 use watch::{AfterSending, Connector, Event, JournalPlace, Settings};
 
 use super::arguments::SendArguments;
 use super::report::SendReport;
 use crate::process::signals::{self, SecondSignal};
+use crate::terminal::exit::{Cause, Failure, watch_failure};
 
 /// How long images that are under way may take after a signal. The next run finds out what became of the rest.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -104,7 +104,9 @@ impl Connector for CommandConnector {
     }
 
     fn diagnose(&self) -> Option<Box<dyn std::error::Error + Send + Sync>> {
-        Some(Box::new(survey::diagnose(&connect::options(&self.arguments.nodes).ok()?)?))
+        let error = survey::diagnose(&connect::options(&self.arguments.nodes).ok()?)?;
+        // `watch_failure` takes the exit code from it.
+        Some(Box::new(Failure::from(error)))
     }
 }
 

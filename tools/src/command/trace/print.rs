@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use admin::text::numbers::{counted, grouped};
+use admin::text::{details, utc_time};
 use inspect::trace::events::{EventKind, ImageTrace, LogLocation, TraceEvent, TracedReceiver, WaitingRecord};
 use inspect::trace::source::{CoreChunks, TracedChunk};
 use inspect::trace::{ComparedDirectory, TraceReport};
@@ -10,11 +12,10 @@ use proto::ids::{CoreAddress, Holder, NodeId};
 use proto::pools::PoolStage;
 use proto::refusal::Refusal;
 use serde_json::{Value, json};
-use terminal::exit::printable_lines;
-use terminal::table::{Table, counted, grouped};
-use terminal::{details, utc_time};
 
 use super::arguments::TraceArguments;
+use crate::terminal::exit::printable_lines;
+use crate::terminal::table::Table;
 
 /// Prints the report.
 pub fn print(arguments: &TraceArguments, report: &TraceReport) -> io::Result<()> {

@@ -8,8 +8,8 @@ use clap::{ArgGroup, Args};
 use heliograph::DetailsError;
 use heliograph::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::name::check_file_name;
-use terminal::exit::{Cause, Failure};
 
+use crate::terminal::exit::{Cause, Failure};
 use crate::workers::subprocess::results::ResultOptions;
 
 #[derive(Args, Debug)]

@@ -4,11 +4,11 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use admin::inboxes::history;
+use admin::text::utc_time::now_ms;
 use heliograph::{Client, Histories, InboxHistory};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::inboxes::InboxStatus;
-use terminal::utc_time::now_ms;
 
 use super::gauges::{gauge, signed};
 

@@ -12,10 +12,10 @@ use proto::activity::BATCH_GRACE_MS;
 use proto::ids::{ClusterId, ImageId};
 use proto::lease_batches::LEASE_BATCH_BYTES_MAX;
 use proto::query::FoundImage;
-use terminal::exit::Failure;
 
 use super::maintenance::IndexMaintenance;
 use super::progress::ArchiverProgress;
+use crate::terminal::exit::Failure;
 
 /// How long a job waits for an image before it looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,9 +7,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use archive::{Archive, Damage, Day, Error};
-use terminal::exit::Failure;
 
 use super::progress::ArchiverProgress;
+use crate::terminal::exit::Failure;
 
 /// A day that is still written to is merged at so many small files.
 const FILES_MIN: usize = 100;

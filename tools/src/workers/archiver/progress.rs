@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use admin::text::numbers::counted;
+use admin::text::utc_time::now_ms;
 use archive::{ArchiveLocation, Damage, Error, WriteOutcome};
 use serde_json::json;
-use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
-use terminal::utc_time::now_ms;
 use watch::MetricsFile;
+
+use crate::terminal::exit::{Cause, Failure};
 
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Between two lines of progress, without and with --follow.

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use admin::text::details;
 use heliograph::{Fault, Job};
 use serde_json::{Map, Value};
-use terminal::details;
 
 use super::guard::ProcessGuard;
 use super::results::{LABELS, OUTPUTS};

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use admin::text::numbers::{counted, grouped};
 use indicatif::{ProgressBar, ProgressFinish};
-
-use crate::table::{counted, grouped};
 
 const PRINT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -29,8 +28,8 @@ impl ProgressMeter {
         }
     }
 
-    /// Prints a line above the bar.
-    pub fn note(&self, text: &str) {
-        self.bar.suspend(|| note!("{text}"));
+    /// Hides the bar while `print` runs.
+    pub fn suspend(&self, print: impl FnOnce()) {
+        self.bar.suspend(print);
     }
 }

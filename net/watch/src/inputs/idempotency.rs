@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 
 use heliograph::{OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
 use proto::refusal::Refusal;
-use terminal::exit::{Failure, send_failure};
 
-use crate::image::InputImage;
+use super::image::InputImage;
 
 /// Keys are opened so many images before they are needed, since each takes a commit.
 pub const IMAGES_AHEAD: usize = 32;
@@ -24,7 +23,7 @@ const KEYS_AHEAD_MAX: usize = 2 * IMAGES_AHEAD;
 const KEY_FRESH: Duration = Duration::from_secs(10);
 
 /// Asks whether a key stands for the image.
-pub type Recall<'r> = &'r dyn Fn(OpenKey) -> Result<Recalled, Failure>;
+pub type Recall<'r> = &'r dyn Fn(OpenKey) -> Result<Recalled, SendError>;
 
 pub enum KeyLookup {
     /// The image was accepted before.
@@ -62,7 +61,10 @@ struct StemNumbers {
 
 /// A number of a stem, with its key if that may still be as it was at that moment.
 #[derive(Clone, Copy)]
-struct KeyNumber(u64, Option<(OpenKey, Instant)>);
+struct KeyNumber {
+    number: u64,
+    opened: Option<(OpenKey, Instant)>,
+}
 
 impl<'a> IdempotencyKeys<'a> {
     /// The keys for these images, under the user's key.
@@ -81,28 +83,28 @@ impl<'a> IdempotencyKeys<'a> {
     }
 
     /// Looks for the image under every key that it may have. Sends nothing.
-    pub fn find(&mut self, image: &InputImage, recall: Recall<'_>) -> Result<KeyLookup, Failure> {
+    pub fn find(&mut self, image: &InputImage, recall: Recall<'_>) -> Result<KeyLookup, SendError> {
         if let Some(receipt) = self.search(&image.inner_path, recall)? {
             return Ok(KeyLookup::Accepted(receipt));
         }
         let Some(&(mut number)) = self.stems[&image.inner_path].free.front() else {
             let text =
                 "other bytes, another path, other labels or other receivers; use a new image id or key".to_owned();
-            return Err(send_failure(&SendError::Refused { refusal: Refusal::DifferentBytes, text }));
+            return Err(SendError::Refused { refusal: Refusal::DifferentBytes, text });
         };
         let key = self.opener.fresh(&mut number, &image.inner_path)?;
         self.numbers(&image.inner_path).free.pop_front();
-        Ok(KeyLookup::New(key, ReservedNumber(number.0)))
+        Ok(KeyLookup::New(key, ReservedNumber(number.number)))
     }
 
     /// An image was not accepted. Its number goes to the next, which leaves no gap.
     pub fn give_back(&mut self, image: &InputImage, ReservedNumber(number): ReservedNumber) {
         let free = &mut self.numbers(&image.inner_path).free;
-        free.insert(free.partition_point(|other| other.0 < number), KeyNumber(number, None));
+        free.insert(free.partition_point(|other| other.number < number), KeyNumber { number, opened: None });
     }
 
     /// Asks under the numbers of one stem.
-    fn search(&mut self, stem: &str, recall: Recall<'_>) -> Result<Option<Receipt>, Failure> {
+    fn search(&mut self, stem: &str, recall: Recall<'_>) -> Result<Option<Receipt>, SendError> {
         let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
         for at in 0..numbers.taken.len() {
             if let Recalled::Accepted(receipt) = recall(self.opener.fresh(&mut numbers.taken[at], stem)?)? {
@@ -111,15 +113,17 @@ impl<'a> IdempotencyKeys<'a> {
             }
         }
         while !numbers.is_complete {
-            let mut number = KeyNumber(numbers.asked_upto + 1, None);
+            let mut number = KeyNumber { number: numbers.asked_upto + 1, opened: None };
             let key = self.opener.fresh(&mut number, stem)?;
-            numbers.open_ahead(&mut self.opener, stem, number.0);
+            numbers.open_ahead(&mut self.opener, stem, number.number);
             let recalled = recall(key)?;
-            (numbers.asked_upto, numbers.is_complete) = (number.0, !key.was_used() && number.0 >= numbers.images);
+            (numbers.asked_upto, numbers.is_complete) =
+                (number.number, !key.was_used() && number.number >= numbers.images);
             match recalled {
                 Recalled::Accepted(receipt) => return Ok(Some(receipt)),
                 Recalled::Other => numbers.taken.push(number),
-                Recalled::Nothing => numbers.free.extend((number.0 <= numbers.images).then_some(number)),
+                Recalled::Nothing if number.number <= numbers.images => numbers.free.push_back(number),
+                Recalled::Nothing => {}
             }
         }
         Ok(None)
@@ -146,23 +150,27 @@ impl KeyOpener<'_> {
         if self.ahead.len() >= KEYS_AHEAD_MAX {
             self.ahead.retain(|_, (_, opened)| opened.elapsed() < KEY_FRESH);
         }
+        if self.ahead.len() >= KEYS_AHEAD_MAX {
+            return false;
+        }
         let text = text_of(self.key, number, stem);
-        let pending = (self.ahead.len() < KEYS_AHEAD_MAX).then(|| self.sender.open_key(&text).ok()).flatten();
-        pending.map(|pending| self.ahead.insert(text, (pending, Instant::now()))).is_some()
+        let Ok(pending) = self.sender.open_key(&text) else { return false };
+        self.ahead.insert(text, (pending, Instant::now()));
+        true
     }
 
     /// The key of a number, opened a short while ago.
-    fn fresh(&mut self, number: &mut KeyNumber, stem: &str) -> Result<OpenKey, Failure> {
-        if let Some((key, _)) = number.1.filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
+    fn fresh(&mut self, number: &mut KeyNumber, stem: &str) -> Result<OpenKey, SendError> {
+        if let Some((key, _)) = number.opened.filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
             return Ok(key);
         }
-        let (text, failed) = (text_of(self.key, number.0, stem), |error| send_failure(&error));
+        let text = text_of(self.key, number.number, stem);
         let (pending, opened) = match self.ahead.remove(&text).filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
             Some(ahead) => ahead,
-            None => (self.sender.open_key(&text).map_err(failed)?, Instant::now()),
+            None => (self.sender.open_key(&text)?, Instant::now()),
         };
-        let key = pending.wait().map_err(failed)?;
-        number.1 = Some((key, opened));
+        let key = pending.wait()?;
+        number.opened = Some((key, opened));
         Ok(key)
     }
 }

@@ -1,17 +1,19 @@
 //! One image of `helio send`: where its bytes are, and what is sent with them.
 
 use std::fmt::{self, Display};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use heliograph::files::file_name::{printable, printable_path};
 use heliograph::files::sidecar;
 use heliograph::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
-use serde_json::Value;
-use terminal::exit::{Cause, Failure, send_failure};
 
-use crate::request::InputOptions;
-use crate::writers::{ObservedFile, WriteState, WriterCheck};
+use super::error::InputError;
+use super::options::InputOptions;
+use super::writers::{ObservedFile, WriteState, WriterCheck};
+use crate::description::describe;
+use crate::filesystem::may_hide_growth;
+use crate::sidecar::add_sidecar_fields;
 
 /// What a line of output is about. It is shown with its whole path.
 #[derive(Clone)]
@@ -28,13 +30,6 @@ impl ImageName {
     /// For good news, where the name is enough if it is clear.
     pub fn brief(&self) -> String {
         if self.is_name_clear { printable(&self.name).into_owned() } else { self.to_string() }
-    }
-
-    /// Adds the fields that name it to a JSON object.
-    pub fn add_to_json(&self, mut object: Value) -> Value {
-        object["file"] = self.name.as_str().into();
-        object["path"] = self.path.as_deref().map(Path::to_string_lossy).into();
-        object
     }
 }
 
@@ -76,40 +71,31 @@ impl InputImage {
         &mut self,
         writers: &mut WriterCheck,
         warn: impl Fn(&ImageName, &str),
-    ) -> Result<Arc<dyn ImageSource>, Failure> {
+    ) -> Result<Arc<dyn ImageSource>, InputError> {
         let (path, stamp) = match &mut self.data {
             InputData::File(path, stamp) => (path, stamp),
             InputData::Memory(bytes) => return Ok(Arc::new(MemorySource(bytes.clone()))),
         };
-        let failed = |error| Failure::new(Cause::File, error);
-        *stamp = match writers.wait_for(path, *stamp).map_err(failed)? {
+
+        *stamp = match writers.wait_for(path, *stamp)? {
             WriteState::Closed(stamp) => stamp,
-            WriteState::Open => {
-                let text =
-                    "a program has it open for writing, so it may be incomplete; send it when that has closed it";
-                return Err(Failure::new(Cause::File, text));
-            }
+            WriteState::Open => return Err(InputError::OpenForWriting),
             WriteState::Changing => {
-                return Err(send_failure(&SendError::SourceChanged { name: self.subject.name.clone() }));
+                return Err(SendError::SourceChanged { name: self.subject.name.clone() }.into());
             }
         };
-        if watch::may_hide_growth(path) {
+        if may_hide_growth(path) {
             warn(&self.subject, "it is new, and this mount may hide that it still grows; it is sent as it looks now");
         }
-        Ok(Arc::new(FileSource::open(path).map_err(failed)?))
+        Ok(Arc::new(FileSource::open(path)?))
     }
 
     /// Waits briefly for a sidecar that is being written. `description` reports one that is missing or unreadable.
-    pub fn wait_for_sidecar(&self, writers: &mut WriterCheck) -> Result<(), Failure> {
+    pub fn wait_for_sidecar(&self, writers: &mut WriterCheck) -> Result<(), InputError> {
         let Some(path) = self.subject.path.as_deref().and_then(sidecar::find) else { return Ok(()) };
         match path.metadata().and_then(|found| writers.wait_for(&path, ObservedFile::from_metadata(&found)?)) {
-            Ok(WriteState::Changing) => {
-                Err(Failure::new(Cause::File, "its sidecar keeps changing; send it when that is complete"))
-            }
-            Ok(WriteState::Open) => Err(Failure::new(
-                Cause::File,
-                "a program has its sidecar open for writing; send it when that is closed",
-            )),
+            Ok(WriteState::Changing) => Err(InputError::SidecarChanging),
+            Ok(WriteState::Open) => Err(InputError::SidecarOpenForWriting),
             Ok(WriteState::Closed(_)) | Err(_) => Ok(()),
         }
     }
@@ -122,35 +108,34 @@ impl InputImage {
     /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and sidecar say.
     pub fn description(
         &self,
-        of_flags: &Details,
+        from_flags: &Details,
         request: &InputOptions<'_>,
         warn: impl Fn(&ImageName, &str),
-    ) -> Result<Description, Failure> {
+    ) -> Result<Description, InputError> {
         let modified = match &self.data {
             InputData::File(_, stamp) => Some(stamp.modified),
             InputData::Memory(_) => None,
         };
         let warn = |text: &str| warn(&self.subject, text);
-        let unfit = |error| Failure::new(Cause::File, error);
+
         let path = self.relative_path.as_deref();
-        let mut given = of_flags.clone();
+        let mut given = from_flags.clone();
         if let Some(pattern) = request.labels_from_path {
-            given = pattern.add_to(given, path.unwrap_or(&self.subject.name)).map_err(unfit)?;
+            given = pattern.add_to(given, path.unwrap_or(&self.subject.name))?;
         }
-        let described = watch::describe(&self.subject.name, path, modified, &given, warn)
-            .map_err(|error| Failure::new(Cause::Usage, error))?;
+        let described = describe(&self.subject.name, path, modified, &given, warn)?;
         match self.subject.path.as_ref().filter(|_| request.sidecar) {
             Some(file) => {
                 let add = |described: &Description, given: &Details| {
-                    watch::add_sidecar_fields(described, given, file, request.sidecar_fields)
+                    add_sidecar_fields(described, given, file, request.sidecar_fields)
                 };
                 let as_in_path = || {
                     let name = &self.subject.name;
                     let pattern = request.labels_from_path?;
-                    let given = pattern.add_as_in_path(of_flags.clone(), path.unwrap_or(name)).ok()?;
-                    add(&watch::describe(name, path, modified, &given, |_: &str| ()).ok()?, &given).ok()
+                    let given = pattern.add_as_in_path(from_flags.clone(), path.unwrap_or(name)).ok()?;
+                    add(&describe(name, path, modified, &given, |_: &str| ()).ok()?, &given).ok()
                 };
-                add(&described, &given).or_else(|error| as_in_path().ok_or(error)).map_err(unfit)
+                add(&described, &given).or_else(|error| as_in_path().ok_or(error)).map_err(InputError::from)
             }
             None => Ok(described),
         }

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use heliograph::files::sidecar::SidecarFields;
-use watch::PathLabels;
+
+use crate::path_labels::PathLabels;
 
 /// The fields mean what the arguments of `helio send` mean.
 pub struct InputOptions<'a> {

@@ -8,7 +8,7 @@ use proto::history::ERASED_TYPE;
 use seal::Inside;
 use serde_json::{Map, Value, json};
 
-use crate::exit::{Cause, Failure};
+use crate::error::{ArgumentError, Error};
 
 /// What `--sidecar` takes.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,21 +17,21 @@ pub enum SidecarFormat {
 }
 
 /// The labels that `--label` names.
-pub fn from_labels(labels: &[String]) -> Result<Details, Failure> {
+pub fn from_labels(labels: &[String]) -> Result<Details, Error> {
     labels.iter().try_fold(Details::default(), |details, label| {
-        details.with_label_text(label).map_err(|error| Failure::new(Cause::Usage, format!("--label {label}: {error}")))
+        details.with_label_text(label).map_err(|error| ArgumentError::Label { label: label.clone(), error }.into())
     })
 }
 
 /// The same for an image that workers may have labelled.
-pub fn from_worker_labels(labels: &[String]) -> Result<Details, Failure> {
+pub fn from_worker_labels(labels: &[String]) -> Result<Details, Error> {
     labels
         .iter()
         .try_fold(Details::default(), |details, label| {
             let (key, value) = label.split_once('=').ok_or_else(|| DetailsError::Label(label.clone()))?;
             details.with_worked_label(key, value)
         })
-        .map_err(|error| Failure::new(Cause::Usage, format!("--label: {error}")))
+        .map_err(|error| ArgumentError::Labels { error }.into())
 }
 
 /// Adds the details to a JSON object. `path_field` names the field of the image's path.

@@ -1,10 +1,11 @@
 //! Exit codes: one per cause, so that scripts need not read texts. The same list is in `helio --help` and docs/commands.md.
 
 use std::fmt;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use admin::error::{ErrorKind, one_line};
 use heliograph::connecting::actions::SessionFailure;
 use heliograph::files::file_name::printable;
 use heliograph::{ClientError, SendError};
@@ -101,7 +102,7 @@ Exit codes:
 /// Prints a line. A closed output is not an error; any other error ends the command.
 pub fn say(text: fmt::Arguments<'_>) {
     match writeln!(io::stdout(), "{}", printable_lines(text)) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             note!("helio: cannot print: {error}");
             std::process::exit(Cause::Failed as i32);
         }
@@ -129,7 +130,7 @@ pub fn is_output_closed() -> bool {
 /// Turns the result of printing into that of the command. A closed output is not an error.
 pub fn printed(outcome: io::Result<()>) -> Result<(), Failure> {
     match outcome {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         other => other.map_err(|error| Failure::new(Cause::Failed, format!("cannot print: {error}"))),
     }
 }
@@ -146,7 +147,7 @@ pub struct Failure {
 impl Failure {
     /// Line breaks in `text` become spaces: every error is one line.
     pub fn new(cause: Cause, text: impl fmt::Display) -> Failure {
-        Failure { cause, text: text.to_string().split_whitespace().collect::<Vec<_>>().join(" ") }
+        Failure { cause, text: one_line(text) }
     }
 
     /// A failure that was printed already.
@@ -171,9 +172,45 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+impl From<ErrorKind> for Cause {
+    fn from(kind: ErrorKind) -> Cause {
+        match kind {
+            ErrorKind::Usage => Cause::Usage,
+            ErrorKind::Refused => Cause::Refused,
+            ErrorKind::Unreachable => Cause::Unreachable,
+            ErrorKind::NoSpace => Cause::NoSpace,
+            ErrorKind::File => Cause::File,
+            ErrorKind::Data => Cause::Data,
+            ErrorKind::Machine => Cause::Machine,
+            ErrorKind::Damaged => Cause::Damaged,
+            ErrorKind::Sealed => Cause::Sealed,
+            ErrorKind::Other => Cause::Failed,
+        }
+    }
+}
+
+impl From<admin::error::Error> for Failure {
+    fn from(error: admin::error::Error) -> Failure {
+        Failure::new(error.kind().into(), error)
+    }
+}
+
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
-        failure(&error)
+        Failure::new(ErrorKind::from(&error).into(), error)
+    }
+}
+
+impl From<SendError> for Failure {
+    fn from(error: SendError) -> Failure {
+        send_failure(&error)
+    }
+}
+
+#[cfg(feature = "engine")]
+impl From<admin::keys::authority::KeysError> for Failure {
+    fn from(error: admin::keys::authority::KeysError) -> Failure {
+        Failure::new(Cause::File, error)
     }
 }
 
@@ -192,41 +229,25 @@ impl From<inspect::Error> for Failure {
 #[cfg(feature = "engine")]
 impl From<archive::Error> for Failure {
     fn from(error: archive::Error) -> Failure {
-        use archive::Error;
-        let cause = match error {
-            Error::Setting(_) => Cause::Usage,
-            Error::Refused(_) | Error::Rejected(_) => Cause::Refused,
-            Error::Unavailable(_) => Cause::Unreachable,
-            Error::Folder(_) => Cause::File,
-            Error::Missing(_) | Error::Cold(_) | Error::Unreadable(_) | Error::Damaged { .. } => Cause::Damaged,
-        };
-        Failure::new(cause, error)
+        Failure::new(ErrorKind::from(&error).into(), error)
     }
 }
 
 /// For the client-only program.
+#[cfg(not(feature = "engine"))]
 pub fn needs_full_program() -> Failure {
     let text = "this build has only the commands of a client: use the full program, as on a node's machine";
     Failure::new(Cause::Usage, text)
 }
 
-/// The failure for a call that failed.
-pub fn failure(error: &ClientError) -> Failure {
-    Failure::new(cause_of(error), error)
+/// For `map_err`: names the file that an error is about.
+pub fn file_failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::new(Cause::File, format!("{}: {error}", path.display()))
 }
 
 /// The failure for an image that was not accepted.
 pub fn send_failure(error: &SendError) -> Failure {
-    let cause = match error {
-        SendError::Refused { refusal, .. } => cause_of_refusal(*refusal),
-        SendError::Unconfirmed { last_errors: errors, .. } => {
-            errors.cause().map_or(Cause::Unreachable, cause_of_refusal)
-        }
-        SendError::Source { .. } | SendError::SourceChanged { .. } => Cause::File,
-        SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => Cause::Refused,
-        SendError::Client(error) => cause_of(error),
-    };
-    Failure::new(cause, error)
+    Failure::new(ErrorKind::from(error).into(), error)
 }
 
 /// The failure for a watcher that ends, or has to wait.
@@ -236,7 +257,7 @@ pub fn watch_failure(error: &watch::Error) -> Failure {
         Error::Setting(..) | Error::SameFolder(_) => Cause::Usage,
         Error::Folder(..) | Error::Output(..) | Error::MoveTo(_) | Error::Journal(JournalError::Io(..)) => Cause::File,
         Error::FolderInUse(_) | Error::Journal(_) => Cause::Data,
-        Error::Client(error) => cause_of(error),
+        Error::Client(error) => ErrorKind::from(error).into(),
         Error::Send(error) => send_failure(error).cause,
         Error::Founding => Cause::Unreachable,
         Error::Diagnosed(finding) => finding.downcast_ref::<Failure>().map_or(Cause::Failed, |found| found.cause),
@@ -255,41 +276,17 @@ pub fn refusal_of(error: &ClientError) -> Option<Refusal> {
     }
 }
 
-fn cause_of(error: &ClientError) -> Cause {
-    match error {
-        ClientError::NoNodes
-        | ClientError::AddressInvalid { .. }
-        | ClientError::NameInvalid { .. }
-        | ClientError::KeyUnusable { .. }
-        | ClientError::SealKeyUnusable { .. } => Cause::Usage,
-        ClientError::Unopened { .. } => Cause::Sealed,
-        ClientError::Session(failure) => match failure {
-            SessionFailure::Refused { refusal, .. } => cause_of_refusal(*refusal),
-            SessionFailure::WrongCluster { .. }
-            | SessionFailure::VersionUnsupported { .. }
-            | SessionFailure::SessionUnknown { .. }
-            | SessionFailure::Superseded { .. }
-            | SessionFailure::UnknownReceiver { .. }
-            | SessionFailure::InboxChanged { .. } => Cause::Refused,
-        },
-        ClientError::TimedOut { last_errors: errors, .. } => {
-            errors.cause().map_or(Cause::Unreachable, cause_of_refusal)
-        }
-        ClientError::Refused { refusal, .. } => cause_of_refusal(*refusal),
-        ClientError::DirectoryOfOtherCluster { .. } => Cause::Refused,
-        ClientError::Connection { .. } => Cause::Unreachable,
-        ClientError::File { .. } | ClientError::DirectoryOfOtherReceiver { .. } => Cause::File,
-        ClientError::Closed | ClientError::Resources(_) | ClientError::ThreadEnded => Cause::Failed,
+/// Prints why inboxes of a migration or salvage are unfinished, and fails if there are any.
+#[cfg(feature = "engine")]
+pub fn check_finished(what: &str, errors: &[admin::error::Error]) -> Result<(), Failure> {
+    let Some(first) = errors.first() else { return Ok(()) };
+    for error in errors {
+        note!("{}", one_line(error));
     }
-}
-
-fn cause_of_refusal(refusal: Refusal) -> Cause {
-    match refusal {
-        Refusal::NoSpace | Refusal::Busy => Cause::NoSpace,
-        Refusal::NoLeader | Refusal::NotReady | Refusal::NotHome => Cause::Unreachable,
-        Refusal::NameInvalid => Cause::Usage,
-        _ => Cause::Refused,
-    }
+    Err(Failure::new(
+        first.kind().into(),
+        format!("{what} is not finished, for the reasons above; run it again to go on"),
+    ))
 }
 
 /// Adds the last remedy to the failure of a node that cannot use its directory.

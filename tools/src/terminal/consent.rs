@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
-use crate::exit::{Cause, Failure};
+use super::exit::{Cause, Failure};
 
 const ANSWER_BYTES_MAX: u64 = 1024;
 

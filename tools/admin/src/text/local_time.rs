@@ -1,11 +1,13 @@
 //! Times in the user's zone, as people type and read them. What could mean two moments is refused.
 
+use std::ffi::OsString;
+
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 use proto::units::{SECONDS, duration};
 
-use crate::utc_time;
+use super::utc_time;
 
 const FORMS: &str = "a time looks like 2026-12-26, '2026-12-26 08:00', 2026-12-26T08:00:00+01:00, 08:00, yesterday, \
                      'monday 14:30' or '2h ago'";
@@ -15,23 +17,39 @@ const DATES: [&str; 12] = [
 ];
 const CLOCKS: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M%p", "%I%p"];
 
+/// Why a time cannot be read, or could mean two instants.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeError {
+    #[error("{FORMS}")]
+    Malformed,
+    #[error("a plain number is ambiguous; {FORMS}")]
+    PlainNumber,
+    #[error("TZ={} is no known time zone: correct it, as in TZ=Europe/Berlin, or update tzdata", .0.display())]
+    UnknownZone(OsString),
+    #[error("this date is ambiguous: write {0} or {1}")]
+    AmbiguousDate(Date, Date),
+    #[error("the clocks show this time twice on that day: write {date}T{clock}{before} or {date}T{clock}{after}")]
+    Repeated { date: Date, clock: Time, before: Offset, after: Offset },
+    #[error("the clocks skip this time on that day: write {date}T{clock}{before} or {date}T{clock}{after}")]
+    Skipped { date: Date, clock: Time, before: Offset, after: Offset },
+    #[error("M could mean minutes or months: write 30min, 180d or a date")]
+    MinutesOrMonths,
+    #[error("this could be a date with an hour, or seconds since 1970: write it as '2026-12-26 08:00'")]
+    DateOrSeconds,
+}
+
 /// The present in this machine's zone. A machine without one has UTC, but a mistyped `TZ` is an error.
-pub fn now() -> Result<ZonedDateTime, String> {
+pub fn now() -> Result<ZonedDateTime, TimeError> {
     let zone = match (TimeZone::try_system(), std::env::var_os("TZ")) {
         (Ok(zone), _) => zone,
         (Err(_), None) => TimeZone::UTC,
-        (Err(_), Some(name)) => {
-            return Err(format!(
-                "TZ={} is no known time zone: correct it, as in TZ=Europe/Berlin, or update tzdata",
-                name.display()
-            ));
-        }
+        (Err(_), Some(name)) => return Err(TimeError::UnknownZone(name)),
     };
     Ok(Timestamp::now().to_zoned_datetime(zone))
 }
 
 /// Milliseconds since 1970. A day without a time means its start.
-pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
+pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, TimeError> {
     let text = text.trim().to_ascii_lowercase();
     let now_ms = now.timestamp().as_millisecond();
     if text == "now" {
@@ -41,7 +59,7 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
     if span.parse::<f64>().is_ok() {
         // Other lengths are more likely dates without their dashes.
         let since_1970 = utc_time::parse(&text).ok().filter(|_| matches!(text.len(), 10 | 13));
-        return since_1970.map(|ms| ms as i64).ok_or_else(|| format!("a plain number is ambiguous; {FORMS}"));
+        return since_1970.map(|ms| ms as i64).ok_or(TimeError::PlainNumber);
     }
     if let Ok(span) = duration(span, SECONDS) {
         return Ok(now_ms - span.as_millis() as i64);
@@ -52,20 +70,22 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
     let today = zone.to_datetime(now.timestamp()).date();
     let moment = match CLOCKS.iter().find_map(|form| Time::strptime(form, clock).ok()) {
         Some(clock) => at(&zone, date_of(day.trim(), today)?, clock)?,
-        None => zone.to_timestamp(date_of(text.trim(), today)?.to_datetime(Time::midnight())).map_err(|_| FORMS)?,
+        None => zone
+            .to_timestamp(date_of(text.trim(), today)?.to_datetime(Time::midnight()))
+            .map_err(|_| TimeError::Malformed)?,
     };
     Ok(moment.as_millisecond())
 }
 
 /// Why `parse` may read it as a much later time than was meant.
-pub fn ambiguity(text: &str) -> Option<&'static str> {
+pub fn ambiguity(text: &str) -> Option<TimeError> {
     if units_of(text).any(|unit| unit == "M") && !units_of(text).any(|unit| unit.eq_ignore_ascii_case("h")) {
-        return Some("M could mean minutes or months: write 30min, 180d or a date");
+        return Some(TimeError::MinutesOrMonths);
     }
     let text = text.trim();
     let is_number = text.len() == 10 && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_date = is_number && text.starts_with("20") && Date::strptime("%Y%m%d", &text[..8]).is_ok();
-    is_date.then_some("this could be a date with an hour, or seconds since 1970: write it as '2026-12-26 08:00'")
+    is_date.then_some(TimeError::DateOrSeconds)
 }
 
 /// The units of a relative time, as they were typed.
@@ -100,7 +120,7 @@ fn split_zone(text: &str) -> Option<(&str, TimeZone)> {
     Some((rest, TimeZone::fixed(offset)))
 }
 
-fn date_of(text: &str, today: Date) -> Result<Date, String> {
+fn date_of(text: &str, today: Date) -> Result<Date, TimeError> {
     let mut week = std::iter::successors(Some(today), |day| day.yesterday().ok()).take(7);
     let has_name =
         |day: &Date| ["%A", "%a"].iter().any(|form| day.strftime(form).to_string().eq_ignore_ascii_case(text));
@@ -111,21 +131,20 @@ fn date_of(text: &str, today: Date) -> Result<Date, String> {
     };
     let written = DATES.iter().filter_map(|form| Date::strptime(form, text).ok()).filter(|date| date.year() >= 1000);
     let mut dates = named.into_iter().chain(written);
-    let date = dates.next().ok_or(FORMS)?;
+    let date = dates.next().ok_or(TimeError::Malformed)?;
     match dates.find(|other| *other != date) {
-        Some(other) => Err(format!("this date is ambiguous: write {date} or {other}")),
+        Some(other) => Err(TimeError::AmbiguousDate(date, other)),
         None => Ok(date),
     }
 }
 
-fn at(zone: &TimeZone, date: Date, clock: Time) -> Result<Timestamp, String> {
+fn at(zone: &TimeZone, date: Date, clock: Time) -> Result<Timestamp, TimeError> {
     let moment = zone.to_ambiguous_timestamp(date.to_datetime(clock));
-    let (what, before, after) = match moment.offset() {
-        AmbiguousOffset::Unambiguous { .. } => return moment.unambiguous().map_err(|_| FORMS.to_owned()),
-        AmbiguousOffset::Fold { before, after } => ("show this time twice", before, after),
-        AmbiguousOffset::Gap { before, after } => ("skip this time", before, after),
-    };
-    Err(format!("the clocks {what} on that day: write {date}T{clock}{before} or {date}T{clock}{after}"))
+    match moment.offset() {
+        AmbiguousOffset::Unambiguous { .. } => moment.unambiguous().map_err(|_| TimeError::Malformed),
+        AmbiguousOffset::Fold { before, after } => Err(TimeError::Repeated { date, clock, before, after }),
+        AmbiguousOffset::Gap { before, after } => Err(TimeError::Skipped { date, clock, before, after }),
+    }
 }
 
 #[cfg(test)]
@@ -137,7 +156,7 @@ mod tests {
     fn read(text: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let now = "2026-12-27T23:30:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone);
-        parse(text, &now).map(|ms| utc_time::format(ms as u64)[5..16].to_owned())
+        parse(text, &now).map(|ms| utc_time::format(ms as u64)[5..16].to_owned()).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,0 +1,59 @@
+//! What the selection of images leaves out or changes.
+
+use std::path::Path;
+
+use super::image::ImageName;
+
+/// Something that the user should know, and that keeps no other image from being sent.
+#[derive(Clone, Copy)]
+pub enum InputNotice<'a> {
+    /// It looks like a sidecar, but sidecars were not asked for.
+    JsonSentAsImage {
+        path: &'a Path,
+    },
+    OrphanSidecar {
+        path: &'a Path,
+    },
+    /// `pattern` begins with its flag.
+    UnmatchedPattern {
+        pattern: &'a str,
+    },
+    EmptyFolder {
+        path: &'a Path,
+    },
+    Hidden {
+        path: &'a Path,
+    },
+    LinkToFolder {
+        path: &'a Path,
+    },
+    NotRegular {
+        path: &'a Path,
+    },
+    /// Follows the notices about the directory's entries.
+    LeftOutOfDirectory {
+        directory: &'a Path,
+        counts: LeftOut,
+    },
+    /// The name of a file or folder is not UTF-8, or too long.
+    Renamed {
+        path: &'a Path,
+        name: &'a str,
+    },
+    BackslashInName {
+        image: &'a ImageName,
+    },
+    StdinIsTerminal,
+    /// Standard input has them, and they become one image.
+    SeveralFrames,
+}
+
+/// How many entries of a directory are not sent.
+#[derive(Clone, Copy, Default)]
+pub struct LeftOut {
+    pub hidden_files: u64,
+    pub empty_folders: u64,
+    pub special_files: u64,
+    /// By the patterns to include or exclude.
+    pub unwanted: u64,
+}
