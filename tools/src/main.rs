@@ -343,7 +343,8 @@ mod tests {
 
     /// `helio` and all its subcommands.
     fn commands() -> Vec<clap::Command> {
-        let (mut all, mut left) = (Vec::new(), vec![Arguments::command()]);
+        let mut all = Vec::new();
+        let mut left = vec![Arguments::command()];
         while let Some(command) = left.pop() {
             left.extend(command.get_subcommands().cloned());
             all.push(command);

@@ -165,7 +165,9 @@ impl Backlog {
 
     /// An event says that a file was written to, or closed.
     pub fn on_written(&mut self, name: &OsStr, at: Option<Instant>) {
-        self.files.get_mut(name).into_iter().for_each(|known| known.written_at = at);
+        if let Some(known) = self.files.get_mut(name) {
+            known.written_at = at;
+        }
     }
 
     pub fn cache(&mut self, name: &OsStr) -> Option<&mut InspectionCache> {
@@ -190,7 +192,9 @@ impl Backlog {
             .filter(|&name| self.files[name].is_sent || self.files[name].skip_reason.is_some())
             .cloned()
             .collect();
-        names.iter().for_each(|name| self.change(name, |known| known.stage = BacklogStage::Ready));
+        for name in &names {
+            self.change(name, |known| known.stage = BacklogStage::Ready);
+        }
     }
 
     pub fn is_taken(&self, name: &OsStr) -> bool {

@@ -113,7 +113,9 @@ impl HeldFiles {
         let Some(queue) = self.queues.get_mut(name) else { return };
         // A scan may report what it saw before the last rename.
         if !queue.iter().any(|held| held.is(metadata)) {
-            queue.iter_mut().for_each(|held| held.is_replaced = true);
+            for held in queue.iter_mut() {
+                held.is_replaced = true;
+            }
         }
         self.wake(name);
     }

@@ -1,6 +1,7 @@
 //! The last look at a file that has settled: is it complete, is it new, and when may it be removed?
 
 use std::cell::{Cell, RefCell};
+use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -312,7 +313,7 @@ impl<'a> FileInspector<'a> {
             replaced.is_none() && waiting.written_at.is_some_and(|at| at.elapsed() < OPEN_BY_EVENTS);
         if self.find_writer(&self.shared.path(name), &mut opened).unwrap_or(is_open_by_events) {
             let text = "a program keeps it open for writing; it is sent once that closes it";
-            return Err(FileVerdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
+            return Err(open_for_writing(&opened.metadata, text));
         }
         Ok((opened, mount))
     }
@@ -376,7 +377,7 @@ impl<'a> FileInspector<'a> {
         let opened = &mut reading.opened;
         if self.find_writer(&path, opened) == Some(true) {
             let text = "a program keeps its sidecar open for writing; it waits until that is closed";
-            return Err(FileVerdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
+            return Err(open_for_writing(&opened.metadata, text));
         }
         let steady = steady_for(steady, opened, reading.version);
         if let Some(rest) = (self.settings.settle + self.cache_time(opened)).checked_sub(steady)
@@ -486,6 +487,14 @@ impl<'a> FileInspector<'a> {
     }
 }
 
+/// A file that is open for writing is reported, with `reason`, only once it has not changed for a long time.
+fn open_for_writing(metadata: &Metadata, reason: &str) -> FileVerdict {
+    if unchanged_for(metadata) < OPEN_REPORTED {
+        return FileVerdict::Open(None);
+    }
+    FileVerdict::Open(Some(reason.to_owned()))
+}
+
 /// How long the file has had the bytes that were just read. The time that reading takes does not count.
 fn steady_for(steady: &mut StableSince, opened: &SourceFile, version: FileVersion) -> Duration {
     steady.take_if(|former| !former.0.is(&version));
@@ -508,12 +517,15 @@ fn check_sidecar_unused(known: &FileEntry, image: FileVersion, reading: &LoadedS
 /// A power cut could otherwise leave a part of the file, which would look like a new one. Not every filesystem can sync.
 fn make_durable(shared: &SharedFiles<'_>, opened: &SourceFile) {
     let mut files = shared.lock();
-    let (quiet, has_own_clock) = (unchanged_for(&opened.metadata), files.has_own_clock(&opened.metadata));
+    let quiet = unchanged_for(&opened.metadata);
+    let has_own_clock = files.has_own_clock(&opened.metadata);
     if quiet >= MAYBE_UNSYNCED || has_own_clock && files.synced_at.is_some_and(|at| at.elapsed() + TICK < quiet) {
         return;
     }
     let is_for_all = has_own_clock && files.backlog.counts().ready >= SYNC_ALL_FILES;
-    files.synced_at = is_for_all.then(Instant::now).or(files.synced_at);
+    if is_for_all {
+        files.synced_at = Some(Instant::now());
+    }
     drop(files);
     let _ = if is_for_all { rustix::fs::syncfs(&opened.file) } else { rustix::fs::fsync(&opened.file) };
 }

@@ -137,7 +137,8 @@ impl WatchJournal {
             Err(TryLockError::Error(error)) => return Err(failed(error)),
             Err(TryLockError::WouldBlock) => return Err(JournalError::InUse(folder.to_owned())),
         }
-        let (mut file, mut bytes) = (create(&folder.join("journal"), false).map_err(failed)?, Vec::new());
+        let mut file = create(&folder.join("journal"), false).map_err(failed)?;
+        let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).map_err(failed)?;
         // Somebody else's file would look like a torn frame, and be cut off.
         if bytes.iter().zip(&MAGIC[..3]).any(|(found, magic)| found != magic)
@@ -145,7 +146,8 @@ impl WatchJournal {
         {
             return Err(JournalError::Foreign(folder.to_owned()));
         }
-        let (folder, tracks) = (folder.to_owned(), BTreeMap::new());
+        let folder = folder.to_owned();
+        let tracks = BTreeMap::new();
         let mut journal = WatchJournal {
             _lock: lock,
             folder,
@@ -246,15 +248,22 @@ impl WatchJournal {
         self.inboxes = InboxSet::default();
         let mut entries: Vec<_> = entries.into_iter().collect();
         entries.sort_by_key(|(_, entry)| entry.sent.as_ref().map(|inboxes| Arc::as_ptr(&inboxes.0)));
-        entries.into_iter().for_each(|(name, entry)| self.add_entry(name, entry));
-        self.outputs.clone().iter().for_each(|folder| self.add(JournalRecord::Output(folder)));
-        self.tracks().collect::<Vec<_>>().into_iter().for_each(|track| self.add(JournalRecord::Open(track)));
+        for (name, entry) in entries {
+            self.add_entry(name, entry);
+        }
+        for folder in &self.outputs.clone() {
+            self.add(JournalRecord::Output(folder));
+        }
+        for track in self.tracks().collect::<Vec<_>>() {
+            self.add(JournalRecord::Open(track));
+        }
         self.add(JournalRecord::Success(self.success_s));
     }
 
     /// See `begin_compaction`. After a failure the process must end.
     pub fn replace(&mut self) -> Result<(), JournalError> {
-        let (frame, new) = (std::mem::take(&mut self.frame), self.folder.join("journal.new"));
+        let frame = std::mem::take(&mut self.frame);
+        let new = self.folder.join("journal.new");
         let mut replace = || {
             self.file = create(&new, true)?;
             // The empty frame proves that the large one was whole: damage there never looks like a torn write.
@@ -454,7 +463,8 @@ fn head_of(records: &[u8]) -> Vec<u8> {
 /// The records of the frame with which the bytes begin, if it is whole.
 fn frame_at(bytes: &[u8]) -> Option<&[u8]> {
     let mut rest = bytes.strip_prefix(MAGIC)?;
-    let (length, sum) = (u64::from_le_bytes(take(&mut rest)?), u32::from_le_bytes(take(&mut rest)?));
+    let length = u64::from_le_bytes(take(&mut rest)?);
+    let sum = u32::from_le_bytes(take(&mut rest)?);
     rest.get(..usize::try_from(length).ok()?).filter(|records| crc32(records) == sum)
 }
 

@@ -41,9 +41,11 @@ impl WatcherMetrics {
     }
 
     pub fn write(&mut self, shared: &SharedFiles<'_>, status: ScannerStatus) {
-        let (now, mut files) = (Instant::now(), shared.lock());
+        let now = Instant::now();
+        let mut files = shared.lock();
         files.backlog.advance(now);
-        let (counts, is_held_up) = (files.backlog.counts(), files.is_held_up);
+        let counts = files.backlog.counts();
+        let is_held_up = files.is_held_up;
         let oldest_s = counts.oldest_ns.unwrap_or(0) / 1_000_000_000;
         let all = [
             ("backlog_files", "Files that wait to be sent", counts.files as f64),

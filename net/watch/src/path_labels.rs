@@ -119,7 +119,9 @@ impl PathLabels {
             let whole = groups.next()??;
             let mut spelled = letters.clone();
             for (word, found) in field.words.iter().zip(&mut groups) {
-                found.into_iter().for_each(|found| _ = spelled.splice(found, word.chars()));
+                if let Some(found) = found {
+                    spelled.splice(found, word.chars());
+                }
             }
             let [given, spelled] = [&letters, &spelled].map(|all| String::from_iter(&all[whole.clone()]));
             // Choices may differ only in case.

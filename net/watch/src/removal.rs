@@ -279,7 +279,8 @@ mod tests {
 
     #[test]
     fn copy_replaces_nothing_and_is_made_once() {
-        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let from = tempfile::tempdir().unwrap();
+        let to = tempfile::tempdir().unwrap();
         write(&to.path().join("a.jpg"), "older");
         let version = write(&from.path().join("a.jpg"), "newer");
         for _ in 0..2 {

@@ -213,7 +213,9 @@ impl<'a> FolderScanner<'a> {
         }
         if self.settings.sidecars && is_json(path) {
             let names = self.shared.lock().held.names_for(path);
-            names.iter().for_each(|name| self.shared.keep_sidecar(name));
+            for name in &names {
+                self.shared.keep_sidecar(name);
+            }
         }
         if let Some(is_open) = is_open {
             self.shared.lock().backlog.on_written(path.as_os_str(), is_open.then(Instant::now));
@@ -231,7 +233,9 @@ impl<'a> FolderScanner<'a> {
                 files.entries.iter().filter(|(_, entry)| entry.seen.is_some_and(|(_, scan)| scan != files.scan));
             known.map(|(name, _)| name).chain(files.backlog.missed_by(files.scan)).cloned().collect()
         };
-        missed.iter().for_each(|name| _ = self.shared.refresh(name));
+        for name in &missed {
+            self.shared.refresh(name);
+        }
         self.shared.find_orphan_sidecars();
         let unmatched = self.rules.patterns.unmatched();
         self.status.unmatched_patterns = unmatched.len();
@@ -242,7 +246,8 @@ impl<'a> FolderScanner<'a> {
                     .note(&format!("{pattern} matches nothing in {} so far", printable_path(&self.shared.root)));
             }
         }
-        let (now, mut files) = (Instant::now(), self.shared.lock());
+        let now = Instant::now();
+        let mut files = self.shared.lock();
         if files.identity.is_some() {
             let scan = files.scan;
             files.orphan_sidecars.end_scan(scan);
@@ -254,7 +259,8 @@ impl<'a> FolderScanner<'a> {
         }
         let taken = processor_time().saturating_sub(scan.processor_time);
         self.scan_at = now + self.settings.scan_every.unwrap_or(SCAN_PAUSE.max(taken * SCAN_PAUSE_FACTOR));
-        (self.status.scans, self.status.scan_time) = (self.status.scans + 1, now - scan.began);
+        self.status.scans += 1;
+        self.status.scan_time = now - scan.began;
     }
 
     fn check_target(&mut self) {
@@ -276,7 +282,8 @@ impl<'a> FolderScanner<'a> {
 
     fn check_identity(&mut self) {
         self.has_moved = self.source.has_moved();
-        let (identity, known) = (FolderIdentity::read(&self.shared.root), self.shared.lock().identity);
+        let identity = FolderIdentity::read(&self.shared.root);
+        let known = self.shared.lock().identity;
         if identity == known || self.has_moved {
             return;
         }
@@ -294,11 +301,16 @@ impl<'a> FolderScanner<'a> {
     /// Nothing that was seen in another folder says anything about this one.
     fn attach(&mut self, identity: Option<FolderIdentity>) {
         let mut files = self.shared.lock();
-        (files.identity, files.synced_at) = (identity, None);
+        files.identity = identity;
+        files.synced_at = None;
         files.receiving.clear();
-        files.entries.values_mut().for_each(|entry| entry.seen = None);
+        for entry in files.entries.values_mut() {
+            entry.seen = None;
+        }
         drop(files);
-        (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());
+        self.watcher = None;
+        self.scan = None;
+        self.scan_at = Instant::now();
         if let Some(Err(error)) = identity.map(|_| self.listen()) {
             self.shared.events.note_on(
                 &self.shared.root,
@@ -308,7 +320,8 @@ impl<'a> FolderScanner<'a> {
     }
 
     fn listen(&mut self) -> notify::Result<()> {
-        let (events, has_missed) = (self.events.0.clone(), self.has_missed.clone());
+        let events = self.events.0.clone();
+        let has_missed = self.has_missed.clone();
         let is_local = self.settings.cache_time.is_none();
         let mut renames = Renames::default();
         let on_event = move |event: notify::Result<Event>| {

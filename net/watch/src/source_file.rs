@@ -70,7 +70,8 @@ impl SourceFile {
 
     /// Reads all of it.
     pub fn version(&self) -> io::Result<FileVersion> {
-        let (mut buffer, mut checksum) = (vec![0; READ_BYTES.min(self.length() as usize)], CRC64_EMPTY);
+        let mut buffer = vec![0; READ_BYTES.min(self.length() as usize)];
+        let mut checksum = CRC64_EMPTY;
         for offset in (0..self.length()).step_by(READ_BYTES) {
             let piece = &mut buffer[..READ_BYTES.min((self.length() - offset) as usize)];
             self.read_at(offset, piece)?;

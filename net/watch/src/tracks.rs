@@ -48,7 +48,8 @@ impl TrackPool {
             let mut fresh = || self.free.pop().expect("one was opened for each");
             let Some(track) = *attempt else { return SendAction::Send(fresh()) };
             let state = states.next().expect("one was asked for each");
-            let (own, next) = (track.image, state.next.image);
+            let own = track.image;
+            let next = state.next.image;
             if state.accepted == Some(own) {
                 SendAction::Accepted(track)
             } else if next.session != own.session || next.sequence > track.following().image.sequence {
@@ -66,7 +67,9 @@ impl TrackPool {
     /// The image on this track was accepted. Returns whether the track is used again.
     pub fn release(&mut self, track: Track) -> bool {
         let is_own = self.own.contains(&track.name);
-        self.free.extend(is_own.then(|| track.following()));
+        if is_own {
+            self.free.push(track.following());
+        }
         is_own
     }
 

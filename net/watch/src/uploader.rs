@@ -229,8 +229,10 @@ impl<'a> FolderUploader<'a> {
     }
 
     fn work(&mut self, sender: &Sender, mut lookup: ReceiverLookup<'_>, stop: &AtomicBool) -> Result<(), Error> {
-        let (waker, mut has_moved) = (Waker::from(Arc::new(Unpark(thread::current()))), sender.watch_transfer());
-        (self.needs_reconnect, self.progressed_at) = (false, Instant::now());
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        let mut has_moved = sender.watch_transfer();
+        self.needs_reconnect = false;
+        self.progressed_at = Instant::now();
         loop {
             let had_outcomes = self.take_outcomes(sender.cluster(), &waker);
             self.needs_reconnect |= sender.has_ended();
@@ -246,8 +248,12 @@ impl<'a> FolderUploader<'a> {
                 self.forget();
             }
             self.journal.commit()?;
-            begun.into_iter().for_each(|(upload, track)| self.submit(sender, upload, track));
-            std::mem::take(&mut self.done).into_iter().for_each(|done| self.finish(done));
+            for (upload, track) in begun {
+                self.submit(sender, upload, track);
+            }
+            for done in std::mem::take(&mut self.done) {
+                self.finish(done);
+            }
             if is_ending && self.in_flight.is_empty() {
                 self.tracks.give_up();
                 self.has_idle_tracks = true;
@@ -295,14 +301,15 @@ impl<'a> FolderUploader<'a> {
 
     /// The files to send next, and whether any was looked at.
     fn take_files(&mut self, sender: &Sender) -> (Vec<FileUpload>, bool) {
-        let (mut uploads, mut bytes, mut has_taken) = (Vec::new(), 0, false);
+        let mut uploads = Vec::new();
+        let mut bytes = 0;
+        let mut has_taken = false;
         let free_slots = self.free_slots();
         for _ in self.in_flight.len() + self.done.len()..=IN_FLIGHT_MAX {
-            let has_slot = uploads.len() < free_slots && bytes < ROUND_BYTES;
-            let Some((name, waiting)) = has_slot.then(|| self.shared.lock().backlog.take(Instant::now())).flatten()
-            else {
+            if uploads.len() >= free_slots || bytes >= ROUND_BYTES {
                 break;
-            };
+            }
+            let Some((name, waiting)) = self.shared.lock().backlog.take(Instant::now()) else { break };
             has_taken = true;
             bytes += waiting.stamp.bytes;
             match self.inspector.inspect(&name, waiting, sender.image_bytes_max()) {
@@ -326,7 +333,8 @@ impl<'a> FolderUploader<'a> {
 
     /// Until a file may be due.
     fn idle_time(&self) -> Duration {
-        let (now, files) = (Instant::now(), self.shared.lock());
+        let now = Instant::now();
+        let files = self.shared.lock();
         let times = [files.backlog.next_due(), files.opens_at, self.backoff.as_ref().map(|backoff| backoff.until)];
         drop(files);
         let is_due = times[0].is_some_and(|due| due <= now) && self.free_slots() > 0;
@@ -465,7 +473,9 @@ impl<'a> FolderUploader<'a> {
     fn record_renamed(&mut self) {
         let mut files = self.shared.lock();
         for name in std::mem::take(&mut files.renamed) {
-            files.entries.get(&name).into_iter().for_each(|entry| self.journal.add_entry(&name, entry));
+            if let Some(entry) = files.entries.get(&name) {
+                self.journal.add_entry(&name, entry);
+            }
         }
     }
 
@@ -519,7 +529,9 @@ impl<'a> FolderUploader<'a> {
             DeliveryProof::Lacking(why) => {
                 let fault =
                     format!("is not removed: {why}; add --resend-unproven to send it again, and then remove it");
-                self.shared.lock().backlog.cache(&file.name).into_iter().for_each(|findings| findings.claim = None);
+                if let Some(findings) = self.shared.lock().backlog.cache(&file.name) {
+                    findings.claim = None;
+                }
                 requeue(self.shared, &file.name, SKIP_RETRY_DELAY, Some(fault));
             }
             DeliveryProof::Unsent => reinspect(self.shared, &file.name),
@@ -538,7 +550,9 @@ impl<'a> FolderUploader<'a> {
                 .map(|folder| folder.sync_all());
         }
         self.has_idle_tracks |= leaving.values().any(|entry| entry.unconfirmed.is_some());
-        leaving.keys().for_each(|name| self.journal.add(JournalRecord::Forgotten(name)));
+        for name in leaving.keys() {
+            self.journal.add(JournalRecord::Forgotten(name));
+        }
         self.forgot_at = Instant::now();
     }
 
@@ -577,7 +591,8 @@ impl<'a> FolderUploader<'a> {
         let backoff = self.backoff.get_or_insert(UploadBackoff { pause: BACKOFF_MIN, until: now });
         self.shared.events.emit(Event::HeldUp(failure));
         if now >= backoff.until {
-            (backoff.until, backoff.pause) = (now + backoff.pause, BACKOFF_MAX.min(2 * backoff.pause));
+            backoff.until = now + backoff.pause;
+            backoff.pause = BACKOFF_MAX.min(2 * backoff.pause);
         }
         self.shared.lock().is_held_up = true;
     }

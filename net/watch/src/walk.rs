@@ -95,7 +95,9 @@ impl FolderWalk {
             }
         }
         let mut files = shared.lock();
-        found.iter().for_each(|(mount, path, metadata)| files.see_on(*mount, path.as_os_str(), metadata));
+        for (mount, path, metadata) in &found {
+            files.see_on(*mount, path.as_os_str(), metadata);
+        }
     }
 
     fn next(&mut self, shared: &SharedFiles<'_>) -> Option<(PathBuf, DirEntry)> {

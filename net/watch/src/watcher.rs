@@ -71,7 +71,8 @@ fn watch(
     let patterns = Patterns::new(&settings.include, &settings.exclude, &root)?;
     let own = journal_directory(&settings.journal, &root)?;
     let (mut journal, entries) = WatchJournal::open(&own)?;
-    let (claims, _claim) = settings.removes().then(|| claim_folder(settings, &root, &own)).transpose()?.unzip();
+    let claimed = if settings.removes() { Some(claim_folder(settings, &root, &own)?) } else { None };
+    let (claims, _claim) = claimed.unzip();
     let source = source_of(settings, &root, &own);
     if source.remember(events) {
         events.note_on(&source.named, "was unmounted, mounted or replaced; watching what is there now");
@@ -90,8 +91,11 @@ fn watch(
     let shared = SharedFiles::new(root, settings, entries, events);
     shared.lock().success_s = journal.success_s();
     shared.lock().orphan_sidecars = OrphanSidecars::load(&own).map_err(|error| JournalError::Io(own.clone(), error))?;
-    let deletion = (settings.after_sending == AfterSending::Delete).then_some(Removal::Delete);
-    let removal = target.clone().map(Removal::MoveTo).or(deletion);
+    let removal = match &target {
+        Some(target) => Some(Removal::MoveTo(target.clone())),
+        None if settings.after_sending == AfterSending::Delete => Some(Removal::Delete),
+        None => None,
+    };
     let is_ending = AtomicBool::new(false);
     let mut folder = FolderScanner::new(&shared, source, target, rules, settings, changes);
     events.emit(Event::Ready);

@@ -69,11 +69,15 @@ pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
             && arguments.subject.as_ref().is_none_or(|subject| event.subject == *subject)
     });
     if arguments.json {
-        events.for_each(|event| say!("{}", json_of(event)));
+        for event in events {
+            say!("{}", json_of(event));
+        }
         return Ok(());
     }
     let mut table = Table::new(&["time", "by", "key", "action", "subject", "images", "detail"]);
-    events.for_each(|event| table.row(row_of(event)));
+    for event in events {
+        table.row(row_of(event));
+    }
     say!("{}", if table.is_empty() { "no events".to_owned() } else { table.render() });
     Ok(())
 }

@@ -56,7 +56,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Gone { node, nodes } => gone(nodes, NodeId(*node)),
         ClusterCommand::CanStop { node, wait: None, nodes } => maintenance::can_stop(nodes, NodeId(*node)),
         ClusterCommand::CanStop { node, wait: Some(seconds), nodes } => {
-            maintenance::wait_until_it_can_stop(nodes, NodeId(*node), *seconds)
+            maintenance::wait_until_it_can_stop(nodes, NodeId(*node), Duration::from_secs(*seconds))
         }
         ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
         #[cfg(feature = "engine")]
@@ -107,7 +107,9 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     if *json {
         say!("{}", Value::from_iter(shown.chain([("retain_for_ms", retain_ms), ("repair_rate_min", repair_rate_min)])));
     } else {
-        shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
+        for (name, value) in shown {
+            say!("{:<17}{value}", name.replace('_', "-"));
+        }
         say!(
             "{:<17}{}",
             "retain-for",
@@ -185,7 +187,9 @@ fn plan(status: &NodeStatus, node: NodeId, weight: u8, is_json: bool) {
         return;
     }
     let mut table = Table::new(&["node", "share", "then"]);
-    then.shares().for_each(|(node, share)| table.row(vec![node.to_string(), percent(now(node)), percent(share)]));
+    for (node, share) in then.shares() {
+        table.row(vec![node.to_string(), percent(now(node)), percent(share)]);
+    }
     say!("{}", table.render());
     say!("{} of the clients move to another node, and {} to be copied", percent(moved), are_counted(copied, "image"));
 }

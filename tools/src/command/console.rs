@@ -103,5 +103,8 @@ fn explained(what: &str, error: ClientError) -> Failure {
 
 fn parse_url(text: &str) -> Result<String, &'static str> {
     let is_page = text.starts_with("http://") || text.starts_with("https://");
-    is_page.then(|| text.trim_end_matches('/').to_owned()).ok_or("begin it with https:// or http://")
+    if !is_page {
+        return Err("begin it with https:// or http://");
+    }
+    Ok(text.trim_end_matches('/').to_owned())
 }

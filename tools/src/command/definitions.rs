@@ -89,7 +89,7 @@ pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
 fn export(arguments: &ExportArguments) -> Result<(), Failure> {
     let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
-    let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
+    let current = CurrentDefinitions::read(&mut client, arguments.nodes.deadline())?;
     let text = export::to_toml(&current);
     match &arguments.out {
         Some(path) => {
@@ -139,7 +139,7 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     let options = connect::verified_options(&arguments.nodes)?;
     let monitor = connect::StallMonitor::start(&arguments.nodes, notices::print)?;
     let mut client = heliograph::Client::new(options.clone())?;
-    let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
+    let current = CurrentDefinitions::read(&mut client, arguments.nodes.deadline())?;
     let remotes = RemoteClusters::query(&desired, &current, &Stderr)?;
     let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune, &Stderr)?;
     limits::check(&plan, &current, &options)?;
@@ -158,7 +158,9 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
             let text = format!("{}: {failure}. The changes before it are made; apply the file again", change.subject);
             Failure::new(failure.cause, text)
         })?;
-        revoked.extend((outcome == StepOutcome::StaysRevoked).then_some(change.subject.as_str()));
+        if outcome == StepOutcome::StaysRevoked {
+            revoked.push(change.subject.as_str());
+        }
         monitor.on_progress();
     }
     if !arguments.json {

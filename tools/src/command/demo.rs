@@ -99,7 +99,8 @@ fn stay(cluster: &mut LocalCluster, photographs: &[Photograph], interrupt: &Arc<
     pipeline::start(&options, photographs, interrupt);
     note!("cameras send through the route line to the pool detect, whose workers pass some on for review");
     note!("to see trouble, end a node: kill -9 {}", cluster.process_id(3));
-    let (address, name) = (gateway.address(), pipeline::REVIEW);
+    let address = gateway.address();
+    let name = pipeline::REVIEW;
     note!("the nodes keep running. Open http://{address}/#/inboxes/{name} in a browser; Ctrl-C ends them");
     while !interrupt.load(Ordering::Acquire) {
         std::thread::sleep(POLL * 50);
@@ -172,7 +173,8 @@ impl<'a> Demo<'a> {
         let leader = self.cluster.wait_ready(local::readiness::READY_TIMEOUT)?.0;
         for number in self.cluster.numbers() {
             let role = if number == leader { "leader" } else { "follower" };
-            let (process, address) = (self.cluster.process_id(number), self.cluster.address(number).to_owned());
+            let process = self.cluster.process_id(number);
+            let address = self.cluster.address(number).to_owned();
             note!("  n{number}  process {process}  {address}  {role}");
         }
         self.register()?;
@@ -254,7 +256,8 @@ impl<'a> Demo<'a> {
             std::thread::sleep(POLL);
         };
         self.ledger.accepted(in_flight.number);
-        let (ms, bytes) = (receipt.elapsed.as_secs_f64() * 1e3, receipt.fingerprint.length);
+        let ms = receipt.elapsed.as_secs_f64() * 1e3;
+        let bytes = receipt.fingerprint.length;
         note!("accepted {name} via n{via}: {} in {ms:.1} ms", counted(bytes, "byte"));
         self.accepted[in_flight.photograph] = Some(AcceptedPhotograph { receipt, via });
         Ok(())

@@ -56,7 +56,8 @@ pub struct DoctorArguments {
 pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     let mut findings = Vec::new();
     let (file, config) = configuration(arguments, &mut findings)?;
-    let (data, cores) = (&config.data, config.cores_or_default());
+    let data = &config.data;
+    let cores = config.cores_or_default();
     // As a node does. If a limit cannot be raised, the current one is judged.
     let _ = descriptors::raise();
     machine::raise_memlock();
@@ -108,7 +109,8 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
             Some(value) => grouped(value),
             None => "unknown".to_owned(),
         };
-        let (memlock, free) = (bytes(memlock), bytes(free));
+        let memlock = bytes(memlock);
+        let free = bytes(free);
         if let Some(file) = &file {
             say!("node {} of {}, data in {}", config.node, file.display(), data.display());
         }
@@ -205,18 +207,20 @@ fn nearest(data: &Path) -> Option<Metadata> {
 
 /// Root can read every key file, but the node's user must be able to.
 fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<MachineIssue> {
-    let (key, user) = (fs::metadata(path).ok()?, nearest(&config.data)?);
+    let key = fs::metadata(path).ok()?;
+    let user = nearest(&config.data)?;
     let needed = match (key.uid() == user.uid(), key.gid() == user.gid()) {
         (true, _) => 0o400,
         (false, true) => 0o040,
         (false, false) => 0o004,
     };
-    (user.uid() != 0 && key.mode() & needed == 0).then(|| {
-        let (path, uid) = (path.display(), user.uid());
-        let text =
-            format!("{path}: user {uid}, who owns the data directory, may not read it: run `chown {uid} {path}`");
-        MachineIssue { severity: Severity::Warning, text }
-    })
+    if user.uid() == 0 || key.mode() & needed != 0 {
+        return None;
+    }
+    let path = path.display();
+    let uid = user.uid();
+    let text = format!("{path}: user {uid}, who owns the data directory, may not read it: run `chown {uid} {path}`");
+    Some(MachineIssue { severity: Severity::Warning, text })
 }
 
 /// Checks that the drives that a data directory lists are there.

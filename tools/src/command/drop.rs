@@ -256,7 +256,8 @@ fn drop_of_pool(
 }
 
 fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) -> Result<(), Failure> {
-    let (name, place) = (&pool.name, InboxSeq(arguments.place));
+    let name = &pool.name;
+    let place = InboxSeq(arguments.place);
     let page = client.waiting(name, InboxSeq(place.0 - 1), true)?;
     let refused = |text: String| Err(Failure::new(Cause::Refused, text));
     let Some(image) = page.images.first().filter(|image| image.seq == place) else {

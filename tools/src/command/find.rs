@@ -133,10 +133,14 @@ fn list(source: &mut dyn SearchSource, arguments: &FindArguments) -> Result<(), 
         images += 1;
         bytes += image.fingerprint.length;
         if arguments.json {
-            image.receivers.iter().for_each(|at| say!("{}", json_of(source, &image, at)));
+            for at in &image.receivers {
+                say!("{}", json_of(source, &image, at));
+            }
             continue;
         }
-        image.receivers.iter().for_each(|at| table.row(row_of(source, &image, at).split_off(skipped)));
+        for at in &image.receivers {
+            table.row(row_of(source, &image, at).split_off(skipped));
+        }
         if images.is_multiple_of(ROWS_MAX) {
             say!("{}", std::mem::replace(&mut table, Table::new(head)).render());
         }
@@ -173,7 +177,9 @@ fn save(source: &mut dyn SearchSource, arguments: &FindArguments, folder: &Path)
             Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
                 let inbox = if arguments.everywhere { format!("{}, ", at.name) } else { String::new() };
                 note!("{inbox}place {}: {failure}", at.place);
-                first_cause = first_cause.or((!image.is_erased).then_some(failure.cause));
+                if !image.is_erased {
+                    first_cause.get_or_insert(failure.cause);
+                }
                 None
             }
             file => Some(file?),

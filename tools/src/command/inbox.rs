@@ -234,7 +234,9 @@ fn work(arguments: &InboxArguments, stop: &AtomicBool, mut pool: PoolDirectory) 
     let mut wait = POLL_INTERVAL;
     while !stop.load(Ordering::Acquire) {
         let files = pool.receive_many(if arguments.follow { Duration::from_secs(1) } else { wait })?;
-        files.iter().for_each(|file| show(file, arguments));
+        for file in &files {
+            show(file, arguments);
+        }
         wait = if files.is_empty() { POLL_INTERVAL } else { Duration::ZERO };
         if !files.is_empty() {
             progressed_at = Instant::now();
@@ -272,13 +274,15 @@ fn receive(
     let bar = bar(arguments.json);
     let wait = Duration::try_from_secs_f64(arguments.wait.max(0.0)).unwrap_or(Duration::MAX);
     let seconds = arguments.nodes.timeout.max(1);
-    let (mut progressed_at, mut bytes) = (Instant::now(), 0);
+    let mut progressed_at = Instant::now();
+    let mut bytes = 0;
     while !stop.load(Ordering::Acquire) {
         let left = if arguments.follow { POLL_INTERVAL } else { wait.saturating_sub(progressed_at.elapsed()) };
         let files = inbox.receive_many(left.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL))?;
         draw(&bar, inbox);
         if !files.is_empty() || inbox.received_bytes() > bytes {
-            (progressed_at, bytes) = (Instant::now(), inbox.received_bytes());
+            progressed_at = Instant::now();
+            bytes = inbox.received_bytes();
         }
         for file in &files {
             counts.stored += 1;
@@ -326,7 +330,8 @@ fn is_erased(file: &StoredFile) -> bool {
 }
 
 fn show(file: &StoredFile, arguments: &InboxArguments) {
-    let (head, path) = (&file.head, printable_path(&file.path));
+    let head = &file.head;
+    let path = printable_path(&file.path);
     let own_path = head.details.path().unwrap_or(&head.name);
     if file.is_renamed {
         note!("helio: {path}: renamed; it was sent as {}", printable(own_path));

@@ -102,7 +102,9 @@ fn renew(mut folder: KeyFolder, authority: Option<AuthorityStep>, days: u32) -> 
     for path in &renewal.skipped {
         note!("{}: left as it is; it is a copy of a key, or no key of this cluster", path.display());
     }
-    renewal.renewed.iter().for_each(|path| print_path(path));
+    for path in &renewal.renewed {
+        print_path(path);
+    }
     say!("\nCopy these files over the former ones. Nodes and clients use them within a second, without a restart.");
     if !next.is_empty() {
         say!("{next}");

@@ -115,10 +115,12 @@ pub fn run(command: &LinkCommand) -> Result<(), Failure> {
 fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> {
     let LinkAddArguments { name, address, access, nodes, json } = arguments;
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
-    access.iter().for_each(|path| warn_if_public(path));
+    if let Some(path) = access {
+        warn_if_public(path);
+    }
     let access = access.as_deref().map(text_file::read).transpose().map_err(unreadable)?.unwrap_or_default();
     let (_monitor, mut client) = connect::monitored(nodes, &Stderr)?;
-    let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
+    let link = find_link(name, address, &access, nodes.deadline()).map_err(|error| match error {
         ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {
             let text = format!("{name} admits only clusters with a key: make one there with `helio keys client NAME --link`, and name its file with --access");
             Failure::new(Cause::Refused, text)
@@ -177,7 +179,8 @@ fn outboxes(client: &mut Client, link: &str) -> Result<Vec<InboxStatus>, Failure
 }
 
 fn inboxes(client: &mut Client, prefix: &str) -> Result<Vec<InboxStatus>, Failure> {
-    let (mut all, mut after) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut after = String::new();
     loop {
         let page = client.inboxes(prefix, &after)?;
         after = page.inboxes.last().map(|last| last.name.clone()).unwrap_or_default();
@@ -192,7 +195,8 @@ fn list(arguments: &LinkListArguments) -> Result<(), Failure> {
     let mut client = connect::client(&arguments.nodes)?;
     let links = client.links()?;
     warn_if_outdated(&mut client);
-    let (before, began) = (outboxes(&mut client, "")?, Instant::now());
+    let before = outboxes(&mut client, "")?;
+    let began = Instant::now();
     if before.iter().any(|outbox| outbox.images > 0) {
         thread::sleep(RATE_TIME);
     }
@@ -241,7 +245,8 @@ fn print(link: &Link, outboxes: &[&InboxStatus], rate: f64, relays: &BTreeMap<St
             continue;
         }
         waiting += outbox.images;
-        let (first, last) = (outbox.acked.0 + 1, outbox.acked.0 + outbox.images);
+        let first = outbox.acked.0 + 1;
+        let last = outbox.acked.0 + outbox.images;
         let answer = match relay {
             None => "no node sends it: is there a leader?".to_owned(),
             Some(relay) if relay.text.is_empty() => "accepted".to_owned(),

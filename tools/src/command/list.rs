@@ -58,13 +58,17 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let postponed = client.postponed_limits()?;
     let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
     let histories = client.histories()?;
-    let (mut names, mut images, mut bytes) = (0, 0, 0);
+    let mut names = 0;
+    let mut images = 0;
+    let mut bytes = 0;
     let mut table = Rows::new();
     loop {
         for inbox in page.inboxes.iter().filter(|inbox| matches(&arguments.pattern, &inbox.name)) {
-            (names, images, bytes) = (names + 1, images + inbox.waiting_images(), bytes + inbox.waiting_bytes());
+            names += 1;
+            images += inbox.waiting_images();
+            bytes += inbox.waiting_bytes();
             // Only the leader knows the workers. A key that may not receive is not told.
-            let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
+            let newer = if inbox.pool.is_some() && page.contact { client.inbox(&inbox.name).ok() } else { None };
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
             let later = postponed.get(&Some(inbox.inbox)).copied();
             let history = history::lookup(&histories, inbox.inbox).cloned().unwrap_or_default();
@@ -127,19 +131,26 @@ fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &
             counted(inbox.receivers, "worker")
         )
     });
-    let deleted = [(inbox.expired, "expired"), (inbox.dropped, "dropped")].into_iter().filter(|(count, _)| *count > 0);
-    let full = inbox.is_full.then(|| "full".to_owned());
-    let parts = full.into_iter().chain(pool).chain(deleted.map(|(count, how)| format!("{} {how}", grouped(count))));
-    parts
-        .chain(rules::text_of(&inbox.rules))
-        .chain(postponed.map(rules::text_of_postponed))
-        .chain(history.retention.map(|own| retention::text_of(Some(own))))
-        .chain(
-            (history.images > 0)
-                .then(|| format!("{} retained ({})", grouped(history.images), counted(history.bytes, "byte"))),
-        )
-        .collect::<Vec<_>>()
-        .join("; ")
+    let mut parts = Vec::new();
+    if inbox.is_full {
+        parts.push("full".to_owned());
+    }
+    parts.extend(pool);
+    if inbox.expired > 0 {
+        parts.push(format!("{} expired", grouped(inbox.expired)));
+    }
+    if inbox.dropped > 0 {
+        parts.push(format!("{} dropped", grouped(inbox.dropped)));
+    }
+    parts.extend(rules::text_of(&inbox.rules));
+    parts.extend(postponed.map(rules::text_of_postponed));
+    if history.retention.is_some() {
+        parts.push(retention::text_of(history.retention));
+    }
+    if history.images > 0 {
+        parts.push(format!("{} retained ({})", grouped(history.images), counted(history.bytes, "byte")));
+    }
+    parts.join("; ")
 }
 
 /// The part of the table that is not printed yet.
@@ -174,7 +185,9 @@ impl Rows {
     fn print(&mut self) {
         let columns = if self.rows.iter().all(|row| row[5].is_empty()) { 5 } else { 6 };
         let mut table = Table::new(&["name", "waiting", "bytes", "places", "oldest", "notes"][..columns]);
-        self.rows.drain(..).for_each(|row| table.row(row.into_iter().take(columns).collect()));
+        for row in self.rows.drain(..) {
+            table.row(row.into_iter().take(columns).collect());
+        }
         if !table.is_empty() {
             say!("{}", table.render());
         }

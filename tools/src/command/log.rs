@@ -14,7 +14,6 @@ mod verify;
 use std::io::{self, BufWriter};
 use std::path::Path;
 
-use inspect::FileFault;
 use inspect::log::segments::LogFolder;
 
 use self::arguments::DumpArguments;
@@ -38,7 +37,9 @@ pub fn run(command: &LogCommand) -> Result<(), Failure> {
 fn show(path: &Path, print: impl FnOnce(&mut LogFolder) -> io::Result<()>) -> Result<(), Failure> {
     let mut log = LogFolder::from_path(path)?;
     printed(print(&mut log))?;
-    log.faults.iter().for_each(FileFault::warn);
+    for fault in &log.faults {
+        fault.warn();
+    }
     log.error.map_or(Ok(()), |error| Err(error.into()))
 }
 

@@ -39,7 +39,9 @@ Never start the old nodes again: they would deliver the same images. Keep their 
 /// Migrates every inbox as far as it can, and says what is left.
 pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
     let old = OldCluster::read(&arguments.directories).map_err(unread)?;
-    old.warnings.iter().for_each(|warning| note!("warning: {warning}"));
+    for warning in &old.warnings {
+        note!("warning: {warning}");
+    }
     check_gaps(&old, arguments.incomplete)?;
     let report = MigrationReport::new(&old, arguments.json);
     let failures = migrate(&old, arguments, &report)?;
@@ -71,9 +73,9 @@ fn check_gaps(old: &OldCluster, is_allowed: bool) -> Result<(), Failure> {
         let remedy = "name the directories of more nodes. If there are none, --incomplete migrates what can be found";
         return Err(Failure::new(Cause::Uncertain, format!("accepted images may be unknown, because {gap}: {remedy}")));
     }
-    old.gaps
-        .iter()
-        .for_each(|gap| note!("warning: images may be missing, and received ones may come again, because {gap}"));
+    for gap in &old.gaps {
+        note!("warning: images may be missing, and received ones may come again, because {gap}");
+    }
     Ok(())
 }
 

@@ -88,7 +88,9 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     if arguments.failed {
         require_pool(&inbox)?;
     }
-    let (mut matching, mut sealed, mut failed) = (0, 0, 0);
+    let mut matching = 0;
+    let mut sealed = 0;
+    let mut failed = 0;
     let mut head = vec!["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"];
     head.extend(inbox.pool.iter().flat_map(|_| ["stage", "attempts", "last reason"]));
     loop {
@@ -124,7 +126,8 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
         note!("helio: {} not listed: sealing hides the labels", counted(sealed, "sealed image"));
     }
     if !arguments.json {
-        let (images, bytes) = (counted(inbox.waiting_images(), "image"), counted(inbox.waiting_bytes(), "byte"));
+        let images = counted(inbox.waiting_images(), "image");
+        let bytes = counted(inbox.waiting_bytes(), "byte");
         let found = details::labels(wanted).map(|labels| format!("; {} with {labels}", grouped(matching)));
         let found = if arguments.failed { Some(format!("; {} failed", grouped(matching))) } else { found };
         say!("{images} waiting for '{}', {bytes}{}", arguments.name, found.unwrap_or_default());
@@ -142,7 +145,8 @@ fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
         true => "lost: no server has it any more".to_owned(),
         false => age(now_ms.saturating_sub(image.accepted_ms)),
     };
-    let (name, shown) = (image.details.path().unwrap_or(&image.name), &image.details);
+    let name = image.details.path().unwrap_or(&image.name);
+    let shown = &image.details;
     let mut row = vec![
         image.seq.to_string(),
         details::sender(&image.sender, shown),
@@ -195,7 +199,8 @@ fn save(path: &Path, write: impl FnOnce(&mut File) -> Result<(), Failure>) -> Re
 
 /// Copies an image piece by piece, and compares its checksum at the end.
 fn copy(client: &mut Client, name: &str, image: &WaitingImage, out: &mut impl Write) -> Result<(), Failure> {
-    let (mut done, mut checksum) = (0, 0);
+    let mut done = 0;
+    let mut checksum = 0;
     while done < image.fingerprint.length {
         let piece = client.peek(name, image.seq, done)?;
         if piece.is_empty() {

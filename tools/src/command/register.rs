@@ -114,10 +114,12 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
 
 fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<(), Failure> {
     let mut loss = explain_limits(client, name, arguments.rules.change().limits())?;
-    let retention =
-        arguments.retention.is_given().then(|| explain_retention(client, arguments, name, &mut loss)).transpose()?;
+    let mut retention = None;
+    if arguments.retention.is_given() {
+        retention = Some(explain_retention(client, arguments, name, &mut loss)?);
+    }
     let start = limit_changes::confirm(loss, arguments.yes)?;
-    let sealing = arguments.seal.then(|| RecipientKey::prepare(client, arguments, name)).transpose()?;
+    let sealing = if arguments.seal { Some(RecipientKey::prepare(client, arguments, name)?) } else { None };
     let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
     let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
         (true, _) => configure(client, arguments, name, public, start)?,
@@ -159,7 +161,9 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
         words.insert(0, format!("inbox {inbox}"));
         words.extend(postponed.as_ref().map(rules::text_of_postponed));
         say!("{name}: {}", words.join(", "));
-        sealing.iter().for_each(RecipientKey::advise);
+        if let Some(sealing) = &sealing {
+            sealing.advise();
+        }
     }
     if let Some(postponed) = postponed.filter(|_| start == LimitStart::AfterGrace) {
         note_grace(postponed.begins_in);

@@ -58,7 +58,9 @@ fn print(report: &ReplayReport, name: &str) {
     let part = (report.earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(report.earlier)));
     say!("{name}: {} replayed to {to}{}", counted(report.replayed, "image"), part.unwrap_or_default());
     let mut runs = PlaceRanges::default();
-    report.missing.iter().for_each(|place| runs.push(*place, *place));
+    for place in &report.missing {
+        runs.push(*place, *place);
+    }
     for (first, last) in runs.runs() {
         say!("missing: {}", if first == last { format!("place {first}") } else { format!("places {first}-{last}") });
     }
@@ -66,10 +68,11 @@ fn print(report: &ReplayReport, name: &str) {
 
 fn print_json(report: &ReplayReport, name: &str) {
     let ReplayReport { is_dry_run, to, images, bytes, replayed, earlier, skipped, missing } = report;
-    let line = match is_dry_run {
-        true => json!({ "name": name, "to": to, "dry_run": true, "images": images, "bytes": bytes }),
-        false => json!({ "name": name, "to": to, "dry_run": false, "images": images, "replayed": replayed,
-                "earlier": earlier, "skipped": skipped, "missing": missing }),
+    let line = if *is_dry_run {
+        json!({ "name": name, "to": to, "dry_run": true, "images": images, "bytes": bytes })
+    } else {
+        json!({ "name": name, "to": to, "dry_run": false, "images": images, "replayed": replayed,
+                "earlier": earlier, "skipped": skipped, "missing": missing })
     };
     say!("{line}");
 }

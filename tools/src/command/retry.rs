@@ -63,7 +63,8 @@ pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
 }
 
 fn retry_all(client: &mut Client, pool: &InboxStatus) -> Result<u64, Failure> {
-    let (mut after, mut images) = (InboxSeq(0), 0);
+    let mut after = InboxSeq(0);
+    let mut images = 0;
     loop {
         let page = client.waiting(&pool.name, after, after.0 == 0)?;
         let failed: Vec<InboxSeq> =

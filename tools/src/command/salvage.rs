@@ -111,7 +111,9 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     }
     if !remains.routes.is_empty() {
         note!("The old cluster had these routes. Add them with `helio route add` once the new one has all pictures:");
-        remains.routes.iter().for_each(|route| note!("  {}", text_of_route(route)));
+        for route in &remains.routes {
+            note!("  {}", text_of_route(route));
+        }
     }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
     check_finished("the salvage", &failures).and(verdict)

@@ -68,7 +68,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
             Ok(sender) => sender,
             // With a key, each image has a result of its own, whatever happens.
             Err(failure) if arguments.idempotency_key.is_some() => {
-                images.iter().for_each(|image| report.failed(&image.subject, &failure));
+                for image in &images {
+                    report.failed(&image.subject, &failure);
+                }
                 return report.finish();
             }
             Err(failure) => return Err(failure),
@@ -76,7 +78,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         cluster = sender.cluster();
         monitor.follow(&sender);
         let keys = arguments.idempotency_key.as_ref().map(|key| IdempotencyKeys::new(&sender, key, &images));
-        let (sender, report, in_flight) = (&sender, &mut report, VecDeque::new());
+        let sender = &sender;
+        let report = &mut report;
+        let in_flight = VecDeque::new();
         SendRun { arguments, given, sender, keys, in_flight, monitor, writers, report }.send(images.into());
         pasts = sender.pasts();
     }
@@ -116,12 +120,16 @@ impl SendRun<'_, '_> {
     /// Sends the images in their order, several at a time.
     fn send(&mut self, mut images: VecDeque<InputImage>) {
         if let Some(keys) = &mut self.keys {
-            images.iter().take(IMAGES_AHEAD).for_each(|image| keys.prepare(image));
+            for image in images.iter().take(IMAGES_AHEAD) {
+                keys.prepare(image);
+            }
         }
         while let Some(image) = images.pop_front() {
             self.drain_to(self.arguments.in_flight.max(1) - 1);
             if let Some(keys) = &mut self.keys {
-                images.get(IMAGES_AHEAD - 1).into_iter().for_each(|later| keys.prepare(later));
+                if let Some(later) = images.get(IMAGES_AHEAD - 1) {
+                    keys.prepare(later);
+                }
                 // The number of an image with the same path may become free again.
                 if self.in_flight.iter().any(|in_flight| in_flight.image.inner_path == image.inner_path) {
                     self.drain_to(0);
@@ -197,7 +205,8 @@ impl SendRun<'_, '_> {
     }
 
     fn wait(&self, image: &InputImage, pending: PendingImage) -> Result<Receipt, Failure> {
-        let (bar, before) = (&self.report.bar, self.report.bar.position());
+        let bar = &self.report.bar;
+        let before = self.report.bar.position();
         bar.set_message(image.subject.brief());
         let outcome = pending.wait_with(|durable, _| {
             self.monitor.on_progress();

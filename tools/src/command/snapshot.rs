@@ -48,7 +48,9 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
         .filter_map(|report| Some((report, report.found.as_ref().err()?)))
         .min_by_key(|(report, _)| !report.is_unread);
     let faults = reports.iter().flat_map(|report| &report.faults);
-    faults.filter(|fault| worst.is_none_or(|(report, _)| report.path != fault.path)).for_each(FileFault::warn);
+    for fault in faults.filter(|fault| worst.is_none_or(|(report, _)| report.path != fault.path)) {
+        fault.warn();
+    }
     match (of_directory, worst) {
         (Some(error), _) => Err(error.into()),
         (None, None) => Ok(()),
@@ -132,7 +134,8 @@ fn facts(snapshot: &InspectedSnapshot) -> Result<SnapshotSummary, String> {
     let (clients, sessions, undelivered) = state.counts();
     let members = state.ring().members().len();
     let cluster = header.cluster.to_string();
-    let (enabled, versions) = (state.enabled(), state.versions());
+    let enabled = state.enabled();
+    let versions = state.versions();
     Ok(SnapshotSummary {
         index: last.index.0,
         term: last.term.0,

@@ -66,7 +66,9 @@ fn routes(options: &Options, survey: &Survey) -> Option<Vec<RouteStatus>> {
 /// Says which version is enabled, and which each node runs.
 fn versions(survey: &Survey, enabled: Version) -> String {
     let mut nodes: BTreeMap<Option<Version>, Vec<String>> = BTreeMap::new();
-    survey.all().into_iter().for_each(|node| nodes.entry(survey.version(node)).or_default().push(node.to_string()));
+    for node in survey.all() {
+        nodes.entry(survey.version(node)).or_default().push(node.to_string());
+    }
     if nodes.keys().eq([&Some(enabled)]) {
         return format!("version {enabled} on all nodes");
     }
@@ -114,11 +116,15 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
                 grouped(newest.under_replicated)
             );
         }
-        survey.repair().and_then(RepairEstimate::text).into_iter().for_each(|line| say!("{line}"));
+        if let Some(line) = survey.repair().and_then(RepairEstimate::text) {
+            say!("{line}");
+        }
         if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
             say!("stored images: {} of them with a copy on a node that is down", grouped(images));
         }
-        histories.into_iter().for_each(|all| say!("{}", text_of_history(all)));
+        if let Some(all) = histories {
+            say!("{}", text_of_history(all));
+        }
         if let Some(memory) = survey.findings().memory() {
             say!(
                 "memory: images take {} % of {}, idempotency keys {} % of {}",
@@ -150,8 +156,12 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
     if !survey.all().is_empty() {
         say!("{}", table.render());
     }
-    remarks(survey).iter().for_each(|remark| say!("{remark}"));
-    misses.iter().for_each(|miss| say!("{}", miss.text()));
+    for remark in remarks(survey) {
+        say!("{remark}");
+    }
+    for miss in misses {
+        say!("{}", miss.text());
+    }
     for (link, issue) in survey.links() {
         let state =
             if issue.is_empty() { "accepts images".to_owned() } else { format!("{issue}; see `helio link list`") };
@@ -162,7 +172,9 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
         say!("{} does not answer: {}", silent.address, silent.reason);
     }
     for member in survey.ring.members().iter().filter(|_| survey.has_majority()) {
-        let (node, client, peer) = (member.node, &member.client_address, &member.peer_address);
+        let node = member.node;
+        let client = &member.client_address;
+        let peer = &member.peer_address;
         match (member.up, survey.nodes.contains_key(&node)) {
             (true, false) => say!(
                 "{node} counts as up, but is not reached at {client} from here; if it should be, check its advertise_client"
@@ -186,7 +198,9 @@ fn print_verdict(health: &Health) {
         Some(worst) => Some(format!(": {}; {}", worst.reason(), worst.remedy())),
         None => refused.next().map(|text| format!(", but {text}")),
     };
-    refused.rev().for_each(|text| say!("{text}"));
+    for text in refused.rev() {
+        say!("{text}");
+    }
     for issue in health.troubles.iter().skip(1).rev().filter(|issue| !is_remarked(issue)) {
         say!("{}; {}", issue.reason(), issue.remedy());
     }
@@ -225,7 +239,8 @@ fn remarks(survey: &Survey) -> Vec<String> {
         }
         let Some((_, status)) = survey.nodes.get(&node) else { continue };
         for drive in status.drives.iter().filter(|_| status.drives.len() > 1) {
-            let (stored, free) = (grouped(drive.image_bytes), grouped(drive.free_bytes));
+            let stored = grouped(drive.image_bytes);
+            let free = grouped(drive.free_bytes);
             remarks.push(format!("{node} stores {stored} image bytes in {}, with room for {free}", drive.path));
         }
         if status.scrub_seconds > 0 {

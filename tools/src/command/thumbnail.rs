@@ -31,7 +31,8 @@ pub struct ThumbnailArguments {
 pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::new(Cause::Machine, error);
     confine().map_err(failed)?;
-    let (mut input, mut file) = (io::stdin().lock(), Vec::new());
+    let mut input = io::stdin().lock();
+    let mut file = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut file).map_err(failed)?;
     if thumbnailer::format_of(&file).is_ok() {
         input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;

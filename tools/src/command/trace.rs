@@ -12,12 +12,16 @@ pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
     if !report.directories.is_empty() {
         printed(print::print(arguments, &report))?;
     }
-    report.directories.iter().flat_map(|directory| &directory.source.faults).for_each(inspect::FileFault::warn);
+    for fault in report.directories.iter().flat_map(|directory| &directory.source.faults) {
+        fault.warn();
+    }
     for drive in report.directories.iter().flat_map(|directory| &directory.source.assumed_drives) {
         note!("helio: read {}, where its node last had it: for a backup, name its copy with --drive", drive.display());
     }
     if let Some(last) = report.unread.pop() {
-        report.unread.iter().for_each(|error| note!("helio: {error}"));
+        for error in &report.unread {
+            note!("helio: {error}");
+        }
         return Err(last.into());
     }
     if report.is_found() {

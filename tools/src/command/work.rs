@@ -141,7 +141,11 @@ impl JobRunner<'_> {
                 continue;
             };
             match self.work_on(&mut job, show) {
-                Ok(ending) => ending.iter().for_each(|ending| show(&job, ending)),
+                Ok(ending) => {
+                    if let Some(ending) = &ending {
+                        show(&job, ending);
+                    }
+                }
                 Err(JobError::Fatal(failure)) => return Err(failure),
                 Err(JobError::Local(failure, kind)) => {
                     self.worker.give_back(&job)?;
@@ -178,7 +182,7 @@ impl JobRunner<'_> {
         let input = scratch.path(&child::file_name(&job.head.name));
         std::fs::rename(scratch.path("partial"), &input)?;
         std::fs::create_dir(scratch.path(results::OUTPUTS))?;
-        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create(results::PRINTED)).transpose()?;
+        let result = if self.arguments.result_to.is_empty() { None } else { Some(scratch.create(results::PRINTED)?) };
         let output =
             result.as_ref().map(|file| supervisor::OutputCapture { file, bytes_max: self.worker.result_bytes_max() });
         let task = child::Invocation {
@@ -231,7 +235,8 @@ impl JobRunner<'_> {
 }
 
 fn show(arguments: &WorkArguments, stop: &AtomicBool, job: &Job, ending: &Ending) {
-    let (head, attempt) = (&job.head, job.attempt);
+    let head = &job.head;
+    let attempt = job.attempt;
     let (how, reason) = match ending {
         Ending::Done => ("done", None),
         Ending::Superseded if !arguments.json && stop.load(Ordering::Acquire) => ("not finished here", None),

@@ -50,11 +50,14 @@ pub fn run(arguments: &WorkersArguments) -> Result<(), Failure> {
         say!("{}", json_of(&pool));
         return Ok(());
     }
-    let (into, out) = (rate(pool.in_per_second()), rate(pool.out_per_second()));
+    let into = rate(pool.in_per_second());
+    let out = rate(pool.out_per_second());
     let span = if pool.span_ms > 0 { format!(", in the last {}", age(pool.span_ms)) } else { String::new() };
     say!("{}: {into} images/s in, {out} out{span}", pool.name);
     let mut table = Table::new(&["worker", "state", "images/s", "job time", "failures", "in all", "leased", "running"]);
-    pool.workers.iter().for_each(|worker| table.row(row_of(worker)));
+    for worker in &pool.workers {
+        table.row(row_of(worker));
+    }
     if table.is_empty() {
         say!("no workers: start one with `helio work {} --follow -- COMMAND`", pool.name);
     } else {

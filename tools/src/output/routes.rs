@@ -30,9 +30,8 @@ pub fn json_of_route(route: &Route) -> Value {
 /// Empty unless the sender named a route. A record has the positions of rules; `helio trace` knows their numbers.
 pub fn text_suffix(ready: &Ready) -> String {
     let Some(routed) = &ready.routed else { return String::new() };
-    let names = matches_of(routed).map(|(name, positions)| match positions.is_empty() {
-        true => format!("{name:?}"),
-        false => format!("{name:?} (rules at positions {positions:?})"),
+    let names = matches_of(routed).map(|(name, positions)| {
+        if positions.is_empty() { format!("{name:?}") } else { format!("{name:?} (rules at positions {positions:?})") }
     });
     format!(", sent to {} under revision {}", Vec::from_iter(names).join(" "), routed.revision)
 }

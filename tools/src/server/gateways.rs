@@ -105,7 +105,8 @@ fn start(
     gateway: GatewayConfig,
     settings: GatewaySettings,
 ) -> Result<RunningGateway, Failure> {
-    let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
+    let has_tls = !settings.certificates.is_empty();
+    let plain = settings.plain;
     let ports =
         [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|endpoint| &endpoint.listener))];
     let ports: Vec<_> =

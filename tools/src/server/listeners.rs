@@ -77,7 +77,7 @@ impl<'a> ListenOptions<'a> {
         }
         settings.s3_domains = self.s3_domains.to_vec();
         if !self.s3.is_empty() {
-            let secret = has_keys.then(|| self.secret()).transpose()?;
+            let secret = if has_keys { Some(self.secret()?) } else { None };
             settings.s3 = Some(S3Endpoint {
                 listener: self.listen(self.s3, "S3", has_keys, has_tls)?,
                 secret,

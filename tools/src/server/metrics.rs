@@ -46,7 +46,7 @@ pub fn render(options: &Options, inboxes_max: usize) -> Result<String, ClientErr
     let key_until_ms = survey.keys.get(&status.node).copied();
     let fixed =
         Options { nodes: vec![address.clone()], routing: Routing::Fixed, deadline: Some(TIMEOUT), ..options.clone() };
-    let mut client = (inboxes_max > 0).then(|| Client::new(fixed).ok()).flatten();
+    let mut client = if inboxes_max > 0 { Client::new(fixed).ok() } else { None };
     let inboxes = client.as_mut().and_then(|client| InboxMetrics::query(client, inboxes_max, TIMEOUT));
     let pools =
         client.as_mut().zip(inboxes.as_ref()).and_then(|(client, all)| PoolMetrics::query(client, &status, &all.shown));
@@ -95,7 +95,8 @@ impl Scrape {
     }
 
     fn page(self) -> String {
-        let (mut registry, mut page) = (Registry::with_prefix("heliograph"), String::new());
+        let mut registry = Registry::with_prefix("heliograph");
+        let mut page = String::new();
         registry.register_collector(Box::new(self));
         prometheus_text::encode(&mut page, &registry).expect("writing to a string cannot fail");
         page
@@ -245,10 +246,14 @@ mod tests {
         status.slow.push(status.node);
         status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, free_bytes: 2 });
         status.counts.count_refusals(Refusal::NoSpace, 3);
-        [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
+        for us in [200, 400, 9_000_000] {
+            status.counts.acceptance.add(us);
+        }
         let mut histories = heliograph::Histories::default();
         histories.inboxes.resize_with(2, Default::default);
-        histories.inboxes.iter_mut().for_each(|inbox| inbox.images = 4);
+        for inbox in histories.inboxes.iter_mut() {
+            inbox.images = 4;
+        }
         let mut condition = NodeCondition::default();
         condition.stalled_relays = 2;
         condition.discarded.add(DiscardReason::QueueFull, 5);

@@ -27,7 +27,8 @@ pub fn notify_when_ready(config: &NodeConfig) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
-    let (address, key) = (config.client.clone(), config.key_file().map(|path| KeySource::File(path.to_owned())));
+    let address = config.client.clone();
+    let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     let forms = node::is_new(&config.data) && config.members.len() > 1 && !config.rejoin;
     thread::spawn(move || {
         if address.ends_with(":0") {
@@ -45,7 +46,8 @@ pub fn notify_when_ready(config: &NodeConfig) {
 }
 
 fn wait_until_ready(address: &str, key: Option<&KeySource>, forms: bool) {
-    let (mut answered, mut reported) = (None, Instant::now());
+    let mut answered = None;
+    let mut reported = Instant::now();
     loop {
         let why = match status_of(address, key, ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
             Ok(status) if status.leader != NodeId(0) => return,

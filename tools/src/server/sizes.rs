@@ -85,7 +85,8 @@ impl GatewaySizing {
                  {connections_wanted}: raise it with `ulimit -n {needed}` or `LimitNOFILE={needed}`, or lower http_connections_max"
             ));
         }
-        let (bodies, machine) = (self.sizes.body_memory_bytes() as u64 >> 20, self.machine_memory_bytes >> 20);
+        let bodies = self.sizes.body_memory_bytes() as u64 >> 20;
+        let machine = self.machine_memory_bytes >> 20;
         if bodies > machine / 2 {
             warnings.push(format!(
                 "HTTP bodies may take {bodies} MiB of the {machine} MiB that this process may use, which leaves too little for the \
@@ -105,7 +106,9 @@ impl GatewaySizing {
 
     pub fn log(&self) {
         let GatewaySizing { sizes, connections_max, descriptors, .. } = *self;
-        self.warnings().iter().for_each(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
+        for warning in self.warnings() {
+            tracing::warn!(target: LOG_TARGET, "{warning}");
+        }
         if !self.are_connections_set && connections_max < self.connections_wanted {
             tracing::info!(
                 target: LOG_TARGET,

@@ -43,9 +43,12 @@ impl Table {
             let padded: Vec<_> = cells
                 .iter()
                 .enumerate()
-                .map(|(column, cell)| match right[column] {
-                    true => pad_str(cell, widths[column], Alignment::Right, None),
-                    false => pad_str(cell, widths[column], Alignment::Left, None),
+                .map(|(column, cell)| {
+                    if right[column] {
+                        pad_str(cell, widths[column], Alignment::Right, None)
+                    } else {
+                        pad_str(cell, widths[column], Alignment::Left, None)
+                    }
                 })
                 .collect();
             padded.join("  ").trim_end().to_owned()

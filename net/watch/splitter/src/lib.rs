@@ -167,7 +167,9 @@ impl Splitter {
         } else {
             self.trailers.on_unknown(input)?;
             self.begin_run(SkipReason::Unknown, 1);
-            return Some((!self.has_begun && self.multipart.boundaries.is_empty()).then_some(StreamPiece::Foreign));
+            if !self.has_begun && self.multipart.boundaries.is_empty() {
+                return Some(Some(StreamPiece::Foreign));
+            }
         }
         Some(None)
     }
@@ -237,7 +239,9 @@ impl Splitter {
     fn advance(&mut self, bytes: usize) {
         self.start += bytes;
         self.offset += bytes as u64;
-        self.run.iter_mut().for_each(|run| run.bytes += bytes as u64);
+        if let Some(run) = &mut self.run {
+            run.bytes += bytes as u64;
+        }
     }
 
     /// A large frame is not copied.

@@ -117,8 +117,8 @@ impl<'a> IdempotencyKeys<'a> {
             let key = self.opener.fresh(&mut number, stem)?;
             numbers.open_ahead(&mut self.opener, stem, number.number);
             let recalled = recall(key)?;
-            (numbers.asked_upto, numbers.is_complete) =
-                (number.number, !key.was_used() && number.number >= numbers.images);
+            numbers.asked_upto = number.number;
+            numbers.is_complete = !key.was_used() && number.number >= numbers.images;
             match recalled {
                 Recalled::Accepted(receipt) => return Ok(Some(receipt)),
                 Recalled::Other => numbers.taken.push(number),

@@ -86,7 +86,9 @@ pub fn choose(
         }
     }
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    chosen.iter().flatten().for_each(|image| *counts.entry(image.subject.name.clone()).or_default() += 1);
+    for image in chosen.iter().flatten() {
+        *counts.entry(image.subject.name.clone()).or_default() += 1;
+    }
     for image in chosen.iter_mut().flatten() {
         image.subject.is_name_clear &= counts[&image.subject.name] == 1;
         report_renaming(image, options.name.is_some(), on_notice);
@@ -192,9 +194,9 @@ impl DirectoryWalk<'_> {
                 self.chosen.push(choice);
             }
         }
-        folders
-            .iter()
-            .for_each(|folder| self.enter(folder, &format!("{inner}{}", folder_name(folder, self.on_notice))));
+        for folder in &folders {
+            self.enter(folder, &format!("{inner}{}", folder_name(folder, self.on_notice)));
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! What the commands that use an archive share.
 
 use std::path::Path;
-use std::time::Duration;
 
 use archive::{Archive, ArchiveLocation, Damage, IndexSearch, LatestStages, OpenMode};
 use heliograph::Query;
@@ -14,7 +13,7 @@ use crate::observer::{Notice, Observer};
 pub fn open(address: &Path, intent: OpenMode, nodes: &Nodes) -> Result<Archive, archive::Error> {
     // They pay in a node. Here each thread that waits for a request would hold several.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    Archive::open(&ArchiveLocation::parse(address.as_os_str())?, intent, Duration::from_secs(nodes.timeout.max(1)))
+    Archive::open(&ArchiveLocation::parse(address.as_os_str())?, intent, nodes.deadline())
 }
 
 /// The rows that fit, and are among `latest` if that is given.

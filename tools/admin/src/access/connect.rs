@@ -42,6 +42,13 @@ pub struct Nodes {
     pub timeout: u64,
 }
 
+impl Nodes {
+    /// How long a command waits without progress: `--timeout`, but at least a second.
+    pub fn deadline(&self) -> Duration {
+        Duration::from_secs(self.timeout.max(1))
+    }
+}
+
 /// Whether bytes have moved on a slow line since the last call.
 type TrafficProbe = Box<dyn FnMut() -> bool + Send>;
 
@@ -54,7 +61,8 @@ pub struct StallMonitor {
 impl StallMonitor {
     /// Watches a command that uses these nodes; `report` prints a line.
     pub fn start(nodes: &Nodes, report: impl Fn(Notice<'_>) + Send + 'static) -> Result<StallMonitor, Error> {
-        let (options, is_over) = (options(nodes)?, Arc::new(Mutex::new(false)));
+        let options = options(nodes)?;
+        let is_over = Arc::new(Mutex::new(false));
         let (progress, received) = channel();
         let over = is_over.clone();
         let report = move |notice: Notice<'_>| {
@@ -124,7 +132,7 @@ fn monitor(options: &Options, progress: &Receiver<Option<TrafficProbe>>, report:
 /// The client options that the command line asks for.
 pub fn options(nodes: &Nodes) -> Result<Options, Error> {
     let mut options = Options::new(nodes.nodes.iter().map(|node| node.trim()).filter(|node| !node.is_empty()));
-    options.deadline = Some(Duration::from_secs(nodes.timeout.max(1)));
+    options.deadline = Some(nodes.deadline());
     options.key = key_file(nodes).map(KeySource::File);
     let named = std::env::var_os("HELIO_KNOWN_RECEIVERS").filter(|path| !path.is_empty()).map(PathBuf::from);
     options.seals.known = named.or_else(|| Some(user_folder("XDG_CONFIG_HOME", ".config")?.join("known-receivers")));

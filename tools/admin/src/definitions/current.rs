@@ -52,16 +52,17 @@ pub struct KeyDefinition {
 
 impl CurrentDefinitions {
     /// Fails without a leader, or without an administrator's key.
-    pub fn read(client: &mut Client, timeout_seconds: u64) -> Result<CurrentDefinitions, Error> {
+    pub fn read(client: &mut Client, timeout: Duration) -> Result<CurrentDefinitions, Error> {
         // Only administrators may ask this. The other lists would silently leave out what a key may not see.
         client.links()?;
-        wait_for_defaults(client, timeout_seconds)?;
+        wait_for_defaults(client, timeout)?;
         let mut page = pages::first_page(client, "")?;
         pages::require_leader_contact(&page)?;
         let postponed = client.postponed_limits()?;
         let coming = |inbox| postponed.iter().find(|limits| limits.inbox == inbox).map(|limits| limits.change);
         let histories = client.histories()?;
-        let (mut inboxes, mut used) = (BTreeMap::new(), BTreeSet::new());
+        let mut inboxes = BTreeMap::new();
+        let mut used = BTreeSet::new();
         loop {
             for status in &page.inboxes {
                 let inbox = InboxDefinition {
@@ -73,7 +74,9 @@ impl CurrentDefinitions {
                     ),
                 };
                 inboxes.insert(status.name.clone(), inbox);
-                used.extend((status.acked.0 + status.images > 0).then(|| status.name.clone()));
+                if status.acked.0 + status.images > 0 {
+                    used.insert(status.name.clone());
+                }
             }
             let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
             page = client.inboxes("", &last.name)?;
@@ -126,10 +129,10 @@ impl CurrentDefinitions {
 
 /// A new cluster chooses its retention and its limits a moment after it has formed. A plan that was made earlier would
 /// skip the settings that only seem to be there.
-fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Error> {
+fn wait_for_defaults(client: &mut Client, timeout: Duration) -> Result<(), Error> {
     let began = Instant::now();
     while client.status()?.is_enabling {
-        if began.elapsed().as_secs() >= timeout_seconds.max(1) {
+        if began.elapsed() >= timeout {
             return Err(ApplyError::StillForming.into());
         }
         thread::sleep(FORMING_PAUSE);

@@ -138,15 +138,18 @@ impl DesiredLink {
     fn read(name: &Spanned<String>, table: Table, folder: &Path) -> Result<DesiredLink, DefinitionError> {
         let mut fields = TableReader::new(name.span().start, table);
         check_link_name(name.get_ref()).map_err(|error| fields.error(error))?;
-        let check_address = |text: &str| is_address(text).then_some(()).ok_or_else(|| "write HOST:PORT".to_owned());
+        let check_address = |text: &str| if is_address(text) { Ok(()) } else { Err("write HOST:PORT".to_owned()) };
         let link = DesiredLink {
             offset: name.span().start,
             addresses: fields.list("addresses", check_address)?.unwrap_or_default(),
             cluster: fields.one("cluster", |text| hex(text).map(u128::from_be_bytes).map(ClusterId))?,
             image_bytes_max: fields.one("image_bytes_max", positive_size)?,
-            access: fields.one("access", |text| match text.contains('\n') {
-                true => Err("write the path of the key file, not its content".to_owned()),
-                false => Ok(folder.join(text)),
+            access: fields.one("access", |text| {
+                if text.contains('\n') {
+                    Err("write the path of the key file, not its content".to_owned())
+                } else {
+                    Ok(folder.join(text))
+                }
             })?,
         };
         fields.finish()?;
@@ -215,7 +218,7 @@ impl DesiredRoute {
         if let Some(default) = &self.default {
             route.default.clone_from(default);
         } else if prunes || *before == Route::new(&before.name) {
-            route.default = Vec::from_iter(has_inbox.then(|| route.name.clone()));
+            route.default = if has_inbox { vec![route.name.clone()] } else { Vec::new() };
         }
         route
     }
@@ -274,8 +277,9 @@ fn read_key(mut fields: TableReader) -> Result<KeyDefinition, DefinitionError> {
     }
     // The same defaults as `helio keys client` has.
     let sends = send_as.iter().chain(&send_to).any(|patterns| !patterns.is_empty());
-    let send_as = send_as.unwrap_or_else(|| Vec::from_iter(sends.then(|| name.clone())));
-    let send_to = send_to.unwrap_or_else(|| Vec::from_iter(sends.then(|| "*".to_owned())));
+    let default = |pattern: &str| if sends { vec![pattern.to_owned()] } else { Vec::new() };
+    let send_as = send_as.unwrap_or_else(|| default(&name));
+    let send_to = send_to.unwrap_or_else(|| default("*"));
     let grant = Grant { key, name, send_as, send_to, receive, administer, until_ms }.with_reading(&read, may_audit);
     // The cluster would take that for a revocation, which cannot be undone.
     if grant.is_revoked() {

@@ -26,7 +26,9 @@ pub fn to_toml(current: &CurrentDefinitions) -> String {
     let mut text = HEADER.to_owned();
     let mut table = |head: &str, fields: TomlFields| {
         let _ = writeln!(text, "\n{head}");
-        fields.iter().for_each(|(name, value)| _ = writeln!(text, "{name} = {value}"));
+        for (name, value) in fields {
+            let _ = writeln!(text, "{name} = {value}");
+        }
     };
     // The one copy of a single node must not become a setting of three.
     let voters = current.nodes.min(current.settings.voters.unwrap_or_default().into());
@@ -34,7 +36,9 @@ pub fn to_toml(current: &CurrentDefinitions) -> String {
     table("[settings]", settings_fields(&ClusterSettings { copies, ..current.settings }, Some(current.retain_ms)));
     for link in current.links.values().filter(|link| link.is_open) {
         let mut fields = link_fields(link);
-        fields.extend((!link.access.is_empty()).then(|| ("access", quoted(&format!("link-{}.pem", link.name)))));
+        if !link.access.is_empty() {
+            fields.push(("access", quoted(&format!("link-{}.pem", link.name))));
+        }
         table(&format!("[link.{}]", bare(&link.name)), fields);
     }
     for (name, inbox) in current.inboxes.iter().filter(|(name, _)| current.reaches(name)) {

@@ -43,7 +43,9 @@ impl RemoteClusters {
             } else if !known.is_some_and(|known| is_satisfied(entry, known)) {
                 let located = |error: Error| desired.error_at(entry.offset, error.about(format!("link {name}")));
                 let (link, has_answered) = link_for(name, entry, known, observer).map_err(located)?;
-                unreachable.extend((!has_answered).then_some(name.as_str()));
+                if !has_answered {
+                    unreachable.push(name.as_str());
+                }
                 remotes.links.insert(name.clone(), link);
             }
         }
@@ -130,7 +132,9 @@ fn read_access(name: &str, entry: &DesiredLink) -> Result<String, Error> {
 
 fn remote_seal(link: &Link, receiver: &str) -> Result<String, ClientError> {
     let mut options = Options::new(link.addresses.clone());
-    options.key = (!link.access.is_empty()).then(|| KeySource::Text(Arc::from(link.access.as_str())));
+    if !link.access.is_empty() {
+        options.key = Some(KeySource::Text(Arc::from(link.access.as_str())));
+    }
     options.cluster = link.cluster;
     options.deadline = Some(2 * CONTACT_TIMEOUT);
     Ok(Client::new(options)?.inbox(receiver.split('@').next().unwrap_or_default())?.seal)

@@ -227,8 +227,10 @@ impl<'a> ApplyPlan<'a> {
             }
             let pruned = entry.applied_to(&after, has_inbox, true);
             let kept = after.rules.iter().filter(|rule| !pruned.rules.contains(rule)).map(text_of_rule);
-            let kept = kept.chain((pruned.default != after.default).then(|| "its default".to_owned()));
-            self.kept.extend(kept.map(|part| format!("route {name}: {part}")));
+            self.kept.extend(kept.map(|rule| format!("route {name}: {rule}")));
+            if pruned.default != after.default {
+                self.kept.push(format!("route {name}: its default"));
+            }
             if before == after && (known.is_some() || !has_inbox) {
                 continue;
             }

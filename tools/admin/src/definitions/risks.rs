@@ -88,8 +88,12 @@ pub fn risks(
             _ => {}
         }
     }
-    risks.extend((keys > 0).then(|| format!("{} would be revoked for good", counted(keys, "key"))));
-    risks.extend((images > 0).then(|| format!("up to {} would be deleted", counted(images, "image"))));
+    if keys > 0 {
+        risks.push(format!("{} would be revoked for good", counted(keys, "key")));
+    }
+    if images > 0 {
+        risks.push(format!("up to {} would be deleted", counted(images, "image")));
+    }
     Ok(risks)
 }
 

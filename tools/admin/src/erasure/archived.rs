@@ -1,10 +1,12 @@
 //! An erasure with archives: lists the images as erased, erases them in the cluster, and then deletes objects and rows.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use archive::{Archive, Damage, ErasureReach, Family, IndexRow, ObjectName, OpenMode};
 use heliograph::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
+use proto::time::WallTime;
 
 use super::cluster::ClusterErasure;
 use super::counterparts;
@@ -17,7 +19,7 @@ use crate::text::numbers::counted;
 use crate::text::utc_time::now_ms;
 
 /// What arrives during an erasure was accepted after its start, by a clock that may be this far behind.
-const CLOCK_SLACK_MS: u64 = 3_600_000;
+const CLOCK_SLACK: Duration = Duration::from_hours(1);
 
 pub struct ArchiveErasure {
     pub cluster: Option<ClusterErasure>,
@@ -32,7 +34,7 @@ pub fn with_archives<E: From<Error>>(
     query: Query,
     confirm: impl FnOnce(u64, &[Overturned]) -> Result<(), E>,
 ) -> Result<ArchiveErasure, E> {
-    let began_ms = now_ms();
+    let began = WallTime::from_millis(now_ms());
     let opened = request.archive.iter().map(|address| archives::open(address, OpenMode::Open, request.nodes));
     let mut opened = opened.collect::<Result<Vec<_>, _>>().map_err(Error::from)?;
     let mut names = BTreeSet::new();
@@ -51,7 +53,7 @@ pub fn with_archives<E: From<Error>>(
     if !request.dry_run {
         execute(request, &query, &mut plans, cluster.as_mut())?;
         for plan in &mut plans {
-            plan.count_arrivals(query.clone(), began_ms, &spared).map_err(unfinished)?;
+            plan.count_arrivals(query.clone(), began, &spared).map_err(unfinished)?;
         }
     }
     // Only now, so that the repetition of an erasure that has no rows left still finishes it.
@@ -290,10 +292,10 @@ impl<'a> ArchivePlan<'a> {
     fn count_arrivals(
         &mut self,
         mut query: Query,
-        began_ms: u64,
+        began: WallTime,
         spared: &BTreeSet<ObjectName>,
     ) -> Result<(), archive::Error> {
-        query.since_ms = query.since_ms.max(Some(began_ms.saturating_sub(CLOCK_SLACK_MS) as i64));
+        query.since_ms = query.since_ms.max(Some((began - CLOCK_SLACK).as_millis() as i64));
         let mut search = self.archive.search(&query)?.with_erased();
         while let Some(row) = search.next_row()? {
             let is_known = self.takes(&row.object) || spared.contains(&row.object);

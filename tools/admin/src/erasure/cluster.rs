@@ -144,6 +144,8 @@ impl ClusterErasure {
 /// How many images each inbox loses.
 fn places_by_inbox(erasure: &Erasure) -> BTreeMap<&str, u64> {
     let mut counts = BTreeMap::new();
-    erasure.places().for_each(|(_, at)| *counts.entry(at.name.as_str()).or_default() += 1);
+    for (_, at) in erasure.places() {
+        *counts.entry(at.name.as_str()).or_default() += 1;
+    }
     counts
 }

@@ -30,7 +30,11 @@ pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&Fo
         if some.is_empty() {
             return Ok(());
         }
-        client.family_of(&some)?.iter().filter(|image| left.remove(&image.record)).for_each(&mut take);
+        for image in client.family_of(&some)? {
+            if left.remove(&image.record) {
+                take(&image);
+            }
+        }
     }
 }
 

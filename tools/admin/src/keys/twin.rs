@@ -32,7 +32,8 @@ fn negated(s: &[u8]) -> Option<Vec<u8>> {
     let s = s.strip_prefix(&[0]).unwrap_or(s);
     let mut wide = [0; 32];
     wide[32_usize.checked_sub(s.len())?..].copy_from_slice(s);
-    let (high, low) = (u128::from_be_bytes(*wide.first_chunk()?), u128::from_be_bytes(*wide.last_chunk()?));
+    let high = u128::from_be_bytes(*wide.first_chunk()?);
+    let low = u128::from_be_bytes(*wide.last_chunk()?);
     let (low, borrows) = ORDER.1.overflowing_sub(low);
     let high = ORDER.0.checked_sub(high)?.checked_sub(borrows.into())?;
     let wide = [&[0][..], &high.to_be_bytes(), &low.to_be_bytes()].concat();

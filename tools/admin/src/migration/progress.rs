@@ -78,7 +78,8 @@ impl ProgressFolder {
         }
         // A crash may have cut off the last line.
         let whole = &bytes[..bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1)];
-        let (attempts, done) = (BTreeMap::new(), BTreeSet::new());
+        let attempts = BTreeMap::new();
+        let done = BTreeSet::new();
         let mut journal = InboxJournal { path, file: None, whole_bytes: whole.len() as u64, attempts, done };
         match String::from_utf8_lossy(whole).lines().position(|line| journal.parse(line).is_none()) {
             Some(line) => Err(MigrationError::JournalDamaged { path: journal.path, line: line + 1, is_text }.into()),

@@ -125,7 +125,11 @@ impl<'a> Replayer<'a> {
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
         let is_once = self.query.missed().is_some() && self.query.fates == 0 && !restart;
-        let Some(key) = idempotency_key.or(is_once.then_some("")) else { return random_key() };
+        let key = match idempotency_key {
+            Some(key) => key,
+            None if is_once => "",
+            None => return random_key(),
+        };
         let revision = self.query.missed().and(self.query.before).map(|revision| format!("-{revision}"));
         Ok(self.identity_under(key) + &revision.unwrap_or_default())
     }
@@ -217,7 +221,7 @@ impl<'a> Replayer<'a> {
     }
 
     fn send(&mut self, replay: &mut Replay, journal: &mut ReplayJournal, images: u64) -> Result<(), Error> {
-        let timeout = Duration::from_secs(self.request.nodes.timeout.max(1));
+        let timeout = self.request.nodes.deadline();
         let mut progress = self.request.observer.on_task(Task::Replay, images);
         let mut progressed_at = Instant::now();
         let mut has_waited = false;

@@ -24,7 +24,10 @@ pub fn may_refuse(route: &Route) -> bool {
 /// What the user should know about a route, each with its remedy.
 pub fn remarks(route: &Route, has_inbox: bool) -> Vec<String> {
     let name = &route.name;
-    let mut remarks = Vec::from_iter(has_inbox.then(|| share_of_inbox(route)));
+    let mut remarks = Vec::new();
+    if has_inbox {
+        remarks.push(share_of_inbox(route));
+    }
     if may_refuse(route) {
         remarks.push(format!(
             "Images that match no rule are refused. `helio route add {name} --default --to INBOX` takes them."
@@ -46,7 +49,9 @@ fn share_of_inbox(route: &Route) -> String {
         return format!("The inbox '{name}' still gets every image.");
     }
     let mut ways: Vec<String> = own.iter().map(|rule| format!("rule {}", rule.number)).collect();
-    ways.extend(gets_rest.then(|| "no rule".to_owned()));
+    if gets_rest {
+        ways.push("no rule".to_owned());
+    }
     let share = if ways.is_empty() {
         "NO new images".to_owned()
     } else {

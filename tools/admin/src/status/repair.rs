@@ -28,8 +28,10 @@ impl RepairEstimate {
 
     /// `None` while something is left, and nothing moves.
     pub fn seconds_left(self) -> Option<u64> {
-        (self.bytes_left == 0 || self.bytes_per_second > 0)
-            .then(|| self.bytes_left.div_ceil(self.bytes_per_second.max(1)))
+        if self.bytes_left > 0 && self.bytes_per_second == 0 {
+            return None;
+        }
+        Some(self.bytes_left.div_ceil(self.bytes_per_second.max(1)))
     }
 
     pub fn json(self) -> Value {
@@ -41,6 +43,9 @@ impl RepairEstimate {
 
     /// A line of the status, if anything is left.
     pub fn text(self) -> Option<String> {
+        if self.bytes_left == 0 {
+            return None;
+        }
         let estimate = self.seconds_left().map_or("nothing is being copied now".to_owned(), |seconds| {
             let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
             let (unit_seconds, unit) =
@@ -51,7 +56,7 @@ impl RepairEstimate {
                 grouped(self.bytes_per_second)
             )
         });
-        (self.bytes_left > 0).then(|| format!("repair: {} bytes left; {estimate}", grouped(self.bytes_left)))
+        Some(format!("repair: {} bytes left; {estimate}", grouped(self.bytes_left)))
     }
 }
 

@@ -227,7 +227,8 @@ impl Survey {
 
     /// Images with a copy on a node that is down. Without a majority no node is recorded as down; then this is a lower bound.
     pub fn copies_down(&self) -> Option<u64> {
-        let (newest, is_recorded) = (self.newest()?, self.has_majority());
+        let newest = self.newest()?;
+        let is_recorded = self.has_majority();
         let is_down = |node: NodeId| {
             self.ring.member(node).is_some_and(|member| !member.up || !is_recorded && !self.nodes.contains_key(&node))
         };

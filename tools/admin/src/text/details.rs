@@ -84,9 +84,8 @@ pub fn text_suffix(details: &Details) -> String {
 
 /// The labels as `line=3 note="two words"`, if there are any.
 pub fn labels(details: &Details) -> Option<String> {
-    let shown = details.labels().map(|(key, value)| match value.contains([' ', '"', ',']) {
-        true => format!("{key}={}", json!(value)),
-        false => format!("{key}={value}"),
+    let shown = details.labels().map(|(key, value)| {
+        if value.contains([' ', '"', ',']) { format!("{key}={}", json!(value)) } else { format!("{key}={value}") }
     });
     Some(shown.collect::<Vec<_>>().join(" ")).filter(|text| !text.is_empty())
 }

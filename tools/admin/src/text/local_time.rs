@@ -173,7 +173,9 @@ mod tests {
             ("07-01T06:00", "2026-07-01 08:00"),
             ("10-25T00:30", "2026-10-25T02:30:00+02"),
         ] {
-            texts.split('|').for_each(|text| assert_eq!(read(text).as_deref(), Ok(expected), "{text}"));
+            for text in texts.split('|') {
+                assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
+            }
         }
         assert_eq!(read(&format(1_798_414_200_000_i64)).unwrap(), "12-27T23:30");
     }
@@ -190,9 +192,9 @@ mod tests {
                 "|26-12-26|12/26|2026-02-30|25:00|08:00 IST|08:00 Mars/Olympus|9999-12-31 23:59|999999y|März",
             ),
         ] {
-            texts.split('|').for_each(|text| {
+            for text in texts.split('|') {
                 assert!(read(text).is_err_and(|error| error.contains(part)), "{text}: {:?}", read(text))
-            });
+            }
         }
     }
 }

@@ -48,12 +48,16 @@ pub fn announce(options: &Options, pool: &str, archive: &Archive, retries_for_ev
 pub fn list(arguments: &ArchiveArguments) -> Result<(), Failure> {
     let archives = connect::client(&arguments.nodes)?.archives()?;
     if arguments.json {
-        archives.iter().for_each(|known| say!("{}", json!({ "pool": known.pool, "archive": known.address })));
+        for known in &archives {
+            say!("{}", json!({ "pool": known.pool, "archive": known.address }));
+        }
     } else if archives.is_empty() {
         say!("no archiver has named an archive to this cluster");
     } else {
         let mut table = Table::new(&["pool", "archive"]);
-        archives.into_iter().for_each(|known| table.row(vec![known.pool, known.address]));
+        for known in archives {
+            table.row(vec![known.pool, known.address]);
+        }
         say!("{}", table.render());
     }
     Ok(())

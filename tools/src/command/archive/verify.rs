@@ -43,11 +43,14 @@ pub fn run(address: &Path, arguments: &ArchiveArguments) -> Result<(), Failure> 
             note!("{} checked", counted(totals.intact, "image"));
         }
     })?;
-    damage.values().for_each(|text| note!("{text}"));
+    for text in damage.values() {
+        note!("{text}");
+    }
     totals.damaged_files = damage.into_keys().collect();
-    match arguments.json {
-        true => say!("{}", serde_json::json!(totals)),
-        false => say!("{} intact, {}", counted(totals.intact, "image"), counted(totals.bytes, "byte")),
+    if arguments.json {
+        say!("{}", serde_json::json!(totals));
+    } else {
+        say!("{} intact, {}", counted(totals.intact, "image"), counted(totals.bytes, "byte"));
     }
     totals.outcome()
 }

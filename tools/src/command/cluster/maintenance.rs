@@ -25,7 +25,7 @@ pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
 
 /// Nodes that wait together would get their yes together. So it must last for one turn for each node with a lower id,
 /// and a node that stops meanwhile makes it a no again. When the time is up, the last answer counts.
-pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) -> Result<(), Failure> {
+pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, wait: Duration) -> Result<(), Failure> {
     let options = connect::pinned_options(nodes)?;
     let began = Instant::now();
     let mut answered = began;
@@ -33,7 +33,7 @@ pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) 
     let mut has_printed = false;
     loop {
         let survey = collect_bounded(&options);
-        let is_late = began.elapsed().as_secs() >= seconds;
+        let is_late = began.elapsed() >= wait;
         if let Err(failure) = survey.verdict().map_err(Failure::from).and_then(|()| require_other_answers(&survey)) {
             if is_late || answered.elapsed().as_secs() >= nodes.timeout {
                 return Err(failure);

@@ -58,7 +58,9 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
     }
     let mut remedies =
         Vec::from_iter(SurveyedCluster::connect(nodes)?.inquiry().absent().iter().map(|node| format!("start {node}")));
-    remedies.extend((undecided > 0).then(|| "let the repairs in `helio status` end".to_owned()));
+    if undecided > 0 {
+        remedies.push("let the repairs in `helio status` end".to_owned());
+    }
     let finding = if missing.is_empty() {
         "cannot tell yet whether it misses images".to_owned()
     } else {

@@ -35,7 +35,8 @@ impl LiveInbox {
             while !is_done.load(Ordering::Acquire) {
                 let delivery = inbox.receive(POLL_INTERVAL).map_err(local::problem(format!("inbox {name}")))?;
                 let Some(delivery) = delivery else { continue };
-                let (head, bytes) = (delivery.head, delivery.bytes);
+                let head = delivery.head;
+                let bytes = delivery.bytes;
                 inbox.acknowledge(head.seq).map_err(local::problem(format!("inbox {name}")))?;
                 let image =
                     ArrivedImage { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
@@ -43,9 +44,10 @@ impl LiveInbox {
                     break;
                 }
             }
-            match inbox.flush(FLUSH_TIMEOUT).map_err(local::problem(format!("inbox {name}")))? {
-                true => Ok(()),
-                false => Err(Problem(format!("inbox {name}: acknowledgements not committed within {FLUSH_TIMEOUT:?}"))),
+            if inbox.flush(FLUSH_TIMEOUT).map_err(local::problem(format!("inbox {name}")))? {
+                Ok(())
+            } else {
+                Err(Problem(format!("inbox {name}: acknowledgements not committed within {FLUSH_TIMEOUT:?}")))
             }
         });
         Ok(LiveInbox { images, done, thread })

@@ -58,9 +58,12 @@ pub fn register(options: &Options) -> Result<(), Problem> {
 
 /// Starts cameras and workers. They end with `is_over`, and begin again after a failure: visitors are invited to kill nodes.
 pub fn start(options: &Options, photographs: &[Photograph], is_over: &Arc<AtomicBool>) {
-    let (photographs, mut taken) = (photographs.to_vec(), 0);
+    let photographs = photographs.to_vec();
+    let mut taken = 0;
     keep_running(options, is_over, move |options, is_over| photograph(options, &photographs, &mut taken, is_over));
-    (0..WORKERS).for_each(|_| keep_running(options, is_over, work));
+    for _ in 0..WORKERS {
+        keep_running(options, is_over, work);
+    }
 }
 
 fn keep_running(
@@ -68,7 +71,8 @@ fn keep_running(
     is_over: &Arc<AtomicBool>,
     mut run: impl FnMut(&Options, &AtomicBool) -> Result<(), Problem> + Send + 'static,
 ) {
-    let (options, is_over) = (options.clone(), is_over.clone());
+    let options = options.clone();
+    let is_over = is_over.clone();
     thread::spawn(move || {
         while let Some(problem) = run(&options, &is_over).err().filter(|_| !is_over.load(Ordering::Acquire)) {
             tracing::warn!("{problem}");
@@ -87,11 +91,14 @@ fn photograph(options: &Options, all: &[Photograph], taken: &mut u64, is_over: &
         let is_cut = *taken % CUT_EVERY == CUT_EVERY / 2;
         let file = if is_cut { Arc::new(bytes[..bytes.len().div_ceil(2)].to_vec()) } else { bytes.clone() };
         let random = getrandom::u64().unwrap_or(*taken);
-        let (camera, ending) = (random as usize % CAMERAS.len(), Path::new(name).extension().unwrap_or("img".as_ref()));
-        let (name, line) = (format!("IMG_{taken:04}.{}", ending.display()), (camera + 1).to_string());
+        let camera = random as usize % CAMERAS.len();
+        let ending = Path::new(name).extension().unwrap_or("img".as_ref());
+        let name = format!("IMG_{taken:04}.{}", ending.display());
+        let line = (camera + 1).to_string();
         let details = Details::default().with_path(&format!("{}/{name}", CAMERAS[camera]));
         let description = details.and_then(|details| Description::new(&name, details.with_label("line", &line)?));
-        let (source, description) = (Arc::new(MemorySource(file)), description.map_err(problem("camera"))?);
+        let source = Arc::new(MemorySource(file));
+        let description = description.map_err(problem("camera"))?;
         let pending = senders[camera].start(Image::new(source).description(description.clone()).to([ROUTE]));
         pending.and_then(|pending| pending.wait()).map_err(problem("camera"))?;
         thread::sleep(Duration::from_millis(if *taken < FIRST_IMAGES { 0 } else { random % PAUSE_MS_MAX }));

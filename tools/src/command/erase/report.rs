@@ -82,11 +82,13 @@ impl ErasureSummary<'_> {
         for archive in self.archives {
             say!("{}", headline(archive, self.is_dry_run));
         }
-        let (images, places) = (counted(erasure.distinct_images(), "image"), counted(erased.len() as u64, "place"));
+        let images = counted(erasure.distinct_images(), "image");
+        let places = counted(erased.len() as u64, "place");
         let images = if self.archives.is_empty() { images } else { format!("In the cluster, {images}") };
-        match self.is_dry_run {
-            true => say!("{images} would be erased from {places}. What would remain:"),
-            false => say!("{images} erased from {places}. What remains:"),
+        if self.is_dry_run {
+            say!("{images} would be erased from {places}. What would remain:");
+        } else {
+            say!("{images} erased from {places}. What remains:");
         }
         self.print_remains();
     }
@@ -181,7 +183,9 @@ pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturne
             json!({ "dry_run": is_dry_run, "overturned": json_of_overturned(overturned), "archives": archives })
         );
     }
-    archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry_run)));
+    for archive in archives {
+        say!("{}", headline(archive, is_dry_run));
+    }
     say!("{}", if is_dry_run { "What would remain:" } else { "What remains:" });
     say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
     print_remains_in(archives);
@@ -191,7 +195,9 @@ fn print_remains_in(archives: &[ArchiveReport]) {
     if archives.is_empty() {
         return say!("  every copy in an archive that the cluster does not know, in replicas and in backups");
     }
-    archives.iter().for_each(print_remains_of);
+    for archive in archives {
+        print_remains_of(archive);
+    }
     say!("  archived results whose input is not archived, unless they fit the filters or the cluster knows them");
     say!("  objects whose index file was deleted, if any: `helio archive --verify` names them");
     say!("  every copy in other archives, replicas and backups");

@@ -33,12 +33,16 @@ pub fn list(client: &mut Client, is_json: bool) -> Result<(), Failure> {
     warn_if_outdated(client);
     let rows = rows_of(keys, &first_events(client));
     if is_json {
-        rows.iter().for_each(|row| say!("{}", json_of_row(row)));
+        for row in &rows {
+            say!("{}", json_of_row(row));
+        }
     } else if rows.is_empty() {
         say!("no clients have keys; `helio keys client NAME` makes one");
     } else {
         let mut table = Table::new(&["name", "key", "made", "expires", "rights"]);
-        rows.iter().for_each(|row| table.row(cells_of(row)));
+        for row in &rows {
+            table.row(cells_of(row));
+        }
         say!("{}", table.render());
     }
     Ok(())

@@ -64,7 +64,8 @@ pub fn json_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> Value {
         }
         InboxAction::EnforceLimits { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
     };
-    (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
+    body["name"] = json!(change.name);
+    body["inbox"] = json!(change.inbox.0);
     body["worker"] = json!(name_of(worker));
     body["batch"] = json!(worker.map_or(0, |worker| worker.batch));
     body

@@ -182,7 +182,8 @@ impl<'a> PrintableEntry<'a> {
     }
 
     pub fn line(&self) -> String {
-        let (header, found) = (&self.found.header, self.found);
+        let header = &self.found.header;
+        let found = self.found;
         let last = if header.round_last { "." } else { "" };
         format!(
             "{:>5} {:>10}  term {:<3} index {:<8} round {}{last:1} commit {:<8} {:>5} B  {}",
@@ -198,7 +199,8 @@ impl<'a> PrintableEntry<'a> {
     }
 
     pub fn json(&self) -> Value {
-        let (header, found) = (&self.found.header, self.found);
+        let header = &self.found.header;
+        let found = self.found;
         json!({
             "segment": self.segment.segment.0,
             "offset": found.offset,
@@ -246,7 +248,8 @@ impl<'a> PrintableEntry<'a> {
                     .input
                     .map(|(inbox, place)| format!(", result of place {place} in {inbox}"))
                     .unwrap_or_default();
-                let (length, checksum) = (ready.fingerprint.length, ready.fingerprint.checksum);
+                let length = ready.fingerprint.length;
+                let checksum = ready.fingerprint.checksum;
                 format!(
                     "ready {} {:?} {length} bytes {checksum:016x} for {receivers} {stored}, low water {}{}{input}{routed}",
                     ready.image,
@@ -260,7 +263,7 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Forward(forward) => history::text_of_forward(forward),
             RecordBody::ChangeRoute(change) => routes::text_of(change),
             RecordBody::ChangeHistory(change) => history::text_of(change),
-            RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
+            RecordBody::Acked { upto } => format!("acked {}", list(upto, |&(inbox, seq)| acknowledged(inbox, seq))),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
                 let begins = if rejoin.is_some() { " begins with a new data directory" } else { "" };
                 format!("ring: {node} {incarnation}{begins} {}", if *up { "up" } else { "down" })
@@ -351,7 +354,7 @@ impl<'a> PrintableEntry<'a> {
             }
             RecordBody::Dropped { inbox, upto, unregister } => {
                 let also = if *unregister { ", unregistered if nothing is left" } else { "" };
-                format!("dropped {}{also}", acknowledged(&(*inbox, *upto)))
+                format!("dropped {}{also}", acknowledged(*inbox, *upto))
             }
             RecordBody::Refused { image, text, .. } => format!("refused {image}: {text}"),
             RecordBody::EndSession { session } => format!("session {session} ended"),
@@ -475,6 +478,6 @@ fn list<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
     items.iter().map(text).collect::<Vec<_>>().join(" ")
 }
 
-fn acknowledged(&(inbox, upto): &(InboxId, InboxSeq)) -> String {
+fn acknowledged(inbox: InboxId, upto: InboxSeq) -> String {
     format!("{inbox} upto {upto}")
 }

@@ -13,9 +13,9 @@ use std::thread;
 use std::time::Duration;
 
 use disk::dir::segments_in;
+use inspect::data_dir_at;
 use inspect::log::live_segment::{LiveSegment, ShownEntry};
 use inspect::log::segments::{LogFolder, no_segment, unreadable};
-use inspect::{FileFault, data_dir_at};
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{EntryError, LogPosition};
 use logic::io::events::SegmentId;
@@ -39,7 +39,9 @@ pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
     let mut tail = LogTail::new(folder(&arguments.path)?);
     let mut filter = EntryFilter::new(&arguments.filter);
     let log = LogFolder::from_folder(&tail.folder);
-    log.faults.iter().chain(&filter.names.learn_snapshots(&log)).for_each(FileFault::warn);
+    for fault in log.faults.iter().chain(&filter.names.learn_snapshots(&log)) {
+        fault.warn();
+    }
     drop(log);
     let mut printer = EntryPrinter::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, true);
     loop {
@@ -137,7 +139,8 @@ impl LogTail {
             match LiveSegment::open(&path, SEGMENT_HEADER_BYTES) {
                 Ok(Ok(open)) => {
                     printer.segment(&path, &open.header).map_err(FollowError::Print)?;
-                    (self.open, self.is_searched) = (Some(open), !self.is_first_poll);
+                    self.open = Some(open);
+                    self.is_searched = !self.is_first_poll;
                     return Ok(true);
                 }
                 // A segment gets its name after its header. So if the last one has a bad header, it was never used and
@@ -248,12 +251,14 @@ impl LogTail {
             return Ok(());
         }
         // A cut removes the end of the log, so a binary search finds the place.
-        let (mut kept, mut end) = (0, self.shown.len());
+        let mut kept = 0;
+        let mut end = self.shown.len();
         while kept < end {
             let middle = kept.midpoint(end);
-            match self.is_there(&self.shown[middle], &mut reading)? {
-                true => kept = middle + 1,
-                false => end = middle,
+            if self.is_there(&self.shown[middle], &mut reading)? {
+                kept = middle + 1;
+            } else {
+                end = middle;
             }
         }
         // Nothing was cut: the file was reused between the two checks.
@@ -265,7 +270,8 @@ impl LogTail {
             None => LogPosition { segment: cut.segment, offset: cut.offset },
         };
         note!("helio: the node cut its log at {at}: the next entries replace those that were shown from there on");
-        (self.open, self.left) = (None, Some(SegmentId(at.segment.0 - 1)));
+        self.open = None;
+        self.left = Some(SegmentId(at.segment.0 - 1));
         if self.open_next(printer)?
             && let Some(open) = self.open.as_mut().filter(|open| open.header.segment == at.segment)
         {

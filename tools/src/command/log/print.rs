@@ -30,7 +30,9 @@ impl<W: Write> EntryPrinter<W> {
         if self.is_json {
             return Ok(());
         }
-        let (number, signature, cluster) = (header.segment.0, header.signature, header.store.cluster);
+        let number = header.segment.0;
+        let signature = header.signature;
+        let cluster = header.store.cluster;
         self.head = Some(format!("{}: segment {number} signature {signature} cluster {cluster}", path.display()));
         if self.is_head_kept { Ok(()) } else { self.show_head() }
     }

@@ -31,7 +31,8 @@ struct Stat {
 
 impl Stat {
     fn add(&mut self, entry: &PrintableEntry<'_>) {
-        let (header, found) = (&entry.found.header, entry.found);
+        let header = &entry.found.header;
+        let found = entry.found;
         let count = self.kinds.entry(entry.kind_name()).or_default();
         count.entries += 1;
         count.bytes += u64::from(found.next - found.offset);
@@ -79,7 +80,8 @@ pub fn stat(segments: &[MappedSegment], is_json: bool) -> io::Result<()> {
             .iter()
             .map(|(kind, count)| (*kind, json!({ "entries": count.entries, "bytes": count.bytes })))
             .collect();
-        let (ready, total) = (stat.kinds.get("ready"), stat.total());
+        let ready = stat.kinds.get("ready");
+        let total = stat.total();
         return writeln!(
             out,
             "{:#}",

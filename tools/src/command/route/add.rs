@@ -146,6 +146,8 @@ pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     for label in arguments.conditions.pattern_like_labels() {
         note!("--label {label} matches only this very text; add a rule for each value.");
     }
-    effects::remarks(&status.route, status.has_inbox).iter().for_each(|remark| note!("{remark}"));
+    for remark in effects::remarks(&status.route, status.has_inbox) {
+        note!("{remark}");
+    }
     Ok(())
 }

@@ -90,7 +90,9 @@ pub fn run(arguments: &TestArguments) -> Result<(), Failure> {
         });
         say!("{line}");
     } else if !is_refused {
-        rules.for_each(|rule| say!("rule {}: {} -> {}", rule.number, routes::conditions(rule), rule.to.join(", ")));
+        for rule in rules {
+            say!("rule {}: {} -> {}", rule.number, routes::conditions(rule), rule.to.join(", "));
+        }
         let why = if is_default { "no rule matches; by default " } else { "" };
         say!("{name}: {why}the image would go to {}", choice.targets.join(", "));
     }

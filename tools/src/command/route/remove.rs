@@ -68,8 +68,11 @@ pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     arguments.apply(&mut after);
     let returns_to_inbox = arguments.all && before.has_inbox;
     let starves = !arguments.all && client.would_starve(Some(&before), &after)?;
-    let risks = effects::risk(&before, &after).into_iter().chain(starves.then(|| effects::starvation_warning(name)));
-    let risk = Vec::from_iter(risks).join("; ");
+    let mut risks = Vec::from_iter(effects::risk(&before, &after));
+    if starves {
+        risks.push(effects::starvation_warning(name));
+    }
+    let risk = risks.join("; ");
     if !returns_to_inbox && !risk.is_empty() {
         require_consent(arguments.yes, &format!("{risk}. Go on?"), &format!("{risk}. Nothing was removed"))?;
     }
@@ -84,7 +87,9 @@ pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     if returns_to_inbox {
         note!("The inbox '{name}' gets every image again.");
     } else if !arguments.all {
-        effects::remarks(&after, before.has_inbox).iter().for_each(|remark| note!("{remark}"));
+        for remark in effects::remarks(&after, before.has_inbox) {
+            note!("{remark}");
+        }
     }
     Ok(())
 }

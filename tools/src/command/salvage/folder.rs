@@ -84,7 +84,7 @@ impl SalvageFolder {
     ) -> Result<Option<String>, Failure> {
         let saved = self
             .write_draft(image, source)
-            .and_then(|is_whole| is_whole.then(|| self.publish(receiver, image)).transpose());
+            .and_then(|is_whole| if is_whole { self.publish(receiver, image).map(Some) } else { Ok(None) });
         self.remove_draft().and(saved).map_err(|error| {
             let text = format!(
                 "{}: cannot save a picture of {receiver}: {error}; cure that and run again",

@@ -199,7 +199,9 @@ impl SendArguments {
         let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
         let name = self.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
         let sender = Sender::connect(options, &name)?;
-        self.limit_rate.into_iter().for_each(|rate| sender.limit_rate(rate));
+        if let Some(rate) = self.limit_rate {
+            sender.limit_rate(rate);
+        }
         Ok(sender)
     }
 }

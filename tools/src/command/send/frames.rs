@@ -68,7 +68,9 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     let read = stream.read_all(&stop);
     stream.give_up_trailer();
     while stream.wait_for_oldest() {}
-    stream.halted_by.into_iter().for_each(advise);
+    if let Some(cause) = stream.halted_by {
+        advise(cause);
+    }
     if stream.harmless_bytes > 0 {
         note!("helio: skipped {} of repeated end markers or text", counted(stream.harmless_bytes, "byte"));
     }
@@ -296,7 +298,9 @@ impl FrameStream<'_> {
     }
 
     fn report_faults(&mut self, faults: Vec<StreamFault>) {
-        faults.into_iter().for_each(|fault| self.report_fault(fault));
+        for fault in faults {
+            self.report_fault(fault);
+        }
     }
 
     fn report(&mut self, description: &Description, outcome: Result<Receipt, SendError>) {

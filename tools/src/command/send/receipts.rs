@@ -31,7 +31,8 @@ pub fn wait(
     let mut client = Client::new(Options { cluster, ..connect::options(&arguments.nodes)? })?;
     let until = Instant::now() + Duration::from_secs(arguments.nodes.timeout);
     let bar = bar(arguments, receipts.len() as u64);
-    let (mut late, mut lost) = (0, 0);
+    let mut late = 0;
+    let mut lost = 0;
     let mut checked = 0; // the connection on which the cluster last proved to have these receipts
     for (subject, receipt) in receipts {
         let left = until.saturating_duration_since(Instant::now());
@@ -67,7 +68,8 @@ pub fn wait(
                 note!("helio: {subject}: accepted, and {} did not receive it yet", counted(missing.into(), "receiver"))
             }
         });
-        (late, lost) = (late + u64::from(missing > 0), lost + u64::from(deleted > 0));
+        late += u64::from(missing > 0);
+        lost += u64::from(deleted > 0);
     }
     bar.finish_and_clear();
     match late {

@@ -70,9 +70,10 @@ impl SendReport<'_> {
                 "accepted_ms": ms });
             say!("{}", details::add_to_json(with_name(line, subject), "relative_path", sent));
         } else {
-            let stored = match receipt.holders.is_empty() {
-                true => "and no node has it any more".to_owned(),
-                false => format!("on {}", node_names(&receipt.holders)),
+            let stored = if receipt.holders.is_empty() {
+                "and no node has it any more".to_owned()
+            } else {
+                format!("on {}", node_names(&receipt.holders))
             };
             let line = format!(
                 "{}: accepted as {}, {} in {ms:.1} ms, log index {}, {stored}",
@@ -139,7 +140,8 @@ impl SendReport<'_> {
         }
         if all > 1 && !self.arguments.json {
             let rate = self.accepted_bytes as f64 / 1e6 / seconds.max(1e-9);
-            let (images, bytes) = (counted(all as u64, "image"), counted(self.accepted_bytes, "byte"));
+            let images = counted(all as u64, "image");
+            let bytes = counted(self.accepted_bytes, "byte");
             say!("{images} accepted, {bytes} in {seconds:.2} s, {rate:.1} MB/s");
         }
         Ok(())

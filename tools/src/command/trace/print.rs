@@ -56,7 +56,8 @@ fn head(timeline: &ImageTrace) -> String {
         Some(summary) => {
             let sender =
                 timeline.sender.as_ref().map_or("a sender whose name is not known".into(), |name| format!("{name:?}"));
-            let (length, checksum) = (grouped(summary.fingerprint.length), summary.fingerprint.checksum);
+            let length = grouped(summary.fingerprint.length);
+            let checksum = summary.fingerprint.checksum;
             let shown = |known: &Description| (format!(" {:?}", known.shown()), details::text_suffix(known.details()));
             let (name, details) = summary.description.as_ref().map(shown).unwrap_or_default();
             format!("{}{name}: {length} bytes, checksum {checksum:016x}, from {sender}{details}", timeline.image)
@@ -133,7 +134,8 @@ fn lacks(report: &TraceReport, directory: &ComparedDirectory) -> Vec<String> {
         let core = evidence.cores.iter().find(|core| core.core == holder.address.core);
         let bytes = core.map_or(0, CoreChunks::bytes);
         if bytes < length {
-            let (address, missing) = (holder.address, grouped(length - bytes));
+            let address = holder.address;
+            let missing = grouped(length - bytes);
             // Where places are not known, it is not known either whether the image was freed.
             let unless = if report.trace.is_state_unknown() { ", unless it was freed meanwhile" } else { "" };
             lacks.push(format!("record {index} names {address} as holder: it lacks {missing} bytes{unless}"));

@@ -19,7 +19,9 @@ pub fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bo
         states.encode_family(&[("state", state.word())])?.encode_gauge(&i64::from(state == health.state))?;
     }
     let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
-    health.troubles.iter().for_each(|issue| *counts.entry(issue.kind()).or_default() += 1);
+    for issue in &health.troubles {
+        *counts.entry(issue.kind()).or_default() += 1;
+    }
     let mut kinds = page.encode_descriptor("troubles", "Reasons for that verdict.", None, MetricType::Gauge)?;
     for (kind, count) in counts {
         kinds.encode_family(&[("kind", kind)])?.encode_gauge(&count)?;

@@ -22,7 +22,10 @@ pub struct InboxMetrics {
 impl InboxMetrics {
     /// As the node of `client` knows them; `None` if it does not say.
     pub fn query(client: &mut Client, limit: usize, timeout: Duration) -> Option<InboxMetrics> {
-        let (mut shown, mut all, mut after, began) = (Vec::new(), 0, String::new(), Instant::now());
+        let mut shown = Vec::new();
+        let mut all = 0;
+        let mut after = String::new();
+        let began = Instant::now();
         loop {
             let page = client.inboxes("", &after).ok()?;
             let last =

@@ -172,7 +172,7 @@ impl<'a> Archiver<'a> {
     }
 
     fn write(&self, rows: Vec<IndexRow>, batch: &mut RawBatch<'_>, fates: &mut WriteOutcomes) -> Result<(), Error> {
-        let _alone = (bytes_of(batch) > LEASE_BATCH_BYTES_MAX).then(|| self.large_image.lock());
+        let _alone = if bytes_of(batch) > LEASE_BATCH_BYTES_MAX { Some(self.large_image.lock()) } else { None };
         let images = Vec::from_iter(rows.into_iter().zip(batch.read().into_iter().map(Into::into)));
         let names = Vec::from_iter(images.iter().map(|(row, _)| row.object));
         let began = Instant::now();

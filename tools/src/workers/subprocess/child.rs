@@ -92,7 +92,8 @@ impl Invocation<'_> {
 }
 
 fn with_file(argument: &OsStr, file: &Path) -> OsString {
-    let (mut rest, mut all) = (argument.as_bytes(), Vec::new());
+    let mut rest = argument.as_bytes();
+    let mut all = Vec::new();
     while let Some(at) = rest.windows(2).position(|pair| pair == b"{}") {
         all.extend([&rest[..at], file.as_os_str().as_bytes()].concat());
         rest = &rest[at + 2..];

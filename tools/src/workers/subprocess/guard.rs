@@ -110,13 +110,17 @@ pub fn run() {
     let last = io::stdin().lines().map_while(Result::ok).last().unwrap_or_default();
     // Group 1 would mean every process.
     let groups = last.split(' ').filter_map(|group| group.parse().ok()).filter(|group| *group > 1);
-    groups.filter_map(Pid::from_raw).for_each(process_groups::kill);
+    for group in groups.filter_map(Pid::from_raw) {
+        process_groups::kill(group);
+    }
     let starting: Vec<String> =
         last.split(' ').filter_map(|word| word.strip_prefix(STARTING)).map(scratch::folder_name).collect();
     if !starting.is_empty() {
         // The pipe may close in the middle of `exec`, before the kernel shows the new environment.
         std::thread::sleep(SETTLE);
-        process_groups::groups_that_mention(&starting).into_iter().for_each(process_groups::kill);
+        for group in process_groups::groups_that_mention(&starting) {
+            process_groups::kill(group);
+        }
     }
     std::thread::sleep(SETTLE);
     scratch::sweep();

@@ -73,7 +73,10 @@ fn lock_if_left(path: &Path) -> Option<File> {
     let found = path.symlink_metadata().ok()?;
     let is_own =
         found.is_dir() && found.mode() & 0o777 == PRIVATE && found.uid() == rustix::process::geteuid().as_raw();
-    is_own.then(|| File::open(path).ok())?.filter(|folder| folder.try_lock().is_ok())
+    if !is_own {
+        return None;
+    }
+    File::open(path).ok().filter(|folder| folder.try_lock().is_ok())
 }
 
 /// Writes a file, and keeps its first error to itself: to a `Worker`, that would be no fault of the image.
