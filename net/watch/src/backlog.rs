@@ -1,4 +1,5 @@
-//! The files that are still to be sent or removed: they settle, then wait by their age, and are taken by the courier.
+//! The queue of files that are still to be sent or removed. A file waits until it has settled, and the uploader then
+//! takes the oldest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -55,7 +56,8 @@ enum BacklogStage {
 pub struct Backlog {
     files: BTreeMap<RelativePath, BacklogEntry>,
     pausing: BTreeSet<(Instant, RelativePath)>,
-    ready: BTreeSet<(i64, RelativePath)>, // by their time
+    /// By their time.
+    ready: BTreeSet<(i64, RelativePath)>,
     taken: BTreeSet<(i64, RelativePath)>,
     bytes: u64,
     skipped: usize,

@@ -31,7 +31,8 @@ impl Connector for Options {
     }
 }
 
-/// The cluster that has admitted the watcher last. Each outage takes a new sender, which must not go to a stranger.
+/// The cluster that has admitted the watcher last. Each outage takes a new sender, which must not go to a foreign
+/// cluster.
 #[derive(Default)]
 pub(crate) struct PinnedCluster(Mutex<Option<ClusterId>>);
 

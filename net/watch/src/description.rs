@@ -1,4 +1,4 @@
-//! What is sent with the bytes of a file.
+//! Builds an image's description from its file: name, path, time and content type.
 
 use std::time::SystemTime;
 

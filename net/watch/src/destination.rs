@@ -35,9 +35,11 @@ pub struct ResolvedReceivers {
 pub struct ReceiverLookup<'a> {
     client: Client,
     receivers: &'a [String],
-    hidden: BTreeSet<&'a str>, // from this key
+    /// From this key.
+    hidden: BTreeSet<&'a str>,
     answered_at: Option<Instant>,
-    checked_timeline: Option<u64>, // the newest timeline when the journal was last judged; 0 for none
+    /// The newest timeline when the journal was last judged; 0 for none.
+    checked_timeline: Option<u64>,
     /// The cluster's newest entry at the last answer.
     pub present: Option<TimelinePosition>,
 }

@@ -1,4 +1,4 @@
-//! Where a file goes when the courier is done with it: back into the backlog, or out of the folder.
+//! Disposes of a file after an attempt: requeues it in the backlog, or has a pool of threads remove it.
 
 use std::fs::Metadata;
 use std::path::Path;
@@ -103,7 +103,7 @@ pub fn skip(shared: &SharedFiles<'_>, name: &RelativePath, pause: Duration, reas
     requeue(shared, name, pause, Some(reason));
 }
 
-/// The file waits again. A fault is told once.
+/// The file waits again. A fault is reported once.
 pub fn requeue(shared: &SharedFiles<'_>, name: &RelativePath, pause: Duration, reason: Option<String>) {
     let reported = shared.lock().backlog.put_back(name, Instant::now() + pause, reason.clone());
     if let Some(reason) = reason.filter(|reason| Some(reason) != reported.as_ref()) {

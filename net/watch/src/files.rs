@@ -1,4 +1,4 @@
-//! What both threads know about the files, and what it means when one is seen or missing.
+//! The state that the scanner and the uploader share, and how it changes when a file is seen or missing.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -155,7 +155,7 @@ impl<'a> SharedFiles<'a> {
         }
     }
 
-    /// Searches for the pictures of the sidecars that seemed to be alone. `siblings` must know a whole scan.
+    /// Searches for the images of the sidecars that seemed to be alone. `siblings` must know a whole scan.
     pub fn find_orphan_sidecars(&self) {
         let Some(siblings) = &self.siblings else { return };
         let suspects = self.lock().orphan_sidecars.take_suspects();
@@ -167,7 +167,7 @@ impl<'a> SharedFiles<'a> {
         }
     }
 
-    /// Whether this sidecar was seen alone, and is too old for this picture.
+    /// Whether this sidecar was seen alone, and is too old for this image.
     pub fn is_left_over(&self, sidecar: &LoadedSidecar, image: FileStamp) -> bool {
         let path = sidecar.path.strip_prefix(&self.root).unwrap_or(&sidecar.path);
         let files = self.lock();
@@ -195,7 +195,7 @@ impl<'a> SharedFiles<'a> {
         let Some(mut reading) = sidecar::find(&path).and_then(|found| LoadedSidecar::new(&found).ok()) else { return };
         let has_writer = writers::is_open_for_writing(&reading.opened.file);
         reading.opened.hides_writers |= has_writer.is_none();
-        // Beside a later picture, it may be that one's.
+        // Beside a later image, it may be that one's.
         if has_writer == Some(true) || !path.symlink_metadata().is_ok_and(|found| held.is(&found)) {
             return;
         }

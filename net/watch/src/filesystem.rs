@@ -1,4 +1,4 @@
-//! How much a filesystem's attributes prove.
+//! Classifies filesystems by how far their file attributes can be trusted.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;

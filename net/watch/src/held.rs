@@ -21,7 +21,7 @@ use crate::stamp::{FileStamp, RelativePath, changed_apart};
 
 /// Files that are held, and sidecars with them. They also get at most a quarter of the process's descriptors.
 const OPEN_MAX: u64 = 4096;
-/// A sidecar goes to the next picture instead if it was written so many times closer to that.
+/// A sidecar goes to the next image instead if it was written so many times closer to that.
 const CLOSER_FACTOR: u32 = 4;
 
 /// One of them.
@@ -33,7 +33,7 @@ pub struct HeldFile {
     pub is_replaced: bool,
     /// Of the sidecars that it had while it had its name, the one closest in time.
     pub sidecar: Option<Arc<LoadedSidecar>>,
-    /// Whether the courier has examined it, so that the next outcome for its name is about it.
+    /// Whether the uploader has examined it, so that the next outcome for its name is about it.
     is_taken: bool,
 }
 
@@ -56,7 +56,7 @@ impl HeldFile {
 pub struct HeldFiles {
     /// None is empty, and all but the last of each are replaced.
     queues: BTreeMap<RelativePath, VecDeque<HeldFile>>,
-    /// Names whose oldest file is to be examined as soon as the courier is done with that name.
+    /// Names whose oldest file is to be examined as soon as the uploader is done with that name.
     due: BTreeSet<RelativePath>,
     count: usize,
     count_max: usize,

@@ -1,4 +1,4 @@
-//! Who got a file, and what that proves when the command runs with another cluster or other receivers.
+//! The set of inboxes that got a file, and whether it proves delivery to the present cluster and receivers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The last look at a file that has settled: is it complete, is it new, and when may it be removed?
+//! Inspects a file that has settled, and decides whether it is complete, whether it is new, and when it may be removed.
 
 use std::cell::{Cell, RefCell};
 use std::fs::Metadata;
@@ -46,7 +46,8 @@ const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct FileInspector<'a> {
     shared: &'a SharedFiles<'a>,
     settings: &'a Settings,
-    claims: Option<FileClaims>, // if files are removed
+    /// If files are removed.
+    claims: Option<FileClaims>,
     mappings: RefCell<Mappings>,
     has_reported_cache_time: Cell<bool>,
     has_reported_removal_wait: Cell<bool>,
@@ -80,7 +81,7 @@ pub enum FileVerdict {
     Wait(Duration),
     /// It lies in this subfolder, which receives what is sent.
     Received(PathBuf),
-    /// It describes a picture, and goes with that.
+    /// It describes an image, and goes with that.
     Sidecar,
     /// It has changed, or is gone.
     Changed,
@@ -164,7 +165,7 @@ impl<'a> FileInspector<'a> {
         })
     }
 
-    /// `None` for a picture. A JSON file that was sent as one stays one when its own sidecar has been removed.
+    /// `None` for an image. A JSON file that was sent as one stays one when its own sidecar has been removed.
     fn judge_as_sidecar(&self, name: &RelativePath) -> Option<FileVerdict> {
         let siblings = self.shared.siblings.as_ref()?;
         let path = self.shared.path(name);
@@ -252,7 +253,7 @@ impl<'a> FileInspector<'a> {
         let hides_writers = opened.hides_writers || present.is_some_and(|(reading, _)| reading.opened.hides_writers);
         let mut wait = self.removal_wait(hides_writers) + cache_time;
         if present.is_some() {
-            // Further pictures of this shot may need the sidecar.
+            // Further images of this shot may need the sidecar.
             wait = wait.max(self.settings.settle);
         }
         if let Some((known, (reading, _))) = known.as_ref().zip(present) {
@@ -284,7 +285,7 @@ impl<'a> FileInspector<'a> {
             }
         }
         self.check_whole(name, &opened)?;
-        // It may be early for this picture, or a late correction for the last one. Holding the picture back could lose it.
+        // It may be early for this image, or a late correction for the last one. Holding the image back could lose it.
         if replaces && present.is_some_and(|(reading, _)| reading.version.stamp.lead_over(stamp) > self.settings.settle)
         {
             let text = "its sidecar was written while the previous picture had this name, and may describe that; use unique names, or a longer --settle";
@@ -385,7 +386,7 @@ impl<'a> FileInspector<'a> {
         {
             return Err(FileVerdict::Wait(rest));
         }
-        // It may have been passed over for having no picture.
+        // It may have been passed over for having no image.
         self.shared.lock().backlog.wake(path.strip_prefix(&self.shared.root).unwrap_or(&path).as_os_str());
         Ok(Some((Arc::new(reading), steady)))
     }
@@ -503,7 +504,7 @@ fn steady_for(steady: &mut StableSince, opened: &SourceFile, version: FileVersio
     if opened.is_stamp_proof() { observed.max(unchanged_for(&opened.metadata)) } else { observed }
 }
 
-/// Fails if this very sidecar went with other bytes under the picture's name.
+/// Fails if this very sidecar went with other bytes under the image's name.
 fn check_sidecar_unused(known: &FileEntry, image: FileVersion, reading: &LoadedSidecar) -> Result<(), LabelError> {
     if known.version.checksum != image.checksum && known.has_sidecar(Some(reading.version)) {
         return Err(sidecar::unusable(

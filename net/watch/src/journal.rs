@@ -10,7 +10,7 @@
 //!          7 inboxes    count (8), inbox...       8 output   file              9 sidecar     file, version
 //!         10 past       cluster (16), timeline, index (8 each)
 //! inbox    cluster (16), id or 0 (8), length (2), receiver
-//! file     length (2), path     version   bytes, time in ns, mark, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
+//! file     length (2), path     version   bytes, time in ns, id, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
 //! ```
 //! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file. `output` names a
 //! folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one, in the same
@@ -118,11 +118,14 @@ pub struct WatchJournal {
     folder: PathBuf,
     file: File,
     end: u64,
-    records: usize, // in the file and in `frame`
-    frame: Vec<u8>, // records that are not written yet
+    /// In the file and in `frame`.
+    records: usize,
+    /// Records that are not written yet.
+    frame: Vec<u8>,
     tracks: BTreeMap<u128, Track>,
     success_s: u64,
-    inboxes: InboxSet, // of the last such record
+    /// Of the last such record.
+    inboxes: InboxSet,
     shared: BTreeSet<InboxSet>,
     outputs: BTreeSet<RelativePath>,
 }

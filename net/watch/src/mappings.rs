@@ -17,7 +17,8 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 pub struct Mappings {
     age_max: Duration,
     read_at: Option<Instant>,
-    files: Vec<(u64, PathBuf)>, // with their inodes
+    /// With their inodes.
+    files: Vec<(u64, PathBuf)>,
 }
 
 impl Mappings {

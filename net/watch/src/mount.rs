@@ -21,7 +21,8 @@ pub struct MountId(NonZeroU64);
 
 #[derive(Hash)]
 struct MountIds {
-    mount: u64, // 0 before Linux 5.8
+    /// 0 before Linux 5.8.
+    mount: u64,
     device: u64,
     inode: u64,
 }

@@ -1,4 +1,4 @@
-//! Sidecars that were seen without a picture. One that was left over from a failed shot must not label a later one.
+//! Sidecars that were seen without an image. One that was left over from a failed shot must not label a later one.
 //!
 //! They outlast a restart in the file `orphan-sidecars` beside the journal, so that earlier releases can still read that.
 //!
@@ -17,9 +17,9 @@ use proto::checksum::crc64;
 use crate::stamp::FileStamp;
 
 const FILE: &str = "lone-sidecars";
-/// A lone sidecar may be this much older than its picture, or as much as files settle if that is longer.
+/// An orphan sidecar may be this much older than its image, or as much as files settle if that is longer.
 const LEAD_MAX: Duration = Duration::from_mins(10);
-/// So many are remembered, and so many wait for the search for their pictures.
+/// So many are remembered, and so many wait for the search for their images.
 const COUNT_MAX: usize = 100_000;
 
 /// The persistent set of sidecars that were seen without their image. Paths are relative to the watched folder.
@@ -62,7 +62,7 @@ impl OrphanSidecars {
         std::mem::take(&mut self.suspects)
     }
 
-    /// No picture has this sidecar.
+    /// No image has this sidecar.
     pub fn add(&mut self, path: &Path, stamp: FileStamp, scan: u32) {
         if self.known.len() < COUNT_MAX {
             self.known.insert(key_of(path), Orphan { content: content_of(stamp), scan });
@@ -77,7 +77,7 @@ impl OrphanSidecars {
         self.is_unsaved |= self.known.len() < count;
     }
 
-    /// Whether this sidecar must change before it may describe this picture.
+    /// Whether this sidecar must change before it may describe this image.
     pub fn is_left_over(&self, path: &Path, sidecar: FileStamp, image: FileStamp, settle: Duration) -> bool {
         sidecar.lead_over(image) > LEAD_MAX.max(settle)
             && self.known.get(&key_of(path)).is_some_and(|orphan| orphan.content == content_of(sidecar))
@@ -105,7 +105,7 @@ fn key_of(path: &Path) -> u64 {
     crc64(path.as_os_str().as_encoded_bytes())
 }
 
-/// Without the mark: `chmod` is no change.
+/// Without `change_id`: `chmod` is no change.
 fn content_of(stamp: FileStamp) -> [u64; 2] {
     [stamp.bytes, stamp.modified_ns.cast_unsigned()]
 }

@@ -1,7 +1,7 @@
-//! Removes a picture with its sidecar.
+//! Removes an image with its sidecar.
 //!
-//! The sidecar goes first. A kill in between then leaves a picture that the journal knows as sent, and never a sidecar that the
-//! next picture of that name could take for its own.
+//! The sidecar goes first. A kill in between then leaves an image that the journal knows as sent, and never a sidecar
+//! that the next image of that name could take for its own.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use crate::siblings::{Siblings, is_same_name};
 use crate::sidecar::LoadedSidecar;
 use crate::stamp::FileStamp;
 
-/// Pictures that share a sidecar take turns, or each would leave it to the other.
+/// Images that share a sidecar take turns, or each would leave it to the other.
 static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 
-/// As `Removal::remove`. A shared sidecar goes with the last of its pictures.
+/// As `Removal::remove`. A shared sidecar goes with the last of its images.
 pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, entry: &FileEntry) -> io::Result<bool> {
     let image = root.join(name);
     let Some(path) = sidecar::find(&image) else { return removal.remove(root, name, entry.version) };
@@ -48,7 +48,7 @@ pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, 
         let has_sibling = |other: &PathBuf| removal.has(&name.with_extension(other.extension().unwrap_or_default()));
         !removal.has(name) && !removal.has(&beside(name)) && !images.iter().any(has_sibling)
     };
-    // The pictures go one by one. By the sidecar's time, each finds the number that the first has taken.
+    // The images go one by one. By the sidecar's time, each finds the number that the first has taken.
     let of_sidecar = path.symlink_metadata()?;
     let mut free = names_for(name, &of_sidecar).filter(is_free);
     let first = free.next().ok_or(ErrorKind::AlreadyExists)?;

@@ -1,4 +1,4 @@
-//! `--labels-from-path`.
+//! Extracts labels from a path by a pattern (`--labels-from-path`), which is compiled to a regular expression.
 
 use std::ops::Range;
 use std::str::FromStr;
@@ -24,7 +24,8 @@ pub struct PathLabels {
 #[derive(Clone, Debug)]
 struct LabelField {
     key: String,
-    words: Vec<String>, // what its choices have between their wildcards
+    /// What its choices have between their wildcards.
+    words: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -1,4 +1,4 @@
-//! Opens a file in the very thread that hears of its rename. The next rename to that name would destroy it.
+//! Opens a renamed file in the thread that receives the event, before the next rename to that name can destroy it.
 
 use std::collections::VecDeque;
 use std::path::Path;

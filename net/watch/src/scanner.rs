@@ -1,4 +1,4 @@
-//! Finds the files of the watched folder: at once by events, and for sure by scans.
+//! Finds the files of the watched folder: quickly by inotify events, and reliably by periodic scans.
 
 use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -66,14 +66,16 @@ pub struct FolderScanner<'a> {
     walk: FolderWalk,
     scan: Option<FullScan>,
     scan_at: Instant,
-    identity_check_at: Instant, // when to look whether it is still the same folder
+    /// When to look whether it is still the same folder.
+    identity_check_at: Instant,
     status: ScannerStatus,
 }
 
 /// A walk through all of the folder.
 struct FullScan {
     began: Instant,
-    processor_time: Duration, // of this thread, when it began
+    /// Of this thread, when it began.
+    processor_time: Duration,
 }
 
 impl<'a> FolderScanner<'a> {

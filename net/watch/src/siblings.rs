@@ -1,4 +1,4 @@
-//! Finds the pictures of a sidecar, also those that are left out or still have a temporary name.
+//! Finds the images of a sidecar, also those that are left out or still have a temporary name.
 //!
 //! Listing the folder for each sidecar would take quadratic time. So the few extensions that were ever seen are tried instead.
 

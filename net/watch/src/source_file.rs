@@ -1,4 +1,4 @@
-//! Reading a file that must not change.
+//! An open file as the source of an image. Reading fails if the file changes meanwhile.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -101,7 +101,8 @@ impl ImageSource for SourceFile {
 pub struct VerifiedFile {
     opened: SourceFile,
     expected: u64,
-    read: Mutex<Fingerprint>, // of the bytes so far
+    /// Of the bytes so far.
+    read: Mutex<Fingerprint>,
 }
 
 impl VerifiedFile {

@@ -1,4 +1,4 @@
-//! What tells one file from the next under the same name.
+//! Identifies a version of a file by its length, time, inode and checksum.
 
 use std::ffi::OsStr;
 use std::fs::Metadata;

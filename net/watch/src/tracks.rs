@@ -22,7 +22,8 @@ pub enum SendAction {
 /// Allocates the ids by which the cluster recognises a file that is sent again.
 #[derive(Default)]
 pub struct TrackPool {
-    free: Vec<Track>, // each with its next id
+    /// Each with its next id.
+    free: Vec<Track>,
     own: BTreeSet<u128>,
 }
 

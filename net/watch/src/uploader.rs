@@ -66,11 +66,16 @@ pub struct FolderUploader<'a> {
     in_flight: VecDeque<InFlightFile>,
     done: Vec<SentFile>,
     backoff: Option<UploadBackoff>,
-    needs_reconnect: bool,             // the connection is to be made anew
-    has_idle_tracks: bool,             // perhaps
-    has_unrouted: bool,                // perhaps: files that wait for a route to change
-    connections: u64,                  // of the sender, at the last lookup
-    present: Option<TimelinePosition>, // the same for the cluster
+    /// The connection is to be made anew.
+    needs_reconnect: bool,
+    /// Perhaps.
+    has_idle_tracks: bool,
+    /// Perhaps: files that wait for a route to change.
+    has_unrouted: bool,
+    /// Of the sender, at the last lookup.
+    connections: u64,
+    /// The same for the cluster.
+    present: Option<TimelinePosition>,
     forgot_at: Instant,
     progressed_at: Instant,
 }

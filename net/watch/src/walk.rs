@@ -1,4 +1,4 @@
-//! Which entries of a watched folder count, and the walk through it, a few at a time.
+//! Walks the watched folder a few entries at a time, and filters out those that are not to be sent.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, DirEntry, ReadDir};
@@ -56,7 +56,8 @@ impl PathFilter {
 pub struct FolderWalk {
     folders: BTreeSet<PathBuf>,
     open: Option<(PathBuf, ReadDir)>,
-    mount: Option<MountId>, // of the open folder
+    /// Of the open folder.
+    mount: Option<MountId>,
     reported: HashSet<PathBuf>,
 }
 

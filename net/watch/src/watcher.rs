@@ -1,7 +1,7 @@
 //! Starts and ends the threads of a watcher.
 //!
 //! ```text
-//! folder, scan (this thread) --> files: backlog, journal's entries <-- courier (its own thread) --> cluster, journal, removal
+//! scanner (this thread) --> files: backlog, journal entries <-- uploader (own thread) --> cluster, journal, removal
 //! ```
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! How `helio where` and `helio erase` are told which image is meant.
+//! Parses and resolves the reference to an image that `helio where` and `helio erase` take.
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

@@ -138,7 +138,7 @@ struct Demo<'a> {
     interrupt: Arc<AtomicBool>,
     ledger: Ledger,
     accepted: Vec<Option<AcceptedPhotograph>>,
-    // The index is the node's number less one. Opened when first needed. Those in `anywhere` may use any node.
+    /// The index is the node's number less one. Opened when first needed. Those in `anywhere` may use any node.
     senders: Vec<Option<Sender>>,
     anywhere: Vec<Sender>,
 }

@@ -124,7 +124,7 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
         (true, _) => configure(client, arguments, name, public, start)?,
         (false, true) => Registered { inbox: client.register_sealed(name, public)?, ..Registered::default() },
-        // A full log refuses registering, but must take the retention that makes room.
+        // A full log refuses registering, but must take the retention that frees space.
         (false, false)
             if retention.is_some()
                 && let Some(known) = history::for_inbox(client, name)? =>
@@ -233,7 +233,8 @@ fn explain_retention(
 #[derive(Default)]
 struct Registered {
     inbox: InboxId,
-    words: Vec<String>, // its kind and its rules
+    /// Its kind and its rules.
+    words: Vec<String>,
     postponed: Option<PostponedLimits>,
 }
 

@@ -1,4 +1,4 @@
-//! `helio salvage`: gets the waiting pictures out of whatever is left of stopped nodes. It only reads their files.
+//! `helio salvage`: gets the waiting images out of whatever is left of stopped nodes. It only reads their files.
 //!
 //! `inspect::salvage` finds them. They go into a `folder`, unless `migrate::transfer` sends them; `report` tells.
 

@@ -93,7 +93,8 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
 /// One run of the command.
 struct SendRun<'a, 't> {
     arguments: &'a SendArguments,
-    given: Details, // by the user, for all images
+    /// By the user, for all images.
+    given: Details,
     sender: &'a Sender,
     keys: Option<IdempotencyKeys<'a>>,
     in_flight: VecDeque<InFlightImage>,

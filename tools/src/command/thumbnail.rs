@@ -1,4 +1,4 @@
-//! `helio thumbnail`: the process in which a gateway decodes one picture. See `gateway::Decoder`.
+//! `helio thumbnail`: the process in which a gateway decodes one image. See `gateway::Decoder`.
 
 use std::io::{self, Read, Write};
 
@@ -57,7 +57,7 @@ fn confine() -> io::Result<()> {
         let maximum = rustix::process::getrlimit(resource).maximum.unwrap_or(u64::MAX).min(2 * most);
         setrlimit(resource, Rlimit { current: Some(most.min(maximum)), maximum: Some(maximum) })?;
     }
-    // If memory runs out, the kernel ends this process first. Both are wishes that a sandbox may refuse.
+    // If memory runs out, the kernel ends this process first. A sandbox may refuse both.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let _ = nice(10);
     Ok(())

@@ -117,7 +117,8 @@ struct JobRunner<'a> {
     worker: Worker,
     stop: &'a AtomicBool,
     guard: &'a ProcessGuard,
-    has_run: &'a AtomicBool, // the command was started once, so it is not mistyped
+    /// The command was started once, so it is not mistyped.
+    has_run: &'a AtomicBool,
 }
 
 impl JobRunner<'_> {

@@ -39,8 +39,10 @@ pub struct Logging {
 
 #[derive(Default)]
 struct LineCounts {
-    waiting: AtomicU64, // at most LINES_MAX + AUDIT_LINES_MAX; this bounds the queue
-    lost: AtomicU64,    // since the last report
+    /// At most LINES_MAX + AUDIT_LINES_MAX; this bounds the queue.
+    waiting: AtomicU64,
+    /// Since the last report.
+    lost: AtomicU64,
 }
 
 impl Logging {
@@ -200,7 +202,7 @@ mod tests {
         let (queue, lines) = channel();
         let mut line = LogWriter { queue, counts: Default::default(), waiting_max: 6 };
         for number in 1..=8 {
-            line.write_all(format!("line {number}\n").as_bytes()).unwrap(); // Two find no room in the queue.
+            line.write_all(format!("line {number}\n").as_bytes()).unwrap(); // Two find no space in the queue.
         }
         let counts = line.counts.clone();
         drop(line);

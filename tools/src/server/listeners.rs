@@ -19,10 +19,12 @@ pub(crate) const OFF: &str = "off";
 /// What the user says about a gateway's port.
 #[derive(Default)]
 pub struct ListenOptions<'a> {
-    pub address: &'a str, // empty for one of `PORTS`
+    /// Empty for one of `PORTS`.
+    pub address: &'a str,
     pub certificate: Option<&'a Path>,
     pub private_key: Option<&'a Path>,
-    pub s3: &'a str, // empty for none
+    /// Empty for none.
+    pub s3: &'a str,
     pub s3_secret: Option<&'a Path>,
     pub s3_domains: &'a [String],
     pub upload_idle: Duration,

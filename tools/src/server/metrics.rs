@@ -1,4 +1,4 @@
-//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons, links, and a bounded number of inboxes,
+//! A node's Prometheus metrics. Labels name cores, drives, reasons, links, and a bounded number of inboxes,
 //! rules and senders.
 
 mod gauges;
@@ -75,7 +75,8 @@ struct Scrape {
     condition: NodeCondition,
     health: Health,
     repair: Option<RepairEstimate>,
-    is_partial: bool, // no other node was asked
+    /// No other node was asked.
+    is_partial: bool,
     key_until_ms: Option<u64>,
     inboxes: Option<InboxMetrics>,
     pools: Option<PoolMetrics>,

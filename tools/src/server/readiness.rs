@@ -1,4 +1,4 @@
-//! What a node tells the program that started it as a service (`Type=notify` of systemd).
+//! Notifies systemd (`Type=notify`) once the node is ready.
 
 use std::thread;
 use std::time::{Duration, Instant};

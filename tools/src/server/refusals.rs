@@ -1,4 +1,4 @@
-//! A gateway without a node of its own tells another one whom it has refused.
+//! Forwards a standalone gateway's counts of refusals to a node, so that the status includes them.
 
 use std::io::ErrorKind;
 use std::thread;

@@ -32,7 +32,7 @@ pub enum Cause {
     Machine = 7,
     /// The node ended itself because a promise could not be kept otherwise, e.g. after a failed sync.
     Fatal = 8,
-    /// The disks of the cluster have no room, or its queues are full.
+    /// The disks of the cluster have no space, or its queues are full.
     NoSpace = 9,
     /// A file of yours is missing, empty, or cannot be read or written.
     File = 10,

@@ -1,4 +1,4 @@
-//! How `helio` talks with its user: failures and exit codes, tables, times, progress and consent.
+//! What `helio` prints and how it ends: exit codes, notices, tables, progress and prompts.
 
 /// As `println!`, which would panic when nobody reads the output any more.
 macro_rules! say {

@@ -12,19 +12,22 @@ use crate::stream::StreamView;
 
 /// Parts may be nested, and a camera may choose another boundary when it is asked again.
 const KNOWN_MAX: usize = 4;
-/// A shorter one would occur in pictures by chance.
+/// A shorter one would occur in images by chance.
 const BOUNDARY_BYTES_MIN: usize = 3;
 const BLANKS_MAX: usize = 4096;
 
 /// Offsets count from the stream's start.
 #[derive(Default)]
 pub struct Boundaries {
-    known: Vec<Vec<u8>>, // the one in use comes first
-    part_upto: u64,      // the bytes before it are certainly in the present part
+    /// The one in use comes first.
+    known: Vec<Vec<u8>>,
+    /// The bytes before it are certainly in the present part.
+    part_upto: u64,
     /// The first one stays known, whatever the parts hold.
     outermost: Option<Vec<u8>>,
     next: Option<Delimiter>,
-    searched: Option<(u64, bool)>, // how far the stream had come at the last search, and whether it had ended
+    /// How far the stream had come at the last search, and whether it had ended.
+    searched: Option<(u64, bool)>,
 }
 
 /// What stands between two parts, without its last line break.

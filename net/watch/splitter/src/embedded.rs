@@ -1,4 +1,4 @@
-//! What the segments of a JPEG say about other pictures: Exif, JFXX and Photoshop thumbnails, the Multi-Picture Format
+//! What the segments of a JPEG say about other images: Exif, JFXX and Photoshop thumbnails, the Multi-Picture Format
 //! of CIPA DC-007, and gain maps. Editors leave such segments behind, so none of it is certain.
 
 use memchr::memmem;
@@ -7,7 +7,7 @@ const IMAGES_MAX: usize = 1024;
 const THUMBNAIL_OFFSET: usize = 0x0201;
 const MP_ENTRIES: usize = 0xb002;
 const MP_ENTRY_BYTES: usize = 16;
-/// The gain map of ISO 21496-1 has its values after this. The main picture has only four bytes of versions.
+/// The gain map of ISO 21496-1 has its values after this. The main image has only four bytes of versions.
 const ISO_GAIN_MAP: &[u8] = b"urn:iso:std:iso:ts:21496:-1\0";
 /// Photoshop's resource 1036 has so many bytes before its thumbnail.
 const PHOTOSHOP_HEAD_BYTES: usize = 40;
@@ -16,7 +16,7 @@ const PHOTOSHOP_HEAD_BYTES: usize = 40;
 #[derive(Default)]
 pub struct EmbeddedImages {
     pub thumbnails: Vec<usize>,
-    /// The pictures after its end.
+    /// The images after its end.
     pub further: Vec<SecondaryImage>,
     has_index: bool,
     has_secondary_marker: bool,
@@ -24,12 +24,13 @@ pub struct EmbeddedImages {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecondaryImage {
-    pub offset: usize, // 0 if unknown
+    /// 0 if unknown.
+    pub offset: usize,
     pub length: usize,
 }
 
 impl EmbeddedImages {
-    /// Whether it says that it belongs to another picture.
+    /// Whether it says that it belongs to another image.
     pub fn is_secondary(&self) -> bool {
         self.has_secondary_marker && !self.has_index && self.further.is_empty()
     }

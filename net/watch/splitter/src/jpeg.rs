@@ -1,9 +1,9 @@
-//! Where one JPEG picture ends.
+//! Finds the end of one JPEG image by following its segments.
 //!
 //! ```text
 //! FF D8, segments (FF, code, length, data), FF D9. Coded data follows each segment FF DA, up to the next marker
 //! ```
-//! It follows the lengths of segments, so a thumbnail inside one never ends a picture. Like libjpeg, it passes over
+//! It follows the lengths of segments, so a thumbnail inside one never ends an image. Like libjpeg, it passes over
 //! stray bytes, markers without a length, and lengths below 2.
 
 use std::cmp::Ordering;
@@ -21,9 +21,12 @@ const RESTART_INTERVAL: u8 = 0xdd;
 
 pub struct JpegScanner {
     pub embedded: EmbeddedImages,
-    at: usize,             // may be past the bytes that have come
-    segment: Range<usize>, // the last one, from its marker on
-    is_checked: bool,      // that one is not cut
+    /// May be past the bytes that have come.
+    at: usize,
+    /// The last one, from its marker on.
+    segment: Range<usize>,
+    /// That one is not cut.
+    is_checked: bool,
     is_in_scan: bool,
     has_pixels: bool,
     has_restarts: bool,
@@ -112,7 +115,7 @@ impl JpegScanner {
         Some(!is_followed && last(PNG_START) > last(b"IEND"))
     }
 
-    /// Whether the segment after the last one belongs to the unfinished picture that begins inside that, at `at`.
+    /// Whether the segment after the last one belongs to the unfinished image that begins inside that, at `at`.
     ///
     /// Metadata may end in anything: some cameras pad it with FF D8, and spread a preview over several segments.
     fn leads_into(&self, input: StreamView<'_>, at: usize, nested: &JpegScanner) -> Option<bool> {
@@ -120,7 +123,7 @@ impl JpegScanner {
         let code = input.bytes[end + 1];
         let is_metadata = input.bytes[start + 1] >= 0xe0;
         Some(match (at + nested.segment.end).cmp(&end) {
-            // Only a progressive picture has segments between its scans.
+            // Only a progressive image has segments between its scans.
             _ if nested.is_in_scan => {
                 let is_thumbnail = self.embedded.thumbnails.contains(&at);
                 nested.is_progressive && !is_thumbnail && matches!(code, HUFFMAN_TABLES | SCAN)
@@ -129,7 +132,7 @@ impl JpegScanner {
             // The frames of a camera begin alike.
             Ordering::Equal if at + 2 == end && is_metadata => kind_of(input, end)? == kind_of(input, 2)?,
             Ordering::Equal => true,
-            // It belongs to that picture's thumbnail.
+            // It belongs to that image's thumbnail.
             Ordering::Greater => input.has(at + nested.segment.start + 4, b"Exif")? && code != input.bytes[start + 1],
         })
     }

@@ -2,8 +2,8 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `jpeg`, `png` | where one picture ends |
-//! | `embedded`, `multi_picture` | the further pictures that belong to a JPEG |
+//! | `jpeg`, `png` | where one image ends |
+//! | `embedded`, `multi_picture` | the further images that belong to a JPEG |
 //! | `boundaries`, `multipart` | where a part of a network camera's stream ends; the text between its frames |
 //! | `trailers` | what a camera appends to every frame |
 //! | `stream` | looking at bytes that may not have come yet |
@@ -57,8 +57,10 @@ pub enum StreamPiece {
 #[derive(Default)]
 pub struct Splitter {
     buffer: Vec<u8>,
-    start: usize, // the bytes before it are done with
-    offset: u64,  // of `start` in the stream
+    /// The bytes before it are done with.
+    start: usize,
+    /// Of `start` in the stream.
+    offset: u64,
     is_ended: bool,
     has_begun: bool,
     frame: Option<FrameScanner>,
@@ -76,12 +78,14 @@ enum FrameScanner {
 /// What the last broken JPEG has announced.
 #[derive(Default)]
 struct BrokenJpeg {
-    thumbnails: Vec<u64>, // offsets in the stream
-    lengths: Vec<usize>,  // of its further pictures
+    /// Offsets in the stream.
+    thumbnails: Vec<u64>,
+    /// Of its further images.
+    lengths: Vec<usize>,
 }
 
 impl BrokenJpeg {
-    /// Whether it has announced a picture of this length, with the zeros that follow it.
+    /// Whether it has announced an image of this length, with the zeros that follow it.
     fn has_announced(&self, input: StreamView<'_>, length: usize) -> Option<bool> {
         let Some(embedded) = self.lengths.iter().filter(|other| **other >= length).min() else { return Some(false) };
         let other = (length..*embedded).map(|at| input.array(at)).find(|byte| *byte != Some([0]));
@@ -273,7 +277,7 @@ fn decoded_frame(part: StreamView<'_>) -> Option<Option<StreamPiece>> {
     })
 }
 
-/// Whether the header of another JPEG, or Photoshop's part of it, goes on after a picture of this length.
+/// Whether the header of another JPEG, or Photoshop's part of it, goes on after an image of this length.
 fn is_embedded(input: StreamView<'_>, length: usize) -> Option<bool> {
     let filler = input.bytes[length..].iter().take(SEGMENT_BYTES_MAX).take_while(|byte| matches!(byte, 0 | 0xff));
     let next = length + filler.count();

@@ -1,6 +1,6 @@
-//! A JPEG with the further pictures that it announces, such as a gain map or a second view.
+//! A JPEG with the further images that it announces, such as a gain map or a second view.
 //!
-//! An editor may have removed those. So the next picture belongs to it only if it has the announced length, or says
+//! An editor may have removed those. So the next image belongs to it only if it has the announced length, or says
 //! so itself. Otherwise it may be the next frame.
 
 use crate::embedded::{EmbeddedImages, SecondaryImage};
@@ -10,9 +10,12 @@ use crate::stream::{JPEG_START, PADDING, PNG_START, ScanResult, StreamView};
 #[derive(Default)]
 pub struct MultiPictureJpeg {
     first: JpegScanner,
-    taken: usize, // further pictures
-    end: usize,   // of the last one that is taken
-    at: usize,    // of the next one, or of the search for it
+    /// Further images.
+    taken: usize,
+    /// Of the last one that is taken.
+    end: usize,
+    /// Of the next one, or of the search for it.
+    at: usize,
     next: JpegScanner,
 }
 

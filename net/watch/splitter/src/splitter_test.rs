@@ -1,4 +1,4 @@
-//! Streams of made-up pictures, in random reads. `HELIO_SEED` chooses other ones.
+//! Streams of made-up images, in random reads. `HELIO_SEED` chooses other ones.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use proto::checksum::crc32;
@@ -30,7 +30,7 @@ impl Maker {
         ALL.split(|byte| *byte == b'|').nth(number).unwrap_or_default()
     }
 
-    /// A grey baseline picture, in which any bits decode. `first` are further segments.
+    /// A grey baseline image, in which any bits decode. `first` are further segments.
     fn jpeg(&mut self, first: &[u8]) -> Vec<u8> {
         let blocks = 1 + self.below(8) as u8;
         let table = |class: u8| segment(0xc4, &[&[class, 1][..], &[0; 16]].concat());
@@ -71,7 +71,7 @@ impl Maker {
         self.jpeg(&segment(0xe1, &[EXIF, &thumbnail, &[0; 9]].concat()))
     }
 
-    /// The main picture, and all that follows it.
+    /// The main image, and all that follows it.
     fn photo(&mut self, mark: &[u8]) -> [Vec<u8>; 2] {
         const INDEX: &[u8] = b"MPF\0II*\0\x08\0\0\0\x01\0\x02\xb0\x07\0\x20\0\0\0\x1a\0\0\0\0\0\0\0";
         let gap = &b"\0\0maker"[..self.below(8)];
@@ -88,7 +88,7 @@ impl Maker {
             0 => png(),
             1 => self.with_thumbnail(),
             2 => self.photo(&[]).concat(),
-            // Its second picture was removed, and is longer than any here.
+            // Its second image was removed, and is longer than any here.
             3 => self.photo(&segment(0xfe, &[1; 9000]))[0].clone(),
             _ => self.jpeg(&[]),
         }
@@ -232,7 +232,7 @@ fn cut_frame_takes_no_bytes_of_the_next_one_wherever_its_last_segment_leads() {
                 let pieces = maker.split(&stream);
                 let is_joined = frames(&pieces).iter().any(|frame| frame.len() > end && stream.starts_with(frame));
                 // Metadata that lacks its last two bytes, and a frame that begins otherwise: byte for byte, that is
-                // a sound picture whose metadata is padded with FF D8.
+                // a sound image whose metadata is padded with FF D8.
                 let is_padding = stream[4..6] == (end as u16 - 2).to_be_bytes() && next[3] != cut[3];
                 assert!(!is_joined || is_padding, "seed {seed}, {end} bytes");
             }

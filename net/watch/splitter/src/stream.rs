@@ -1,4 +1,4 @@
-//! Looks at bytes that may not have come yet, and names those that are skipped.
+//! A view of a stream whose bytes may not all have arrived, and the types for skipped bytes.
 
 /// A frame that has not ended after so many bytes ends the command.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
@@ -8,7 +8,7 @@ pub const PNG_START: &[u8] = b"\x89PNG\r\n\x1a\n";
 /// What cameras and scripts put between frames.
 pub const PADDING: &[u8] = b"\0\xff\r\n\t ";
 
-/// The length of a whole picture. Of a broken one, how many bytes are certainly its own.
+/// The length of a whole image. Of a broken one, how many bytes are certainly its own.
 pub type ScanResult = Result<usize, usize>;
 
 /// Bytes that are in no frame. Padding and the headers of parts do not count.
@@ -25,7 +25,7 @@ pub enum SkipReason {
     /// A repeated end marker, or a part with text.
     Harmless,
     Broken,
-    /// It may be a picture in another format, or the rest of one.
+    /// It may be an image in another format, or the rest of one.
     Unknown,
     /// A few bytes after a frame. They are `Unknown`, unless the next frame has a `Trailer`.
     MaybeTrailer,

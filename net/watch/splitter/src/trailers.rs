@@ -5,13 +5,14 @@ use crate::stream::{SkipReason, SkippedRun, StreamView};
 const TRAILER_BYTES_MAX: u64 = 4096;
 /// Two trailers may differ by so much, since numbers in a text grow longer.
 pub const TRAILER_GROWTH_BYTES_MAX: u64 = 8;
-/// How GIF, WebP, TIFF, PGM and PPM begin. Such a picture is no trailer.
+/// How GIF, WebP, TIFF, PGM and PPM begin. Such an image is no trailer.
 const OTHER_FORMATS: [&[u8]; 6] = [b"GIF8", b"RIFF", b"II*\0", b"MM\0*", b"P5\n", b"P6\n"];
 const BMP_HEAD_BYTES: usize = 10;
 
 #[derive(Default)]
 pub struct Trailers {
-    frame_end: Option<u64>, // while a trailer may begin there
+    /// While a trailer may begin there.
+    frame_end: Option<u64>,
     /// The lengths of what followed the last frame, and the one before it.
     last: Option<u64>,
     before: Option<u64>,

@@ -51,12 +51,18 @@ struct KeyOpener<'a> {
 /// What is known about the numbers of one stem. Those that this command's images have are in neither list.
 #[derive(Default)]
 struct StemNumbers {
-    images: u64,               // of this command
-    asked_upto: u64,           // every number up to here was looked at
-    ahead_upto: u64,           // or is being opened
-    is_complete: bool,         // no later one is in use
-    taken: Vec<KeyNumber>,     // by an image that was not recognised yet
-    free: VecDeque<KeyNumber>, // ascending, <= images
+    /// Of this command.
+    images: u64,
+    /// Every number up to here was looked at.
+    asked_upto: u64,
+    /// Or is being opened.
+    ahead_upto: u64,
+    /// No later one is in use.
+    is_complete: bool,
+    /// By an image that was not recognised yet.
+    taken: Vec<KeyNumber>,
+    /// Ascending, <= images.
+    free: VecDeque<KeyNumber>,
 }
 
 /// A number of a stem, with its key if that may still be as it was at that moment.

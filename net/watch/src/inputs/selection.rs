@@ -96,7 +96,7 @@ pub fn choose(
     Ok(chosen)
 }
 
-/// Also those that the user named, as `*` does. Reports each that belongs to none of the pictures.
+/// Also those that the user named, as `*` does. Reports each that belongs to none of the images.
 fn leave_out_sidecars(chosen: &mut Vec<Selected>, on_notice: OnNotice<'_>) -> Result<(), InputError> {
     let is_sidecar = |path: &Path| sidecar::is_sidecar(path) && path.is_file();
     let sidecars: Vec<_> = chosen.extract_if(.., |choice| path_of(choice).is_some_and(is_sidecar)).collect();
@@ -121,7 +121,8 @@ fn path_of(choice: &Selected) -> Option<&Path> {
 struct DirectoryWalk<'a> {
     options: &'a InputOptions<'a>,
     patterns: &'a Patterns,
-    prefix: String, // of every path: empty, or the directory's name and '/'
+    /// Of every path: empty, or the directory's name and '/'.
+    prefix: String,
     chosen: Vec<Selected>,
     left_out: LeftOut,
     on_notice: OnNotice<'a>,

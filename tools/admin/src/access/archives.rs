@@ -1,4 +1,4 @@
-//! What the commands that use an archive share.
+//! Opens and searches an archive, and reports what a search could not see.
 
 use std::path::Path;
 

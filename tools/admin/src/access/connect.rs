@@ -1,4 +1,4 @@
-//! Connects the command line to the client library: options, and messages while a command waits.
+//! Builds client options from the flags of a command, and monitors the command for stalls.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -59,7 +59,7 @@ pub struct StallMonitor {
 }
 
 impl StallMonitor {
-    /// Watches a command that uses these nodes; `report` prints a line.
+    /// Watches a command that uses these nodes; `report` gets each `Notice::Stalled`.
     pub fn start(nodes: &Nodes, report: impl Fn(Notice<'_>) + Send + 'static) -> Result<StallMonitor, Error> {
         let options = options(nodes)?;
         let is_over = Arc::new(Mutex::new(false));

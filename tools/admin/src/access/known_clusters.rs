@@ -1,4 +1,4 @@
-//! Remembers which cluster answered at each address, as ssh does for a host.
+//! Pins the cluster that answered at each address: trust on first use, as in ssh's `known_hosts`.
 //!
 //! A node that starts without its volume forms an empty cluster with the same keys. Erasing or revoking there would
 //! succeed, and change nothing in the real one.

@@ -26,12 +26,17 @@ pub struct CurrentDefinitions {
     pub settings: ClusterSettings,
     pub retain_ms: u64,
     pub nodes: usize,
-    pub staying_nodes: usize,                       // without those that leave
-    pub inboxes: BTreeMap<String, InboxDefinition>, // also receivers behind links, but no outboxes
-    pub used: BTreeSet<String>,                     // the inboxes that have ever had an image
-    pub links: BTreeMap<String, Link>,              // also removed ones
+    /// Without those that leave.
+    pub staying_nodes: usize,
+    /// Also receivers behind links, but no outboxes.
+    pub inboxes: BTreeMap<String, InboxDefinition>,
+    /// The inboxes that have ever had an image.
+    pub used: BTreeSet<String>,
+    /// Also removed ones.
+    pub links: BTreeMap<String, Link>,
     pub routes: BTreeMap<String, RouteStatus>,
-    pub keys: BTreeMap<KeyId, KeyDefinition>, // without sign-ins and revoked tokens
+    /// Without sign-ins and revoked tokens.
+    pub keys: BTreeMap<KeyId, KeyDefinition>,
     pub sign_ins: usize,
     pub has_postponed_limits: bool,
 }

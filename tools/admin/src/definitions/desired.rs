@@ -1,4 +1,4 @@
-//! What a file asks for. Parsing refuses every mistake that shows without a cluster.
+//! Parses a file of definitions. It refuses every mistake that shows without a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -48,14 +48,16 @@ pub struct DesiredInbox {
     pub offset: usize,
     pub is_pool: Option<bool>,
     pub seal: Option<String>,
-    rules: Rules, // a change
+    /// A change.
+    rules: Rules,
     retention: RetentionArguments,
 }
 
 pub struct DesiredRoute {
     pub offset: usize,
     default: Option<Vec<String>>,
-    rules: Vec<RouteRule>, // number 0: the file gives none
+    /// Number 0: the file gives none.
+    rules: Vec<RouteRule>,
 }
 
 #[derive(Deserialize, Default)]

@@ -1,6 +1,6 @@
 //! Checks a plan against the cluster's limits, so that it is not refused halfway.
 //!
-//! A plan adds before it removes, so what it prunes makes no room.
+//! A plan adds before it removes, so what it prunes frees no capacity.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ use crate::status::survey;
 /// How many of each thing a plan adds.
 #[derive(Default)]
 struct Added {
-    inboxes: usize, // with the pools
+    /// With the pools.
+    inboxes: usize,
     pools: usize,
     routes: usize,
     links: usize,

@@ -1,4 +1,4 @@
-//! What operators have set up in a cluster, as a file.
+//! Exports a cluster's configuration as TOML, and reconciles a cluster with such a file.
 //!
 //! | file | job |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `export` | writes that as TOML |
 //! | `table_reader`, `desired` | read a file |
 //! | `plan`, `links` | compare the two, and refuse what cannot work |
-//! | `limits` | refuses a plan that the cluster has no room for |
+//! | `limits` | refuses a plan that the cluster has no space for |
 //! | `risks` | finds what cannot be undone |
 //! | `step` | makes one change |
 

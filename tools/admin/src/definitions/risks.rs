@@ -1,4 +1,4 @@
-//! What a plan does that cannot be undone, or that shuts senders out. It is counted as the single commands count it.
+//! Finds the changes of a plan that need consent: those that cannot be undone, or that shut senders out.
 
 use heliograph::{Client, Options, Retention, Route, Rules};
 use proto::cluster_change::ClusterSettings;

@@ -92,7 +92,7 @@ fn change_inbox(
     let change = change_between(before.rules, after.rules);
     let seal = if after.seal == before.seal { "" } else { &after.seal };
     let is_new_pool = is_new && after.is_pool;
-    // A full log refuses registering, but takes the limits and retentions that make room.
+    // A full log refuses registering, but takes the limits and retentions that free space.
     let inbox = if is_new_pool || change != Rules::default() {
         client.configure(name, is_new_pool, change, seal)?
     } else if is_new || !seal.is_empty() {

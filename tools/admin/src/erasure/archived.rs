@@ -70,18 +70,18 @@ pub fn with_archives<E: From<Error>>(
     Ok(ArchiveErasure { cluster, reports, overturned, damage })
 }
 
-/// What an erasure takes, and which pictures it keeps.
+/// What an erasure takes, and which images it keeps.
 struct ErasureSelection<'a> {
     cluster: Option<ClusterErasure>,
     plans: Vec<ArchivePlan<'a>>,
     /// How many images the cluster erases.
     known: usize,
     overturned: Vec<Overturned>,
-    /// All stages of the pictures that only cluster and archives together, or an archive, show to be overturned.
+    /// All stages of the images that only cluster and archives together, or an archive, show to be overturned.
     spared: BTreeSet<ObjectName>,
 }
 
-/// Only a complete family shows which pictures are overturned. If there are some, it is made again without them.
+/// Only a complete family shows which images are overturned. If there are some, it is made again without them.
 fn select<'a>(
     request: &ErasureOptions<'_>,
     query: &Query,
@@ -208,7 +208,8 @@ fn unfinished(error: impl Into<Error>) -> Error {
 /// For one archive.
 struct ArchivePlan<'a> {
     archive: &'a Archive,
-    rounds: Vec<Vec<ObjectName>>, // see `Reached`
+    /// See `ErasureReach`.
+    rounds: Vec<Vec<ObjectName>>,
     damage: Damage,
     report: ArchiveReport,
 }

@@ -21,7 +21,8 @@ pub struct ClusterErasure {
     pub(super) orphans: Orphans,
     monitor: StallMonitor,
     query: Option<Query>,
-    sealed: Vec<String>, // the inboxes whose images the filters cannot see
+    /// The inboxes whose images the filters cannot see.
+    sealed: Vec<String>,
     search: RelativeSearch,
 }
 

@@ -1,4 +1,4 @@
-//! Matches the images of a cluster with those of its archives, so that an erasure takes a picture from both.
+//! Matches the images of a cluster with those of its archives, so that an erasure takes an image from both.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! How far an erasure is asked to go.
+//! The options of an erasure.
 
 use std::path::PathBuf;
 

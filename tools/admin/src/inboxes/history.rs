@@ -1,4 +1,4 @@
-//! What the commands ask about retained images, and how they print an image that was found.
+//! Paged searches, queries about retained images, and the JSON of an image that was found.
 
 use heliograph::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Query, Whereabouts};
 use proto::ids::InboxId;

@@ -29,7 +29,7 @@ pub struct DeletionEstimate {
 }
 
 impl DeletionEstimate {
-    /// Adds what one inbox loses, and tells the user.
+    /// Adds what one inbox loses, and reports it.
     pub fn add(
         &mut self,
         client: &mut Client,

@@ -1,4 +1,4 @@
-//! The list of inboxes, and whether it is up to date.
+//! Lists inboxes after a read barrier, and detects a list that may be stale.
 
 use std::thread;
 use std::time::Duration;

@@ -20,7 +20,7 @@ pub struct Separated {
     pub is_incomplete: bool,
 }
 
-/// Calls `take` for each image that the plan erases, with its description. The stages of a picture come in order.
+/// Calls `take` for each image that the plan erases, with its description. The stages of an image come in order.
 pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&FoundImage)) -> Result<(), ClientError> {
     let mut left = BTreeSet::from_iter(erasure.images().map(|image| image.record));
     let mut images = erasure.images();
@@ -41,9 +41,11 @@ pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&Fo
 /// Of the images that are erased.
 #[derive(Default)]
 pub struct RelativeSearch {
-    known: BTreeSet<LogIndex>, // originals
+    /// Originals.
+    known: BTreeSet<LogIndex>,
     checksums: BTreeSet<u64>,
-    sources: BTreeSet<(Option<i64>, String)>, // file time and first sender, which results inherit
+    /// File time and first sender, which results inherit.
+    sources: BTreeSet<(Option<i64>, String)>,
     labels: Option<Vec<(String, String)>>,
 }
 

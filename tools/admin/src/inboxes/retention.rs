@@ -1,4 +1,4 @@
-//! What an inbox retains, as commands take and show it, and which retained images a change would delete.
+//! The flags for an inbox's retention, and a retention as text and JSON.
 
 use clap::Args;
 use heliograph::Retention;

@@ -47,7 +47,8 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub struct KeyFolder {
     path: PathBuf,
     authorities: Vec<Authority>,
-    known: Vec<CertificateDer<'static>>, // the authorities at the start; a key that trusts none of them is of another cluster
+    /// The authorities at the start; a key that trusts none of them is of another cluster.
+    known: Vec<CertificateDer<'static>>,
     _lock: File,
 }
 
@@ -72,7 +73,8 @@ struct Authority {
     certificate: String,
     private: String,
     der: CertificateDer<'static>,
-    since: SystemTime, // later than that of every authority that the folder had before
+    /// Later than that of every authority that the folder had before.
+    since: SystemTime,
 }
 
 /// Why keys cannot be made.

@@ -1,4 +1,4 @@
-//! How commands show a key.
+//! A key and its rights as text and JSON.
 
 use proto::grants::{Grant, KeyId};
 use serde_json::json;

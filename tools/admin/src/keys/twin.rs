@@ -1,4 +1,4 @@
-//! The second form of a certificate.
+//! Computes the twin of a certificate, which exists because ECDSA signatures are malleable.
 //!
 //! If (r, s) is an ECDSA signature, so is (r, n - s), where n is the order of the curve. So a certificate has a twin that is just as
 //! valid, with another hash. The cluster knows certificates by their hash, so a revocation must name both.

@@ -36,7 +36,8 @@ pub struct SendAttempt {
 pub struct InboxJournal {
     path: PathBuf,
     file: Option<File>,
-    whole_bytes: u64, // of the lines that earlier runs finished
+    /// Of the lines that earlier runs finished.
+    whole_bytes: u64,
     attempts: BTreeMap<String, SendAttempt>,
     done: BTreeSet<String>,
 }

@@ -162,7 +162,8 @@ struct ArchiveReplay<'a> {
     journal: ReplayJournal,
     observer: &'a dyn Observer,
     report: ReplayReport,
-    postponed: Option<Error>, // an image that a later run can send
+    /// An image that a later run can send.
+    postponed: Option<Error>,
 }
 
 impl ArchiveReplay<'_> {

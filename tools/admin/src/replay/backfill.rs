@@ -1,4 +1,4 @@
-//! Which replays carry out `--before-route`.
+//! Splits a backfill (`--before-route`) into one replay for each receiver.
 //!
 //! Each target of the route has missed other images, and gets a replay of its own.
 

@@ -14,7 +14,8 @@ const IMAGES_MAX: usize = 2_000_000;
 #[derive(Default)]
 pub struct CopyDetector {
     hasher: RandomState,
-    firsts: HashMap<(u64, u64), FirstSeen>, // by checksum, and a digest of all details
+    /// By checksum, and a digest of all details.
+    firsts: HashMap<(u64, u64), FirstSeen>,
 }
 
 struct FirstSeen {

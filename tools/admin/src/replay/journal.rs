@@ -1,4 +1,4 @@
-//! What an unfinished replay keeps on this machine, so that the same command continues it.
+//! The journal of an unfinished replay, by which the same command resumes it.
 //!
 //! ```text
 //! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]],"skipped":0}   the plan
@@ -43,10 +43,12 @@ pub struct JournalHeader {
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct ReplayCheckpoint {
-    upto: u64, // No place up to here is left.
+    /// No place up to here is left.
+    upto: u64,
     missing: BTreeSet<u64>,
     #[serde(default)]
-    past: Option<(u64, u64)>, // as in the plan, after the step
+    /// As in the plan, after the step.
+    past: Option<(u64, u64)>,
 }
 
 /// One process has it at a time.

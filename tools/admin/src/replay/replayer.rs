@@ -30,7 +30,7 @@ use crate::text::utc_time::now_ms;
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
-/// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
+/// Plans or continues one replay. Adds its journal, which must stay until the outcome is reported.
 pub fn execute(mut replayer: Replayer<'_>, journals: &mut Vec<ReplayJournal>) -> Result<ReplayReport, Error> {
     let observer = replayer.request.observer;
     let mut journal = replayer.journal()?;
@@ -75,8 +75,10 @@ pub struct Replayer<'a> {
     monitor: StallMonitor,
     source: InboxStatus,
     sender: String,
-    pub receivers: Vec<String>, // sorted, each once
-    inboxes: Vec<u64>,          // theirs, as far as the key may know: one that is registered anew has got nothing yet
+    /// Sorted, each once.
+    pub receivers: Vec<String>,
+    /// Theirs, as far as the key may know: one that is registered anew has got nothing yet.
+    inboxes: Vec<u64>,
 }
 
 impl<'a> Replayer<'a> {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use proto::ids::ImageId;
 
-/// Stages mostly lie close together, so the search begins anew after so many pictures.
+/// Stages mostly lie close together, so the search begins anew after so many images.
 const IMAGES_MAX: usize = 500_000;
 
 #[derive(Default)]

@@ -51,8 +51,10 @@ pub struct ArchiveUploader<'a> {
     name: String,
     receivers: &'a [String],
     destination: String,
-    are_sealed: bool,                   // the receivers
-    keys: BTreeMap<String, seal::Keys>, // by pool
+    /// The receivers.
+    are_sealed: bool,
+    /// By pool.
+    keys: BTreeMap<String, seal::Keys>,
     sender: Option<Sender>,
     pasts: Vec<TimelinePosition>,
     has_waited: bool,

@@ -1,4 +1,4 @@
-//! What the commands ask about routes, and a rule in words.
+//! Looks up routes, and describes a rule in words.
 
 use heliograph::files::file_name::printable;
 use heliograph::{Client, ClientError, RouteRule, RouteStatus};

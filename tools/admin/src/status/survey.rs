@@ -33,23 +33,23 @@ const QUERIED_MEMBERS_MAX: usize = 9;
 /// All answers together.
 #[derive(Default)]
 pub struct Survey {
-    // An address of each cluster that answered.
+    /// An address of each cluster that answered.
     clusters: BTreeMap<ClusterId, String>,
-    // By the id that the node gave itself.
+    /// By the id that the node gave itself.
     pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
-    // Of the same nodes.
+    /// Of the same nodes.
     pub conditions: BTreeMap<NodeId, NodeCondition>,
-    // When the keys of nodes expire, in milliseconds since the Unix epoch.
+    /// When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
     /// The same for the first of the authorities that the asker trusts.
     pub authority_ms: Option<u64>,
-    // Addresses that did not answer, with the reason.
+    /// Addresses that did not answer, with the reason.
     pub silent: Vec<SilentNode>,
-    // The newest ring.
+    /// The newest ring.
     pub ring: Ring,
-    // Few voters answered, but a record was committed: the others are only out of this machine's reach.
+    /// Few voters answered, but a record was committed: the others are only out of this machine's reach.
     commits: bool,
-    // Only one member was asked.
+    /// Only one member was asked.
     pub is_partial: bool,
 }
 
@@ -137,7 +137,7 @@ pub fn sum(status: &NodeStatus, field: impl Fn(&proto::client::CoreStatus) -> u6
     status.cores.iter().map(field).sum()
 }
 
-/// The cores share the filesystem, so the room of one core is the room of all together.
+/// The cores share the filesystem, so the free space of one core is that of all together.
 pub fn free_bytes(status: &NodeStatus) -> u64 {
     status.cores.iter().map(|core| core.free_bytes).max().unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! Moments of the wall clock, as people write them and as records hold them: milliseconds since the Unix epoch, UTC.
+//! Parses and formats UTC times. Records hold them as milliseconds since the Unix epoch.
 
 use heliograph::files::utc::{self, ParseError};
 use jiff::Timestamp;

@@ -93,7 +93,8 @@ fn wait_until_decided(nodes: &Nodes) -> Result<(MissingImages, u64), Failure> {
 
 struct SurveyedCluster {
     survey: Survey,
-    candidates: Vec<NodeStatus>, // never empty; the best for new bytes first
+    /// Never empty; the best for new bytes first.
+    candidates: Vec<NodeStatus>,
     key: Option<KeySource>,
     timeout: Duration,
 }

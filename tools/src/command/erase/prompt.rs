@@ -1,10 +1,10 @@
-//! What the user is told and asked before anything is erased.
+//! The summary and the prompt before an erasure.
 
 use admin::text::numbers::counted;
 use heliograph::Overturned;
 use heliograph::files::file_name::printable;
 
-/// Pictures that are listed.
+/// Images that are listed.
 const LISTED_MAX: usize = 10;
 
 /// Also for a dry run, and with --yes.

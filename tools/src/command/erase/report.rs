@@ -41,7 +41,8 @@ pub fn print(
 struct ErasureSummary<'a> {
     cluster: &'a ErasureOutcome,
     archives: &'a [ArchiveReport],
-    left: &'a BTreeSet<&'a str>, // known archives that were not named
+    /// Known archives that were not named.
+    left: &'a BTreeSet<&'a str>,
     overturned: &'a [Overturned],
     is_dry_run: bool,
 }

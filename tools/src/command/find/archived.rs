@@ -41,7 +41,8 @@ pub fn search(
 struct ArchiveSearch<'a> {
     archive: &'a Archive,
     search: IndexSearch<'a>,
-    hits: VecDeque<(IndexRow, Option<u64>)>, // with the size of the object; the first one was given last
+    /// With the size of the object; the first one was given last.
+    hits: VecDeque<(IndexRow, Option<u64>)>,
     count: usize,
     has_found: bool,
 }

@@ -23,7 +23,8 @@ pub struct ImageSaver<'a> {
     folder: &'a Path,
     export: Option<Export>,
     keys: Option<Keys>,
-    keys_of: String, // the inbox
+    /// The inbox.
+    keys_of: String,
     keeps_sealed: bool,
 }
 
@@ -67,7 +68,7 @@ impl<'a> ImageSaver<'a> {
         }
     }
 
-    /// The picture in a sealed image; `None` if it is not sealed.
+    /// The image in a sealed image; `None` if it is not sealed.
     fn unseal(&self, sealed: &mut File, image: &mut FoundImage) -> Result<Option<NewFile>, Failure> {
         let mut start = [0; seal::MAGIC.len()];
         let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;
@@ -91,7 +92,7 @@ impl<'a> ImageSaver<'a> {
 
     fn publish(&self, mut draft: NewFile, image: &FoundImage) -> io::Result<PathBuf> {
         if let Some(time) = image.description.details().modified() {
-            // Some shares refuse that, and the picture matters more.
+            // Some shares refuse that, and the image matters more.
             let _ = draft.file().set_modified(time);
         }
         let name = safe_name(image.description.name());

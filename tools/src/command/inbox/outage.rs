@@ -1,4 +1,4 @@
-//! What `helio inbox --follow` waits out, and how it says so.
+//! Retries and warnings of `helio inbox --follow` during an outage.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};

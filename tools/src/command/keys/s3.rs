@@ -10,7 +10,7 @@ use proto::name::check_name;
 
 use crate::terminal::exit::{Cause, Failure, file_failure};
 
-/// Writes a new secret for the doors, unless there is one: all credentials depend on it. Returns whether it did.
+/// Writes a new secret for the S3 endpoints, unless there is one: all credentials depend on it. Returns whether it did.
 pub fn make_secret(path: &Path) -> Result<bool, Failure> {
     if exists(path) {
         return Ok(false);

@@ -1,8 +1,8 @@
 //! `helio log dump --follow`: shows entries as a running node writes them, each once.
 //!
 //! Each turn reads only new bytes, and the entry that was shown last. If that entry has changed, the node has cut its
-//! log (it healed), and the entries that replace the old ones are shown. A place without an entry is simply not written
-//! yet, unless a later entry proves that it was durable: then it is damaged, and skipped.
+//! log (a log repair), and the entries that replace the old ones are shown. A place without an entry is simply not
+//! written yet, unless a later entry proves that it was durable: then it is damaged, and skipped.
 
 use std::collections::VecDeque;
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -95,10 +95,12 @@ fn read_error(path: &Path) -> impl FnOnce(io::Error) -> FollowError {
 struct LogTail {
     folder: PathBuf,
     open: Option<LiveSegment>,
-    left: Option<SegmentId>,     // the segment that was read before; the next one is later
-    shown: VecDeque<ShownEntry>, // in the order of the log, at most SHOWN_MAX
-    // The rest of the open segment was searched for entries after a bad place. After the first turn this is true from
-    // the start: the next segment will prove damage, which is cheaper than reading the rest of this one.
+    /// The segment that was read before; the next one is later.
+    left: Option<SegmentId>,
+    /// In the order of the log, at most SHOWN_MAX.
+    shown: VecDeque<ShownEntry>,
+    /// The rest of the open segment was searched for entries after a bad place. After the first turn this is true from
+    /// the start: the next segment will prove damage, which is cheaper than reading the rest of this one.
     is_searched: bool,
     is_first_poll: bool,
 }

@@ -16,7 +16,8 @@ pub struct EntryPrinter<W> {
     is_json: bool,
     filter: EntryFilter,
     is_head_kept: bool,
-    head: Option<String>, // of a segment, kept until something of it is shown
+    /// Of a segment, kept until something of it is shown.
+    head: Option<String>,
 }
 
 impl<W: Write> EntryPrinter<W> {

@@ -24,7 +24,7 @@ struct Stat {
     bad: u64,
     rounds: Option<(u64, u64)>,
     terms: Option<(u64, u64)>,
-    // Indexes of the entries that count now; an entry replaces all from its index on.
+    /// Indexes of the entries that count now; an entry replaces all from its index on.
     live: Vec<u64>,
     superseded: u64,
 }

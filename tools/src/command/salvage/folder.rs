@@ -1,11 +1,12 @@
-//! Writes pictures into a folder. It overwrites nothing, and follows no link inside the folder.
+//! Writes images into a folder. It overwrites nothing, and follows no link inside the folder.
 //!
 //! ```text
-//! INBOX/PATH         a picture, whole and durable once it has this name
+//! INBOX/PATH         an image, whole and durable once it has this name
 //! @salvaged.jsonl    a line for each file, as `--json` prints it. No inbox has such a name
-//! @salvaging         the picture that is being written
+//! @salvaging         the image that is being written
 //! ```
-//! A later run believes a line only if the file still has the picture's checksum. It adopts a file whose line a crash has cost.
+//! A later run believes a line only if the file still has the image's checksum. It adopts a file whose line a crash has
+//! cost.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -30,15 +31,16 @@ use crate::terminal::exit::{Cause, Failure, file_failure};
 
 const LIST: &str = "@salvaged.jsonl";
 const DRAFT: &str = "@salvaging";
-/// Numbered names that are tried for a picture whose path cannot be used.
+/// Numbered names that are tried for an image whose path cannot be used.
 const NAMES_TRIED_MAX: u32 = 100;
 
-/// A receiver, and the label of a picture.
+/// A receiver, and the label of an image.
 type ImageKey = (String, String);
 
 pub struct SalvageFolder {
     path: PathBuf,
-    list: File, // locked
+    /// Locked.
+    list: File,
     drafts: DraftPermissions,
     files: BTreeMap<String, ImageKey>,
     images: BTreeMap<ImageKey, String>,
@@ -69,7 +71,7 @@ impl SalvageFolder {
         Ok(folder)
     }
 
-    /// The file in which an earlier run saved this picture.
+    /// The file in which an earlier run saved this image.
     pub fn find(&self, receiver: &str, image: &RecordedImage) -> Option<String> {
         let file = self.images.get(&(receiver.to_owned(), label_of(image)))?;
         self.holds(file, image.object.fingerprint).then(|| file.clone())
@@ -187,7 +189,7 @@ pub fn name_of(receiver: &str) -> String {
     receiver.strip_prefix('.').map_or_else(|| receiver.to_owned(), |rest| format!("%2E{rest}"))
 }
 
-/// The paths that a picture may get in the folder, the best one first.
+/// The paths that an image may get in the folder, the best one first.
 fn names(receiver: &str, image: &RecordedImage) -> impl Iterator<Item = String> {
     let inbox = name_of(receiver);
     let id = image.object.image;

@@ -1,4 +1,4 @@
-//! Prints and counts what becomes of the pictures, and chooses the exit code.
+//! Prints and counts what becomes of the images, and chooses the exit code.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -32,8 +32,10 @@ struct SalvageCounts {
 struct InboxTotals {
     saved: u64,
     bytes: u64,
-    doubtful: u64, // of the saved ones
-    retained: u64, // the same
+    /// Of the saved ones.
+    doubtful: u64,
+    /// The same.
+    retained: u64,
     lost: u64,
     lost_doubtful: u64,
 }
@@ -45,7 +47,7 @@ impl<'a> SalvageReport<'a> {
         SalvageReport { remains, is_json, tally: Mutex::new(tally) }
     }
 
-    /// Returns the picture's line of JSON.
+    /// Returns the image's line of JSON.
     pub fn on_image(&self, number: usize, position: usize, outcome: TransferOutcome, file: Option<&str>) -> Value {
         let inbox = &self.remains.inboxes[number];
         let name = &inbox.receiver.name;
@@ -100,7 +102,7 @@ impl<'a> SalvageReport<'a> {
         line
     }
 
-    /// Prints the table. Succeeds only if nothing can be missing. `done` says what became of intact pictures.
+    /// Prints the table. Succeeds only if nothing can be missing. `done` says what became of intact images.
     pub fn finish(self, done: &str) -> Result<(), Failure> {
         let counts = self.tally.into_inner().unwrap_or_else(PoisonError::into_inner).inboxes;
         let mut table = Table::new(&["name", done, "bytes", "maybe received", "lost", "lost or received", "retained"]);
@@ -128,7 +130,7 @@ impl<'a> SalvageReport<'a> {
     }
 }
 
-/// Names a picture for people.
+/// Names an image for people.
 pub fn title_of(image: &RecordedImage) -> String {
     let sender = image.sender.as_deref().unwrap_or(UNKNOWN);
     let bytes = grouped(image.object.fingerprint.length);

@@ -85,7 +85,8 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
 
 struct FrameStream<'a> {
     arguments: &'a SendArguments,
-    given: Details, // by the user, for all frames
+    /// By the user, for all frames.
+    given: Details,
     sender: Sender,
     monitor: StallMonitor,
     results: SendReport<'a>,
@@ -93,7 +94,8 @@ struct FrameStream<'a> {
     /// With the number of the frame that it follows.
     maybe_trailer: Option<(SkippedRun, u64)>,
     has_trailers: bool,
-    frames: u64, // so far, with the broken ones
+    /// So far, with the broken ones.
+    frames: u64,
     harmless_bytes: u64,
     unknown_bytes: u64,
     halted_by: Option<Cause>,

@@ -30,7 +30,8 @@ pub struct SendReport<'a> {
     accepted_bytes: u64,
     failed: usize,
     first: Option<Cause>,
-    last_reason: String, // without its numbers
+    /// Without its numbers.
+    last_reason: String,
 }
 
 impl SendReport<'_> {

@@ -112,7 +112,8 @@ impl Connector for CommandConnector {
 
 struct EventPrinter<'a> {
     report: Mutex<SendReport<'a>>,
-    outage: Mutex<Vec<(Cause, Instant)>>, // what was printed about it, and when
+    /// What was printed about it, and when.
+    outage: Mutex<Vec<(Cause, Instant)>>,
 }
 
 impl EventPrinter<'_> {

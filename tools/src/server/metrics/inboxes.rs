@@ -1,4 +1,4 @@
-//! The metrics of single inboxes. If there are too many, those with the oldest images are shown, since they are the ones in trouble.
+//! The metrics of single inboxes. If there are too many, those with the oldest images are shown.
 
 use std::fmt;
 use std::time::{Duration, Instant};

@@ -19,7 +19,8 @@ const TEXT_CHARS_MAX: usize = 200;
 #[derive(Debug)]
 pub struct RouteMetrics {
     rules: Vec<RuleMetrics>,
-    senders: Vec<(String, RouteSender)>, // each with its route
+    /// Each with its route.
+    senders: Vec<(String, RouteSender)>,
     hidden: usize,
 }
 

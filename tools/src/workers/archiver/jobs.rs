@@ -52,8 +52,10 @@ pub struct Archiver<'a> {
     progress: &'a ArchiverProgress,
     stop: &'a AtomicBool,
     batch_images: AtomicUsize,
-    next_lease: Mutex<Instant>, // held while a job asks
-    large_image: Mutex<()>,     // only one is in memory
+    /// Held while a job asks.
+    next_lease: Mutex<Instant>,
+    /// Only one is in memory.
+    large_image: Mutex<()>,
 }
 
 impl<'a> Archiver<'a> {

@@ -36,7 +36,8 @@ struct MaintenanceSchedule {
 }
 
 struct DayActivity {
-    batches: u32, // since the last look
+    /// Since the last look.
+    batches: u32,
     at: Instant,
 }
 

@@ -28,7 +28,8 @@ struct ArchiverCounts {
     erased: u64,
     success_ms: u64,
     store_failures: u64,
-    is_running: bool, // from the opening of the archive until an error ends the archiver
+    /// From the opening of the archive until an error ends the archiver.
+    is_running: bool,
     outage: Option<StoreOutage>,
     is_maintenance_failing: bool,
     damage: Damage,

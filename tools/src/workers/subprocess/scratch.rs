@@ -87,7 +87,7 @@ impl Write for DownloadFile {
         if let Ok(file) = &mut self.0
             && let Err(error) = file.write_all(bytes)
         {
-            // Other jobs need the room at once. At the latest it is freed with the folder.
+            // Other jobs need the space at once. At the latest it is freed with the folder.
             let _ = file.set_len(0);
             self.0 = Err(error);
         }

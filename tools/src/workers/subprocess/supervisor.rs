@@ -42,7 +42,8 @@ pub enum CommandEnd {
 /// A command that leads its own process group.
 pub struct RunningCommand<'a> {
     child: Child,
-    registration: Option<Registration<'a>>, // none once the group is empty, since its id may then be reused
+    /// None once the group is empty, since its id may then be reused.
+    registration: Option<Registration<'a>>,
     exit: Option<(ExitStatus, Instant)>,
     output: Option<OutputCapture<'a>>,
     output_bytes: u64,
