@@ -30,8 +30,8 @@ fn way_of_an_image_and_consensus_group_never_name_each_other() {
 #[test]
 fn parts_of_the_state_name_only_what_all_share() {
     const PARTS: [&str; 10] =
-        ["cluster", "history", "images", "inboxes", "keys", "pools", "routing", "sessions", "shared", "trail"];
-    const SPANNING: [&str; 5] = ["deeds", "mutants", "persist", "transactions", "views"];
+        ["cluster", "history", "images", "inboxes", "keys", "pools", "routing", "sessions", "shared", "audit_trail"];
+    const SPANNING: [&str; 5] = ["audit_steps", "mutants", "persist", "transactions", "views"];
     // The state's own file is the folder "".
     let folder_of = |path: &Path| {
         let inner = path.strip_prefix(&["group", "state"].map(str::to_owned))?;

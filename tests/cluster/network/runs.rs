@@ -50,7 +50,7 @@ pub fn outside(scenarios: &'static [Scenario], arguments: &Arguments) -> Result<
     for signal in [SIGINT, SIGTERM, SIGHUP] {
         signal_hook::flag::register(signal, stop.clone()).map_err(problem(format!("signal {signal}")))?;
     }
-    let mut folder = tempfile::Builder::new().prefix("heliograph-bed-").tempdir().map_err(problem("no folder"))?;
+    let mut folder = tempfile::Builder::new().prefix("heliograph-network-").tempdir().map_err(problem("no folder"))?;
     if arguments.keep {
         folder.disable_cleanup(true);
         println!("files are in {}", folder.path().display());

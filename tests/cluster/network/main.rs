@@ -1,10 +1,10 @@
 //! Network tests: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
 //!
 //! ```text
-//! cargo test --profile checked -p tools --test bed -- --short                  every scenario, side by side
-//! cargo test --profile checked -p tools --test bed -- --full                   the same with larger images
-//! cargo test --profile checked -p tools --test bed -- --only satellite-send    one scenario; --list names them
-//! cargo test --release -p tools --test bed -- --soak         30 minutes on every route at every node
+//! cargo test --profile checked -p tools --test network -- --short                  every scenario, side by side
+//! cargo test --profile checked -p tools --test network -- --full                   the same with larger images
+//! cargo test --profile checked -p tools --test network -- --only satellite-send    one scenario; --list names them
+//! cargo test --release -p tools --test network -- --soak         30 minutes on every route at every node
 //! ```
 //!
 //! The exit code is 0 if everything passed, 1 if something failed, and 77 if nothing failed but something could not run.
@@ -33,7 +33,7 @@ use crate::slow::{Break, TransferKind};
 
 /// Runs real nodes and clients in network namespaces, and checks each image.
 #[derive(Parser, Debug)]
-#[command(name = "bed")]
+#[command(name = "network")]
 #[group(skip)]
 pub struct Arguments {
     #[command(flatten)]
@@ -140,7 +140,7 @@ fn main() -> ExitCode {
         None => runs::outside(if arguments.soak { &[SOAK] } else { SCENARIOS }, &arguments),
     };
     outcome.unwrap_or_else(|problem| {
-        eprintln!("bed: {problem}");
+        eprintln!("network: {problem}");
         ExitCode::FAILURE
     })
 }
