@@ -197,12 +197,16 @@ fn every_crate_uses_the_lints_of_the_workspace() {
     for package in array(&metadata, "packages").iter().filter(|package| package["source"].is_null()) {
         let manifest = std::fs::read_to_string(text(package, "manifest_path")).expect("a manifest can be read");
         assert!(manifest.contains("[lints]\nworkspace = true"), "{} has its own lints", text(package, "name"));
-        assert!(
-            package["publish"].as_array().is_some_and(Vec::is_empty),
-            "{} could be published",
-            text(package, "name")
-        );
     }
+}
+
+#[test]
+fn only_the_client_and_its_dependencies_can_be_published() {
+    let metadata = metadata();
+    let ours = array(&metadata, "packages").iter().filter(|package| package["source"].is_null());
+    let public = ours.filter(|package| package["publish"].is_null()).map(|package| text(package, "name"));
+    let expected = ["heliograph", "heliograph-macros", "proto", "seal", "wire-derive"];
+    assert_eq!(public.collect::<BTreeSet<_>>(), BTreeSet::from(expected));
 }
 
 #[test]
