@@ -15,8 +15,8 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use tempfile::TempDir;
 
 use crate::{BENCH, keys};
+use cluster::timeout::TIMEOUT;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const BRIEF: &str = "images --in-flight 4 --seconds 0.1";
 
 /// A node with keys. Its users have a route and an inbox with names like those of `bench`, and there a retained and a

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt;
-use std::time::Duration;
 
 use cluster::wait::until;
 use cluster::{Cluster, NodeProcess, Setup};
@@ -10,13 +9,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::BENCH;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
+use cluster::timeout::LONG_TIMEOUT;
 
 #[test]
 fn election_is_reported_and_the_next_step_finds_the_new_leader() {
     let mut cluster = Cluster::start(Setup::new(BENCH)).unwrap();
-    let first = cluster.wait_leader(TIMEOUT).unwrap().0;
+    let first = cluster.wait_leader(LONG_TIMEOUT).unwrap().0;
     let other = first % 3 + 1;
     let before = cluster.status(other).unwrap();
     let [out, page] = ["out", "page"].map(|name| cluster.folder().join(name));
@@ -30,7 +28,7 @@ fn election_is_reported_and_the_next_step_finds_the_new_leader() {
     cluster.process(first).pause().unwrap();
     until("another node leads", || cluster.status(other).is_ok_and(|now| ![0, first].contains(&now.leader.0)));
     cluster.process(first).resume().unwrap();
-    assert!(bench.wait(TIMEOUT).unwrap().unwrap().success());
+    assert!(bench.wait(LONG_TIMEOUT).unwrap().unwrap().success());
     let result: Value = fs::read_to_string(out).unwrap().parse().unwrap();
     assert!(result["incidents"]["elections"][0]["reason"].is_string(), "{result:#}");
     assert_eq!(result["steps"][1]["node"], result["steps"][1]["leader"]);
@@ -61,7 +59,7 @@ fn no_signal_leaves_a_file_or_a_process() {
         until("its nodes run", || processes() >= 5);
         assert_ne!(fs::read_dir(dir.path()).unwrap().count(), 0);
         kill_process(Pid::from_raw(bench.id() as i32).unwrap(), signal).unwrap();
-        assert_eq!(bench.wait(TIMEOUT).unwrap().unwrap().signal(), Some(signal.as_raw()));
+        assert_eq!(bench.wait(LONG_TIMEOUT).unwrap().unwrap().signal(), Some(signal.as_raw()));
         assert_eq!((fs::read_dir(dir.path()).unwrap().count(), processes()), (0, 0));
     }
 }

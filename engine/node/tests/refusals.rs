@@ -7,8 +7,8 @@ mod harness;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::time::Duration;
 
+use harness::timeout::TIMEOUT;
 use harness::{Cluster, image, own_host, shape};
 use heliograph::{Client, Image, Inbox, Options, Sender};
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle, run};
@@ -20,8 +20,6 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{BootstrapMessage, Lane, LeaderRequest, PeerHello, PeerMessage, PeerWelcome};
 use proto::refusal::Refusal;
 use proto::versions::{Version, VersionRange};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn config(dir: &tempfile::TempDir) -> NodeConfig {
     let host = own_host();

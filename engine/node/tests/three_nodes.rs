@@ -6,10 +6,9 @@ mod harness;
 
 use std::time::Duration;
 
+use harness::timeout::TIMEOUT;
 use harness::{Cluster, image, shape};
 use heliograph::{Client, Image, Inbox, Options, Sender};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn options(nodes: Vec<String>) -> Options {
     Options { deadline: Some(TIMEOUT), ..Options::new(nodes) }

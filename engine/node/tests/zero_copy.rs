@@ -9,12 +9,11 @@ mod harness;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
+use harness::timeout::TIMEOUT;
 use harness::{Cluster, UNEXPECTED_DISCARD, image};
 use heliograph::{Client, Image, Inbox, Options, Sender};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 const CHUNKS: usize = 3;
 
 /// Collects what is traced.

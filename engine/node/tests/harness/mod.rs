@@ -6,6 +6,8 @@
 
 #[path = "../../../../tests/cluster/src/shape.rs"]
 mod shape;
+#[path = "../../../../tests/cluster/src/timeout.rs"]
+pub mod timeout;
 
 use std::io;
 use std::sync::Mutex;

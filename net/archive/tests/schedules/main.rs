@@ -15,3 +15,6 @@ mod place;
 mod races;
 mod rows;
 mod stages;
+#[allow(dead_code)]
+#[path = "../../../../tests/cluster/src/timeout.rs"]
+mod timeout;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::sync::Arc;
-use std::time::Duration;
 
 use archive::{Archive, ArchiveLocation, ArchiveStore, Bytes, Error, NewObject, OpenMode};
 use tempfile::TempDir;
@@ -11,7 +10,7 @@ use tempfile::TempDir;
 use crate::hooked::{Hook, HookAction, HookedRequest, HookedStore, ListingMode};
 use crate::images::images;
 
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub use crate::timeout::TIMEOUT;
 
 pub type Files = BTreeMap<String, Bytes>;
 

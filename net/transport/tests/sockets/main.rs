@@ -9,4 +9,7 @@ mod meshes;
 mod peers;
 mod send_queues;
 mod support;
+#[allow(dead_code)]
+#[path = "../../../../tests/cluster/src/timeout.rs"]
+mod timeout;
 mod yield_budget;

@@ -15,8 +15,7 @@ use proto::ids::{ClusterId, CoreAddress, CoreId, ImageId, NodeId, Sequence, Sess
 use proto::limits::CHUNK_HEADER_BYTES;
 use transport::{BoundPort, BufferSource, Connection, FreshBuffers, Listener, OutBody, with_timeout};
 
-/// Far longer than any test here takes, so that a test that hangs fails instead.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub use crate::timeout::TIMEOUT;
 
 /// Runs `future` on an executor of this thread, for `TIMEOUT` at most.
 pub fn run<T>(future: impl Future<Output = T>) -> T {
