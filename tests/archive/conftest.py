@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from archive.plant import Plant
+from archive.system import SystemUnderTest
 from harness.checks import TARGET
 from harness.isolation import Isolated
 from harness.requirements import require_modules, require_programs, require_release
@@ -21,11 +21,11 @@ def pytest_generate_tests(metafunc):
 
 
 @pytest.fixture
-def plant(helio, store, folder):
+def system(helio, store, folder):
     """It is isolated because the store has a fixed port, and Ray listens on every address."""
     require_programs(SERVERS[store], "curl", "jq", "nginx", "openssl", "tc")
-    with Isolated(Plant, helio, SERVERS[store], folder / "plant") as plant:
-        yield plant
+    with Isolated(SystemUnderTest, helio, SERVERS[store], folder / "system") as system:
+        yield system
 
 
 @pytest.fixture(scope="session")

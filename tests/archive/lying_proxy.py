@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from archive.plant import ADDRESS
+from archive.system import ADDRESS
 from harness.checks import TIMEOUT
 
 KINDS = ("put images", "put index", "put erased", "delete", "list", "read")

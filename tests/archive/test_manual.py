@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from archive.plant import ARCHIVE
+from archive.system import ARCHIVE
 from harness.checks import equal
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/archive.md"
@@ -37,26 +37,26 @@ def day_of(seconds):
     return time.strftime("%Y-%m-%d", time.gmtime(seconds))
 
 
-def photograph(plant):
+def photograph(system):
     from PIL import Image
 
-    Image.new("RGB", (8, 8)).save(plant.folder / "cat.png")
-    plant.run("register", "records", "--pool")
+    Image.new("RGB", (8, 8)).save(system.folder / "cat.png")
+    system.run("register", "records", "--pool")
     for serial in range(42):
-        Image.new("RGB", (8, 8), (serial, 0, 0)).save(plant.folder / "part.png")
+        Image.new("RGB", (8, 8), (serial, 0, 0)).save(system.folder / "part.png")
         labels = {"serial": serial, "verdict": "fail" if serial % 4 else "pass", "customer": "birch" if serial % 5 else "acme"}
         labels["score"] = SCORES[serial % len(SCORES)]
         flags = [f"--label={key}={value}" for key, value in labels.items() if value is not None]
-        plant.run("send", "part.png", f"--from=camera-{serial % 3}", "--to=records", *flags)
-    return plant.find("records")
+        system.run("send", "part.png", f"--from=camera-{serial % 3}", "--to=records", *flags)
+    return system.find("records")
 
 
-def run_script(plant, script):
+def run_script(system, script):
     script = re.sub(r"^helio erase(?!.*--dry-run).*", r"\g<0> --yes", script, flags=re.M)
-    return plant.execute("bash", "-ec", 'helio() { "$HELIO" "$@"; }\n' + script, HELIO=str(plant.helio)).stdout
+    return system.execute("bash", "-ec", 'helio() { "$HELIO" "$@"; }\n' + script, HELIO=str(system.helio)).stdout
 
 
-def run_commands(plant, script, sent):
+def run_commands(system, script, sent):
     for shown, ours in {
         "https://s3.example.com": "$AWS_ENDPOINT_URL",
         "=ACCESS_KEY_ID": "=$AWS_ACCESS_KEY_ID",
@@ -66,13 +66,13 @@ def run_commands(plant, script, sent):
     }.items():
         assert shown in script, f"the page no longer has {shown}"
         script = script.replace(shown, ours)
-    run_script(plant, script)
-    equal([file.read_bytes() for file in plant.folder.glob("found/*.png")], [(plant.folder / "cat.png").read_bytes()])
+    run_script(system, script)
+    equal([file.read_bytes() for file in system.folder.glob("found/*.png")], [(system.folder / "cat.png").read_bytes()])
 
 
-def count_with_duckdb(plant, query, kept):
+def count_with_duckdb(system, query, kept):
     def rows(text):
-        return json.loads(plant.execute(sys.executable, "-c", DUCKDB, text, TZ="Pacific/Kiritimati").stdout)
+        return json.loads(system.execute(sys.executable, "-c", DUCKDB, text, TZ="Pacific/Kiritimati").stdout)
 
     defects = Counter(image["from"] for image in kept if image["labels"]["verdict"] == "fail")
     equal(rows(query), sorted([camera, count] for camera, count in defects.items()))
@@ -81,16 +81,16 @@ def count_with_duckdb(plant, query, kept):
     equal(sum(row[-1] for row in counted), len(high_serials(kept)))
 
 
-def load_with_ray(plant, program, kept):
+def load_with_ray(system, program, kept):
     # Without this file Ray asks the clouds' metadata services where it runs, even with its statistics off.
-    (plant.folder / "ray_bootstrap_config.yaml").write_text("{}")
+    (system.folder / "ray_bootstrap_config.yaml").write_text("{}")
     settings = {
         "RAY_USAGE_STATS_ENABLED": "0",
         "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this makes its address 127.0.0.1.
-        "RAY_TMPDIR": str(plant.folder.parent),
+        "RAY_TMPDIR": str(system.folder.parent),
     }
-    plant.execute(sys.executable, "-c", program + SAVE_COLOURS, **settings)
-    equal(json.loads((plant.folder / "colours").read_text()), high_serials(kept))
+    system.execute(sys.executable, "-c", program + SAVE_COLOURS, **settings)
+    equal(json.loads((system.folder / "colours").read_text()), high_serials(kept))
 
 
 def high_serials(images):
@@ -98,19 +98,19 @@ def high_serials(images):
 
 
 @pytest.mark.usefixtures("analysis_packages")
-def test_manual_works(plant):
+def test_manual_works(system):
     blocks = {"sh": "", "sql": "", "python": "", "text": ""}
     for language, text in re.findall(r"^```(\w*)\n(.*?)^```", PAGE.read_text(), re.M | re.S):
         blocks[language] += text
-    plant.start_cluster()
-    sent = photograph(plant)
-    run_commands(plant, blocks["sh"], sent)
+    system.start_cluster()
+    sent = photograph(system)
+    run_commands(system, blocks["sh"], sent)
     kept = [image for image in sent if image["labels"]["customer"] != "acme"]
     for source in (["--archive", ARCHIVE], ["detect"]):
-        serials = sorted(image["labels"]["serial"] for image in plant.find(*source))
+        serials = sorted(image["labels"]["serial"] for image in system.find(*source))
         equal(serials, sorted(["4711", *(image["labels"]["serial"] for image in kept)]))
-    # Rival merges leave each row twice.
-    for key in re.findall("<Key>(images/index/.*?)</Key>", plant.s3("GET", "plant")):
-        plant.s3("PUT", f"plant/{key.replace('/0', '/1')}", flags=["--header", f"x-amz-copy-source: /plant/{key}"])
-    count_with_duckdb(plant, blocks["sql"], kept)
-    load_with_ray(plant, blocks["python"], kept)
+    # Concurrent merges leave each row twice.
+    for key in re.findall("<Key>(images/index/.*?)</Key>", system.s3("GET", "plant")):
+        system.s3("PUT", f"plant/{key.replace('/0', '/1')}", flags=["--header", f"x-amz-copy-source: /plant/{key}"])
+    count_with_duckdb(system, blocks["sql"], kept)
+    load_with_ray(system, blocks["python"], kept)

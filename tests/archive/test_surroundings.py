@@ -1,4 +1,4 @@
-"""What a plant has between the archiver and its store, and beside it."""
+"""Tests the archiver behind slow networks and proxies, and beside other releases."""
 
 import contextlib
 import re
@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from archive.plant import ADDRESS, ARCHIVE
+from archive.system import ADDRESS, ARCHIVE
 from archive.test_outages import drain
 from harness.checks import equal, until
 
@@ -39,7 +39,7 @@ http {
 
 
 @contextlib.contextmanager
-def slow_uplink(plant):
+def slow_uplink(system):
     """2 Mbit/s to the store, and as much from it. Gives a call for the bytes that were sent to it."""
     commands = ["ip link set lo mtu 1500 gso_max_size 1500", "tc qdisc add dev lo root handle 1: htb"]
     for number, side in enumerate(("dport", "sport"), 1):
@@ -49,79 +49,79 @@ def slow_uplink(plant):
             f"tc filter add dev lo parent 1: protocol ip u32 match ip {side} {ADDRESS.split(':')[1]} 0xffff flowid 1:{number}",
         ]
     try:
-        plant.execute("sh", "-ec", "\n".join(commands))
-        yield lambda: int(re.search(r"Sent (\d+)", plant.execute(*"tc -s class show dev lo classid 1:1".split()).stdout)[1])
+        system.execute("sh", "-ec", "\n".join(commands))
+        yield lambda: int(re.search(r"Sent (\d+)", system.execute(*"tc -s class show dev lo classid 1:1".split()).stdout)[1])
     finally:
-        plant.execute("sh", "-c", "tc qdisc del dev lo root; ip link set lo mtu 65536 gso_max_size 65536")
+        system.execute("sh", "-c", "tc qdisc del dev lo root; ip link set lo mtu 65536 gso_max_size 65536")
 
 
-def test_slow_uplink_carries_each_image_once(plant):
+def test_slow_uplink_carries_each_image_once(system):
     """One image alone takes longer than the timeout, in both directions."""
-    plant.start_cluster()
-    plant.run("archive", "--create", ARCHIVE)
-    sent = plant.fill(30, "--attempts=1", size=lambda serial: 3 << 20 if serial == 4 else 256 << 10)
+    system.start_cluster()
+    system.run("archive", "--create", ARCHIVE)
+    sent = system.fill(30, "--attempts=1", size=lambda serial: 3 << 20 if serial == 4 else 256 << 10)
     size = sum(image["bytes"] for image in sent)
-    with slow_uplink(plant) as carried:
+    with slow_uplink(system) as carried:
         began = time.monotonic()
-        said = plant.run("archive", "records", "--to", ARCHIVE, "--timeout=10").stderr
+        said = system.run("archive", "records", "--to", ARCHIVE, "--timeout=10").stderr
         print(f"  images took {size / (time.monotonic() - began) / UPLINK_BYTES:.0%} of the uplink", flush=True)
         assert "trying again" not in said and size < carried() < size * 1.15, f"{carried()} bytes for {size}: {said}"
-        plant.run("archive", "--verify", ARCHIVE, "--timeout=10")
-    plant.check_archive(sent)
+        system.run("archive", "--verify", ARCHIVE, "--timeout=10")
+    system.check_archive(sent)
 
 
-def start_nginx(plant, limit):
-    (plant.folder / "nginx.conf").write_text(NGINX.replace("LIMIT", limit).replace("STORE", ADDRESS).replace("FOLDER", str(plant.folder)))
-    nginx = plant.spawn("nginx", ["nginx", "-e", "stderr", "-p", plant.folder, "-c", "nginx.conf"])
+def start_nginx(system, limit):
+    (system.folder / "nginx.conf").write_text(NGINX.replace("LIMIT", limit).replace("STORE", ADDRESS).replace("FOLDER", str(system.folder)))
+    nginx = system.spawn("nginx", ["nginx", "-e", "stderr", "-p", system.folder, "-c", "nginx.conf"])
     until("nginx", lambda: socket.create_connection(PROXY).close() or True, despite=OSError)
-    plant.environment["AWS_ENDPOINT_URL"] = "http://{}:{}".format(*PROXY)
+    system.environment["AWS_ENDPOINT_URL"] = "http://{}:{}".format(*PROXY)
     return nginx
 
 
 @pytest.mark.every_store
-def test_failing_proxy_costs_only_the_image_that_it_refuses(plant):
-    plant.start_cluster()
-    plant.run("archive", "--create", ARCHIVE)
-    sent = plant.fill(200, "--attempts=1", size=lambda serial: 2 << 20 if serial == 0 else 5000)
-    nginx = start_nginx(plant, "1m")
-    said = plant.run("archive", "records", "--to", ARCHIVE, code=16).stderr
+def test_failing_proxy_costs_only_the_image_that_it_refuses(system):
+    system.start_cluster()
+    system.run("archive", "--create", ARCHIVE)
+    sent = system.fill(200, "--attempts=1", size=lambda serial: 2 << 20 if serial == 0 else 5000)
+    nginx = start_nginx(system, "1m")
+    said = system.run("archive", "records", "--to", ARCHIVE, code=16).stderr
     assert "413" in said and "client_max_body_size" in said, said
-    equal([image["labels"]["serial"] for image in plant.find("records", "--state=failed")], ["0"])
-    plant.run("archive", "--verify", ARCHIVE)
+    equal([image["labels"]["serial"] for image in system.find("records", "--state=failed")], ["0"])
+    system.run("archive", "--verify", ARCHIVE)
 
     nginx.kill()
-    start_nginx(plant, "0")
-    plant.run("retry", "records", "--all")
-    plant.run("archive", "records", "--to", ARCHIVE)
-    equal(len(re.findall(r'"PUT /plant/images/images/\S+ \S+ 200', (plant.folder / "requests").read_text())), len(sent))
+    start_nginx(system, "0")
+    system.run("retry", "records", "--all")
+    system.run("archive", "records", "--to", ARCHIVE)
+    equal(len(re.findall(r'"PUT /plant/images/images/\S+ \S+ 200', (system.folder / "requests").read_text())), len(sent))
 
-    (plant.folder / "redeployingHEAD").touch()
-    equal({image["state"] for image in plant.find("--archive", ARCHIVE)}, {"archived"})
-    plant.run("erase", "--everywhere", "--archive", ARCHIVE, "--label=camera=camera-1", "--yes")
-    plant.check_archive([image for image in sent if image["labels"]["camera"] != "camera-1"])
-    (plant.folder / "redeployingGET").touch()
-    said = plant.run("archive", "--verify", ARCHIVE, code=3).stderr
+    (system.folder / "redeployingHEAD").touch()
+    equal({image["state"] for image in system.find("--archive", ARCHIVE)}, {"archived"})
+    system.run("erase", "--everywhere", "--archive", ARCHIVE, "--label=camera=camera-1", "--yes")
+    system.check_archive([image for image in sent if image["labels"]["camera"] != "camera-1"])
+    (system.folder / "redeployingGET").touch()
+    said = system.run("archive", "--verify", ARCHIVE, code=3).stderr
     assert "404" in said and "missing" not in said, said
 
 
-def test_archive_is_shared_with_the_released_program(plant, released):
+def test_archive_is_shared_with_the_released_program(system, released):
     """An archiver of 0.6.0 shares pool and archive, and each program erases what the other has written."""
-    plant.start_cluster(history=True)
-    plant.run("archive", "--create", ARCHIVE)
-    plant.run("register", "detect", "--pool")
-    sent = plant.fill(300, to="records,detect")
-    plant.run("archive", "records", "--to", ARCHIVE)
-    plant.run("work", "detect", "--pass-on", "--result-to=records", "--jobs=4", "--", "echo", "verdict=pass")
-    archivers = [plant.spawn("archiver", [released, "archive", "records", "--to", ARCHIVE, "--follow"]), plant.archiver()]
-    drain(plant)
+    system.start_cluster(history=True)
+    system.run("archive", "--create", ARCHIVE)
+    system.run("register", "detect", "--pool")
+    sent = system.fill(300, to="records,detect")
+    system.run("archive", "records", "--to", ARCHIVE)
+    system.run("work", "detect", "--pass-on", "--result-to=records", "--jobs=4", "--", "echo", "verdict=pass")
+    archivers = [system.spawn("archiver", [released, "archive", "records", "--to", ARCHIVE, "--follow"]), system.archiver()]
+    drain(system)
     for archiver in archivers:
         archiver.kill()
-    plant.execute(released, "erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-3", "--yes")
+    system.execute(released, "erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-3", "--yes")
     kept = [image["path"] for image in sent if image["labels"]["camera"] != "camera-3"]
-    equal({image["original"] is None for image in plant.find("--archive", ARCHIVE)}, {False})
-    latest = plant.find("--archive", ARCHIVE, "--latest")
+    equal({image["original"] is None for image in system.find("--archive", ARCHIVE)}, {False})
+    latest = system.find("--archive", ARCHIVE, "--latest")
     equal(sorted((image["path"], image["labels"].get("verdict")) for image in latest), sorted((path, "pass") for path in kept))
 
-    plant.run("erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-2", "--label=verdict=pass", "--yes")
-    for program in (released, plant.helio):
-        assert "300 images intact" in plant.execute(program, "archive", "--verify", ARCHIVE).stdout
+    system.run("erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-2", "--label=verdict=pass", "--yes")
+    for program in (released, system.helio):
+        assert "300 images intact" in system.execute(program, "archive", "--verify", ARCHIVE).stdout

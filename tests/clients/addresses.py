@@ -14,12 +14,12 @@ from harness.cluster import Cluster, token_of
 
 @through_a_gateway_too
 def test_no_return_to_another_cluster(stage):
-    for stranger in stage.twin, stage.empty:
+    for foreign_cluster in stage.twin, stage.empty:
         first, second = stage.machines(stage.own, stage.own)
         client = stage.settled([first, second], first)
         first.switch_off()
         client.sends()
-        first.serve(stranger)
+        first.serve(foreign_cluster)
         client.sends_until("a warning", lambda client=client: client.has_said("stays with cluster"))
         client.sends()
         assert b"POST" not in first.heard
@@ -47,10 +47,10 @@ def test_outage_is_no_rebuild(stage):
 
 @through_a_gateway_too
 def test_swap_between_two_requests(stage):
-    for stranger in stage.twin, stage.empty:
+    for foreign_cluster in stage.twin, stage.empty:
         first, second = stage.machines(stage.own, stage.own)
         client = stage.settled([first, second], first)
-        first.serve(stranger)
+        first.serve(foreign_cluster)
         pause(1)  # Node.js would take a connection that has just been closed for a failure.
         client.sends()
     stage.is_all_at_home()

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
-from clients.ground import User, slow, until
+from clients.context import User, slow, until
 from clients.lies import PAGE
 from clients.proxy import Proxy
 from harness.checks import equal
@@ -14,21 +14,21 @@ from harness.checks import equal
 class Backlog:
     """Different images in the inbox, and a proxy that notes which places are fetched. `lie` also gets those."""
 
-    def __init__(self, ground, count, length=100, lie=lambda _exchange, _places: None):
-        self.ground = ground
+    def __init__(self, context, count, length=100, lie=lambda _exchange, _places: None):
+        self.context = context
         self.lie = lie
         self.requests = 0
         self.batches = []
         self.singles = []
         self.chosen = None
         self.holds = False
-        self.pictures = [os.urandom(length + number % 7) for number in range(count)]
-        with ground.helio.sending() as stream:
-            for data in self.pictures:
-                stream.send(data, sender="camera", to=ground.name)
+        self.contents = [os.urandom(length + number % 7) for number in range(count)]
+        with context.helio.sending() as stream:
+            for data in self.contents:
+                stream.send(data, sender="camera", to=context.name)
         # A handshake for each request would make this a slow line.
-        plain = ground.site.addresses[0].replace("https:", "http:")
-        self.proxy = ground.stack.enter_context(Proxy(plain, None, self.note))
+        plain = context.cluster.addresses[0].replace("https:", "http:")
+        self.proxy = context.stack.enter_context(Proxy(plain, None, self.note))
 
     def note(self, exchange):
         self.requests += 1
@@ -48,7 +48,7 @@ class Backlog:
         self.lie(exchange, places)
 
     def start(self, **job):
-        self.user = User(self.ground, "receive", self.proxy, **job)
+        self.user = User(self.context, "receive", self.proxy, **job)
         return self.user
 
     def hold_within_a_batch(self, **job):
@@ -66,77 +66,77 @@ class Backlog:
         return {int(path.name.split("-")[0]): path.read_bytes() for path in self.user.folder.iterdir()}
 
     def check_drained(self, without=()):
-        expected = {place: data for place, data in enumerate(self.pictures, 1) if place not in without}
+        expected = {place: data for place, data in enumerate(self.contents, 1) if place not in without}
         equal(self.user.result(), len(expected))
         equal([place for place in self.user.places() if place not in without], list(expected))
-        assert self.saved() == expected and not self.ground.waiting()
+        assert self.saved() == expected and not self.context.waiting()
 
     def check_fetched_once(self):
-        equal(self.fetched(), list(range(1, len(self.pictures) + 1)))
+        equal(self.fetched(), list(range(1, len(self.contents) + 1)))
 
     def erase(self, place):
-        self.ground.admin.erase(next(image for image in self.ground.helio.find(self.ground.name) if image.place == place))
+        self.context.admin.erase(next(image for image in self.context.helio.find(self.context.name) if image.place == place))
 
 
 @slow
-def test_ahead_a_thousand_images_take_at_most_a_hundred_requests(ground):
-    backlog = Backlog(ground, 1000)
-    pictures = User(ground, "drain", backlog.proxy, token=ground.site.no_manage_token).result()
-    assert pictures == [data.hex() for data in backlog.pictures] and not ground.waiting()
+def test_ahead_a_thousand_images_take_at_most_a_hundred_requests(context):
+    backlog = Backlog(context, 1000)
+    contents = User(context, "drain", backlog.proxy, token=context.cluster.no_manage_token).result()
+    assert contents == [data.hex() for data in backlog.contents] and not context.waiting()
     assert backlog.requests <= 100, backlog.requests
     assert max(map(len, backlog.batches)) <= 64
 
 
 @slow
-def test_ahead_every_way_of_reading_gets_the_bytes(ground):
+def test_ahead_every_way_of_reading_gets_the_bytes(context):
     for way in "save", "pieces":
-        ground.name = ground.register()
-        backlog = Backlog(ground, 20, 70_000)
+        context.name = context.register()
+        backlog = Backlog(context, 20, 70_000)
         backlog.start(way=way)
         backlog.check_drained()
         assert backlog.batches, way
 
 
 @slow
-def test_ahead_batches_have_8_mib_and_no_large_image(ground):
-    backlog = Backlog(ground, 36, 1_000_000)
-    backlog.pictures += [ground.send(length=(1 << 20) + 1), ground.send(), ground.send()]
+def test_ahead_batches_have_8_mib_and_no_large_image(context):
+    backlog = Backlog(context, 36, 1_000_000)
+    backlog.contents += [context.send(length=(1 << 20) + 1), context.send(), context.send()]
     backlog.start()
     backlog.check_drained()
     assert all(len(batch) <= 8 and 37 not in batch for batch in backlog.batches), backlog.batches
 
 
 @slow
-def test_ahead_sealed_images_arrive_as_they_are_stored(ground):
-    ground.name += "-sealed"
-    ground.run_native("register", ground.name, "--seal")
-    ground.run_native("send", *(ground.picture(100) for _ in range(20)), "--from", "camera", "--to", ground.name)
-    backlog = Backlog(ground, 0)
-    backlog.pictures = [image.read() for image in ground.helio.waiting(ground.name)]
+def test_ahead_sealed_images_arrive_as_they_are_stored(context):
+    context.name += "-sealed"
+    context.run_native("register", context.name, "--seal")
+    context.run_native("send", *(context.image_file(100) for _ in range(20)), "--from", "camera", "--to", context.name)
+    backlog = Backlog(context, 0)
+    backlog.contents = [image.read() for image in context.helio.waiting(context.name)]
     backlog.start()
     backlog.check_drained()
     assert backlog.batches and len(backlog.singles) < 20
 
 
 @slow
-def test_ahead_nothing_is_fetched_for_a_handler_that_reads_nothing(ground):
-    backlog = Backlog(ground, 100)
+def test_ahead_nothing_is_fetched_for_a_handler_that_reads_nothing(context):
+    backlog = Backlog(context, 100)
     assert backlog.start(way="none").result() == 100
     equal(backlog.fetched(), [])
 
 
 @slow
-def test_ahead_fetching_stops_when_the_handler_stops_reading(ground):
-    backlog = Backlog(ground, 200)
+def test_ahead_fetching_stops_when_the_handler_stops_reading(context):
+    backlog = Backlog(context, 200)
     assert backlog.start(reads_upto=20).result() == 200
     assert backlog.batches and all(batch[0] <= 21 and batch[-1] <= 40 for batch in backlog.batches), backlog.batches
 
 
 @slow
-def test_ahead_a_slow_handler_gets_half_a_second_of_images_and_none_twice(ground):
+def test_ahead_a_slow_handler_gets_half_a_second_of_images_and_none_twice(context):
     for count, pause in (5, 0.6), (40, 0.06):
-        ground.name = ground.register()
-        backlog = Backlog(ground, count)
+        context.name = context.register()
+        backlog = Backlog(context, count)
         backlog.start(pause=pause)
         backlog.check_drained()
         backlog.check_fetched_once()
@@ -153,8 +153,8 @@ def send_slowly(exchange, bytes_a_second):
 
 
 @slow
-def test_ahead_a_thin_line_carries_half_a_second_of_images_and_none_twice(ground):
-    backlog = Backlog(ground, 40, 6000, lambda exchange, _places: send_slowly(exchange, 100_000))
+def test_ahead_a_thin_line_carries_half_a_second_of_images_and_none_twice(context):
+    backlog = Backlog(context, 40, 6000, lambda exchange, _places: send_slowly(exchange, 100_000))
     backlog.start()
     backlog.check_drained()
     backlog.check_fetched_once()
@@ -162,12 +162,12 @@ def test_ahead_a_thin_line_carries_half_a_second_of_images_and_none_twice(ground
 
 
 @slow
-def test_ahead_an_image_that_is_under_way_on_a_line_that_slows_down_is_kept(ground):
+def test_ahead_an_image_that_is_under_way_on_a_line_that_slows_down_is_kept(context):
     def lie(exchange, places):
         if places is backlog.chosen:
             send_slowly(exchange, 2000)
 
-    backlog = Backlog(ground, 40, 6000, lie)
+    backlog = Backlog(context, 40, 6000, lie)
     backlog.start()
     backlog.check_drained()
     # The first one took three seconds. The others had not crossed the line, and were too old by then.
@@ -175,16 +175,16 @@ def test_ahead_an_image_that_is_under_way_on_a_line_that_slows_down_is_kept(grou
 
 
 @slow
-def test_ahead_an_image_that_is_erased_before_its_batch_is_skipped(ground):
-    backlog = Backlog(ground, 40, lie=lambda _exchange, places: places is backlog.chosen and backlog.erase(places[2]))
+def test_ahead_an_image_that_is_erased_before_its_batch_is_skipped(context):
+    backlog = Backlog(context, 40, lie=lambda _exchange, places: places is backlog.chosen and backlog.erase(places[2]))
     user = backlog.start()
     until(lambda: user.process.poll() is not None)
     backlog.check_drained(without=[backlog.chosen[2]])
 
 
 @slow
-def test_ahead_erased_images_do_not_arrive_after_their_bytes_have_waited(ground):
-    backlog = Backlog(ground, 40)
+def test_ahead_erased_images_do_not_arrive_after_their_bytes_have_waited(context):
+    backlog = Backlog(context, 40)
     held = backlog.hold_within_a_batch()
     backlog.erase(held)
     backlog.erase(held + 1)
@@ -194,9 +194,9 @@ def test_ahead_erased_images_do_not_arrive_after_their_bytes_have_waited(ground)
 
 
 @slow
-def test_ahead_a_takeover_ends_the_batch(ground):
-    backlog = Backlog(ground, 40)
-    newer = User(ground, "receive_later")
+def test_ahead_a_takeover_ends_the_batch(context):
+    backlog = Backlog(context, 40)
+    newer = User(context, "receive_later")
     held = backlog.hold_within_a_batch()
     newer.go_on()
     # It settles for longer than the former receiver needs to hear of it.
@@ -205,48 +205,48 @@ def test_ahead_a_takeover_ends_the_batch(ground):
     backlog.user.is_superseded()
     equal(backlog.user.places(), list(range(1, held + 1)))
     newer.result()
-    assert set(range(held + 1, 41)) <= set(newer.places()) and not ground.waiting()
+    assert set(range(held + 1, 41)) <= set(newer.places()) and not context.waiting()
 
 
 @slow
-def test_ahead_no_image_begins_after_a_takeover_while_its_batch_was_awaited(ground):
+def test_ahead_no_image_begins_after_a_takeover_while_its_batch_was_awaited(context):
     def lie(exchange, places):
         if places is backlog.chosen:
             answer = exchange.fetch()
-            newer = User(ground, "receive", way="none")
+            newer = User(context, "receive", way="none")
             until(lambda: newer.process.poll() is not None)
             exchange.answer(*answer)
 
-    backlog = Backlog(ground, 40, lie=lie)
+    backlog = Backlog(context, 40, lie=lie)
     backlog.start().is_superseded()
     equal(backlog.user.places(), list(range(1, backlog.chosen[0])))
 
 
 @slow
-def test_ahead_a_stop_ends_the_batch(ground):
-    backlog = Backlog(ground, 40)
+def test_ahead_a_stop_ends_the_batch(context):
+    backlog = Backlog(context, 40)
     held = backlog.hold_within_a_batch(forever=True)
     backlog.user.go_on("stop")
     equal(backlog.user.result(), held)
-    equal(ground.waiting(), list(range(held + 1, 41)))
+    equal(context.waiting(), list(range(held + 1, 41)))
 
 
 @slow
-def test_ahead_a_batch_of_another_inbox_is_refused(ground):
+def test_ahead_a_batch_of_another_inbox_is_refused(context):
     def lie(_exchange, places):
         if places is backlog.chosen:
-            ground.run_native("unregister", ground.name, "--yes")
-            ground.helio.register(ground.name)
-            ground.send(count=40)
+            context.run_native("unregister", context.name, "--yes")
+            context.helio.register(context.name)
+            context.send(count=40)
 
-    backlog = Backlog(ground, 40, lie=lie)
+    backlog = Backlog(context, 40, lie=lie)
     backlog.start().fails(409, "another inbox")
-    assert backlog.saved() == dict(enumerate(backlog.pictures[: backlog.chosen[0] - 1], 1))
-    equal(ground.waiting(), list(range(1, 41)))
+    assert backlog.saved() == dict(enumerate(backlog.contents[: backlog.chosen[0] - 1], 1))
+    equal(context.waiting(), list(range(1, 41)))
 
 
 @slow
-def test_ahead_wrong_bytes_of_a_batch_never_reach_the_handler(ground):
+def test_ahead_wrong_bytes_of_a_batch_never_reach_the_handler(context):
     changes = {
         "bytes": lambda body, second: body.replace(second, second[::-1]),
         "length": lambda body, second: body.replace(len(second).to_bytes(4, "big") + second, b"\xff" * 4 + second),
@@ -254,12 +254,12 @@ def test_ahead_wrong_bytes_of_a_batch_never_reach_the_handler(ground):
         "page": lambda _body, _second: PAGE % b"Welcome",
     }
     for what, change in changes.items():
-        ground.name = ground.register()
-        backlog = Backlog(ground, 40)
+        context.name = context.register()
+        backlog = Backlog(context, 40)
 
         def lie(exchange, places, backlog=backlog, change=change):
             if places is backlog.chosen:
-                exchange.answer(200, {}, change(exchange.fetch()[2], backlog.pictures[places[1] - 1]))
+                exchange.answer(200, {}, change(exchange.fetch()[2], backlog.contents[places[1] - 1]))
 
         backlog.lie = lie
         backlog.start()
@@ -268,7 +268,7 @@ def test_ahead_wrong_bytes_of_a_batch_never_reach_the_handler(ground):
 
 
 @slow
-def test_ahead_an_outage_within_a_batch_is_waited_out(ground):
+def test_ahead_an_outage_within_a_batch_is_waited_out(context):
     failures = [502] * 4
 
     def lie(exchange, places):
@@ -278,14 +278,14 @@ def test_ahead_an_outage_within_a_batch_is_waited_out(ground):
         elif backlog.chosen and failures:
             exchange.answer(failures.pop(), {}, PAGE % b"Bad Gateway")
 
-    backlog = Backlog(ground, 40, lie=lie)
+    backlog = Backlog(context, 40, lie=lie)
     backlog.start()
     backlog.check_drained()
     assert not failures
 
 
 @slow
-def test_ahead_a_proxy_that_refuses_batches_is_asked_once(ground):
+def test_ahead_a_proxy_that_refuses_batches_is_asked_once(context):
     # It passes on only the routes of inboxes.
     for status in 403, 404, 405:
 
@@ -293,8 +293,8 @@ def test_ahead_a_proxy_that_refuses_batches_is_asked_once(ground):
             if not exchange.is_download:
                 exchange.answer(status, {}, PAGE % b"Refused")
 
-        ground.name = ground.register()
-        backlog = Backlog(ground, 40, lie=lie)
+        context.name = context.register()
+        backlog = Backlog(context, 40, lie=lie)
         backlog.start(pause=0.04)
         backlog.check_drained()
         equal(len(backlog.batches), 1)

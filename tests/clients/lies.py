@@ -35,7 +35,7 @@ def drops_details(exchange):
         exchange.answer(status, headers, json.dumps(page).encode())
 
 
-def answering(ground, ending, status, body):
+def answering(context, ending, status, body):
     """A proxy at which something else answers the routes with this ending."""
 
     def lie(exchange):
@@ -43,4 +43,4 @@ def answering(ground, ending, status, body):
             exchange.read()
             exchange.answer(status, {}, json.dumps(body).encode())
 
-    return ground.proxy(lie)
+    return context.proxy(lie)

@@ -6,23 +6,23 @@ import signal
 import stat
 from datetime import timedelta
 
-from clients.ground import PATIENCE, User, until
+from clients.context import PATIENCE, User, until
 from clients.lies import answering
 
 
-def test_filter_goes_on_after_an_empty_page(ground):
+def test_filter_goes_on_after_an_empty_page(context):
     for line in "3", "4", "3":
-        ground.helio.send(b"picture", sender="camera", to=ground.name, name=line, labels={"line": line})
+        context.helio.send(b"picture", sender="camera", to=context.name, name=line, labels={"line": line})
 
     def lie(exchange):
         if "after=" not in exchange.path:
             page = json.loads(exchange.fetch()[2])
             exchange.answer(200, {}, json.dumps({**page, "images": [], "next_after": 1}).encode())
 
-    assert [image["name"] for image in User(ground, "waiting", ground.proxy(lie), labels={"line": "3"}).result()] == ["3"]
+    assert [image["name"] for image in User(context, "waiting", context.proxy(lie), labels={"line": "3"}).result()] == ["3"]
 
 
-def test_names_and_permissions_are_those_of_helio_inbox(ground):
+def test_names_and_permissions_are_those_of_helio_inbox(context):
     codes = [*range(1, 0x3100), *range(0xFE00, 0x10000), *range(0x1F600, 0x1F640), 0x20000, 0xE0001, 0x10FFFF]
     letters = [chr(code) for code in codes if chr(code) not in "/\\"]
     names = {f"a{''.join(letters[at : at + 60])}z" for at in range(0, len(letters), 60)}
@@ -32,15 +32,15 @@ def test_names_and_permissions_are_those_of_helio_inbox(ground):
         for ending in "", ".jpg", "." + "e" * 15, "." + "e" * 16, ".tar.写真":
             for length in 200, 204, 255:
                 names.add("n" + letter * ((length - 1 - len(ending.encode())) // len(letter.encode())) + ending)
-    paths = [ground.folder / name for name in sorted(names)]
+    paths = [context.folder / name for name in sorted(names)]
     for path in paths:
         path.write_bytes(b"picture")
-    other = ground.register()
-    ground.run_native("send", *paths, "--to", f"{ground.name},{other}")
+    other = context.register()
+    context.run_native("send", *paths, "--to", f"{context.name},{other}")
     mask = os.umask(0o027)
     try:
-        user = User(ground, "receive", way="save")
-        ground.run_native("inbox", other, "--out", ground.folder / "native")
+        user = User(context, "receive", way="save")
+        context.run_native("inbox", other, "--out", context.folder / "native")
     finally:
         os.umask(mask)
     assert user.result() == len(names)
@@ -49,11 +49,11 @@ def test_names_and_permissions_are_those_of_helio_inbox(ground):
         files = [(path.name.lstrip("0"), stat.S_IMODE(path.stat().st_mode)) for path in folder.iterdir()]
         return {file for file in files if not file[0].startswith(".")}
 
-    ours, native = listed(user.folder), listed(ground.folder / "native")
+    ours, native = listed(user.folder), listed(context.folder / "native")
     assert len(native) == len(names) and ours == native, ours ^ native
 
 
-def test_no_part_of_a_safe_path_is_hidden(ground):
+def test_no_part_of_a_safe_path_is_hidden(context):
     safe_paths = {
         ".profile": "_profile",
         ".config/viewer/.settings": "_config/viewer/_settings",
@@ -62,102 +62,102 @@ def test_no_part_of_a_safe_path_is_hidden(ground):
         "a\\.git/.b\\.c": "a_.git/_b_.c",
     }
     for path in safe_paths:
-        ground.helio.send(b"picture", sender="camera", to=ground.name, path=path)
-    user = User(ground, "receive")
+        context.helio.send(b"picture", sender="camera", to=context.name, path=path)
+    user = User(context, "receive")
     assert user.result() == len(safe_paths)
     assert [image["details"]["safe_path"] for image in user.images] == list(safe_paths.values()), user.images
     assert [image["safe_name"] for image in user.images] == ["profile", "settings", "id", "_.a", "c"], user.images
 
 
-def test_claim_leaves_one_of_four_receivers(ground):
-    ground.send(count=20)
-    shifted = [ground.site.addresses[n:] + ground.site.addresses[:n] for n in range(4)]
-    users = [User(ground, "receive", forever=True, pause=0.02, addresses=addresses) for addresses in shifted]
-    until(lambda: sum(user.process.poll() is None for user in users) == 1 and not ground.waiting())
+def test_claim_leaves_one_of_four_receivers(context):
+    context.send(count=20)
+    shifted = [context.cluster.addresses[n:] + context.cluster.addresses[:n] for n in range(4)]
+    users = [User(context, "receive", forever=True, pause=0.02, addresses=addresses) for addresses in shifted]
+    until(lambda: sum(user.process.poll() is None for user in users) == 1 and not context.waiting())
     places = [place for user in users for place in user.places()]
     # The image in a handler may come again, if the handler is slower than its successor.
     assert set(places) == set(range(1, 21)) and len(places) <= 23, places
     (last,) = [user for user in users if user.process.poll() is None]
-    ground.send(count=3)
+    context.send(count=3)
     until(lambda: last.places()[-3:] == [21, 22, 23])
     for user in set(users) - {last}:
         user.is_superseded()
 
 
-def test_claim_ends_helio_inbox_and_is_ended_by_it(ground):
-    native = ground.native("inbox", ground.name, "--follow", "--out", ground.folder / "first")
-    ground.send()
-    until(lambda: not ground.waiting())
-    user = User(ground, "receive", forever=True)
+def test_claim_ends_helio_inbox_and_is_ended_by_it(context):
+    native = context.native("inbox", context.name, "--follow", "--out", context.folder / "first")
+    context.send()
+    until(lambda: not context.waiting())
+    user = User(context, "receive", forever=True)
     assert "newer" in native.communicate(timeout=PATIENCE)[1] and native.returncode != 0
-    ground.send()
-    until(lambda: not ground.waiting())
-    ground.run_native("inbox", ground.name, "--out", ground.folder / "second")
+    context.send()
+    until(lambda: not context.waiting())
+    context.run_native("inbox", context.name, "--out", context.folder / "second")
     user.is_superseded()
     assert user.places() == [2]
 
 
-def test_claim_of_a_frozen_or_dead_receiver_keeps_nobody_out(ground):
-    ground.send()
-    frozen = User(ground, "receive", forever=True)
-    until(lambda: not ground.waiting())
+def test_claim_of_a_frozen_or_dead_receiver_keeps_nobody_out(context):
+    context.send()
+    frozen = User(context, "receive", forever=True)
+    until(lambda: not context.waiting())
     frozen.process.send_signal(signal.SIGSTOP)
-    ground.send()
-    dead = User(ground, "receive", forever=True)
-    until(lambda: not ground.waiting())
+    context.send()
+    dead = User(context, "receive", forever=True)
+    until(lambda: not context.waiting())
     frozen.process.send_signal(signal.SIGCONT)
     frozen.is_superseded()
-    ground.send()
-    until(lambda: not ground.waiting())
+    context.send()
+    until(lambda: not context.waiting())
     dead.process.kill()
-    ground.send()
-    assert User(ground, "receive").result() == 1
+    context.send()
+    assert User(context, "receive").result() == 1
     assert (frozen.places(), dead.places()) == ([1], [2, 3])
 
 
-def test_claim_of_a_slow_handler_is_taken_over(ground):
-    ground.send(count=4)
-    slow = User(ground, "receive", holds=2, way="none")
-    until(lambda: slow.places() == [1, 2] and ground.waiting() == [2, 3, 4])
-    newer = User(ground, "receive", holds=2)
+def test_claim_of_a_slow_handler_is_taken_over(context):
+    context.send(count=4)
+    slow = User(context, "receive", holds=2, way="none")
+    until(lambda: slow.places() == [1, 2] and context.waiting() == [2, 3, 4])
+    newer = User(context, "receive", holds=2)
     until(newer.places)
     slow.go_on()
     slow.is_superseded()
     # The image is gone now, so the newer receiver cannot read it.
     newer.go_on()
-    assert newer.result() == 2 and slow.places() == [1, 2] and not ground.waiting()
+    assert newer.result() == 2 and slow.places() == [1, 2] and not context.waiting()
 
 
-def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
-    ground.send(count=2)
+def test_proxy_breaks_the_claim_while_a_handler_runs(context):
+    context.send(count=2)
     claims = []
-    proxy = ground.proxy(lambda exchange: exchange.route.endswith("/claim") and claims.append(exchange))
-    slow = User(ground, "receive", proxy, holds=1, way="none")
+    proxy = context.proxy(lambda exchange: exchange.route.endswith("/claim") and claims.append(exchange))
+    slow = User(context, "receive", proxy, holds=1, way="none")
     until(slow.places)
     proxy.cut_streams()
     until(lambda: len(claims) == 2 and claims[1].is_answered)
-    newer = User(ground, "receive", forever=True)
-    until(lambda: not ground.waiting())
+    newer = User(context, "receive", forever=True)
+    until(lambda: not context.waiting())
     slow.go_on()
     slow.is_superseded()
     assert slow.places() == [1] and newer.process.poll() is None
 
 
-def test_proxy_knows_no_claims_or_holds_them_back(ground):
+def test_proxy_knows_no_claims_or_holds_them_back(context):
     def refuse(exchange):
         if exchange.route.endswith("/claim"):
             exchange.answer(405, {}, b"Method Not Allowed")
 
     for lie in refuse, lambda exchange: exchange.answer(*exchange.fetch()):
-        user = User(ground, "receive", ground.proxy(lie), forever=True)
+        user = User(context, "receive", context.proxy(lie), forever=True)
         for _ in range(2):
-            ground.send()
-            until(lambda: not ground.waiting())
+            context.send()
+            until(lambda: not context.waiting())
         assert len(user.places()) == 2
         user.process.kill()
 
 
-def test_proxy_breaks_a_download_and_mishandles_ranges(ground):
+def test_proxy_breaks_a_download_and_mishandles_ranges(context):
     def ignored(exchange):
         exchange.answer(*exchange.fetch(without=["range"]))
 
@@ -170,7 +170,7 @@ def test_proxy_breaks_a_download_and_mishandles_ranges(ground):
         exchange.answer(status, headers, exchange.fetch(without=["range"])[2])
 
     for then in ignored, earlier, mislabelled, lambda _exchange: None:
-        data, cuts = ground.send(length=100_000), [True]
+        data, cuts = context.send(length=100_000), [True]
 
         def lie(exchange, then=then, cuts=cuts):
             if exchange.is_download and cuts and cuts.pop():
@@ -179,12 +179,12 @@ def test_proxy_breaks_a_download_and_mishandles_ranges(ground):
             elif exchange.is_download:
                 then(exchange)
 
-        user = User(ground, "receive", ground.proxy(lie), way="pieces")
+        user = User(context, "receive", context.proxy(lie), way="pieces")
         assert user.result() == 1 and user.files() == [data], then
 
 
-def test_proxy_alters_a_download(ground):
-    ground.send(length=100_000)
+def test_proxy_alters_a_download(context):
+    context.send(length=100_000)
     changes = {
         "save": lambda body: body[:-1] + bytes([body[-1] ^ 1]),
         "pieces": lambda body: body[::-1],
@@ -197,82 +197,82 @@ def test_proxy_alters_a_download(ground):
             if exchange.is_download:
                 exchange.answer(200, {}, change(exchange.fetch(without=["range"])[2]))
 
-        user = User(ground, "receive", ground.proxy(lie), way=way, patience=0.5)
+        user = User(context, "receive", context.proxy(lie), way=way, patience=0.5)
         user.fails(0, "proxy")
-        assert user.files() == [] and ground.waiting() == [1], way
+        assert user.files() == [] and context.waiting() == [1], way
 
 
-def test_handler_of_any_kind_runs_to_its_end_or_its_image_stays(ground):
-    User(ground, "receive_kinds").result()
+def test_handler_of_any_kind_runs_to_its_end_or_its_image_stays(context):
+    User(context, "receive_kinds").result()
 
 
-def test_handler_that_leaves_its_work_undone_is_refused(ground):
-    ground.send()
-    User(ground, "receive_undone", patience=0.5).result()
-    assert ground.waiting() == [1]
+def test_handler_that_leaves_its_work_undone_is_refused(context):
+    context.send()
+    User(context, "receive_undone", patience=0.5).result()
+    assert context.waiting() == [1]
 
 
-def test_late_read_gets_the_bytes_from_the_history(ground):
-    pictures = [os.urandom(100) for _ in range(4)]
-    for call, name in ("receive", ground.name), ("work", ground.pool()):
-        for data in pictures:
-            ground.helio.send(data, sender="camera", to=name)
+def test_late_read_gets_the_bytes_from_the_history(context):
+    contents = [os.urandom(100) for _ in range(4)]
+    for call, name in ("receive", context.name), ("work", context.pool()):
+        for data in contents:
+            context.helio.send(data, sender="camera", to=name)
         # The program reads each image when the next one has come, and all of them again at the end.
-        found = User(ground, "read_late", call=call, name=name).result()
-        assert found == [data.hex() for data in pictures[:-1] + pictures * 2] and not ground.helio.waiting(name), found
+        found = User(context, "read_late", call=call, name=name).result()
+        assert found == [data.hex() for data in contents[:-1] + contents * 2] and not context.helio.waiting(name), found
 
 
-def test_late_read_without_a_history_ends_the_call(ground):
-    for call, name in ("receive", ground.name), ("work", ground.pool()):
-        ground.helio.retain(name, time=timedelta(0))
-        ground.helio.send(b"picture", sender="camera", to=name)
-        user = User(ground, "read_too_late", call=call, name=name)
-        until(lambda name=name: not ground.helio.waiting(name))
+def test_late_read_without_a_history_ends_the_call(context):
+    for call, name in ("receive", context.name), ("work", context.pool()):
+        context.helio.retain(name, time=timedelta(0))
+        context.helio.send(b"picture", sender="camera", to=name)
+        user = User(context, "read_too_late", call=call, name=name)
+        until(lambda name=name: not context.helio.waiting(name))
         user.go_on()
         user.fails(404, "retain its images")
 
         # The read comes after the call's end, so the next call reports it, and takes no image.
-        ground.helio.send(b"picture", sender="camera", to=name)
-        User(ground, "read_between_calls", call=call, name=name).fails(404, "retain its images")
-        assert [(image.read(), image.attempt) for image in ground.helio.waiting(name)] == [(b"next", 0)]
+        context.helio.send(b"picture", sender="camera", to=name)
+        User(context, "read_between_calls", call=call, name=name).fails(404, "retain its images")
+        assert [(image.read(), image.attempt) for image in context.helio.waiting(name)] == [(b"next", 0)]
 
 
-def test_proxy_says_200_in_place_of_the_gateway(ground):
-    ground.send()
+def test_proxy_says_200_in_place_of_the_gateway(context):
+    context.send()
     for ending, do, job in [
-        (ground.name, "register", {}),
-        (ground.name, "receive", {}),
+        (context.name, "register", {}),
+        (context.name, "receive", {}),
         ("/ack", "receive", {}),
-        ("/done", "work", {"name": ground.pool(b"nothing"), "to": []}),
-        ("/result", "work", {"name": ground.pool(b"picture"), "to": ground.name}),
+        ("/done", "work", {"name": context.pool(b"nothing"), "to": []}),
+        ("/result", "work", {"name": context.pool(b"picture"), "to": context.name}),
     ]:
-        User(ground, do, answering(ground, ending, 200, {"ok": True}), patience=0, **job).fails(0, "answered 200")
+        User(context, do, answering(context, ending, 200, {"ok": True}), patience=0, **job).fails(0, "answered 200")
 
 
-def test_proxy_says_that_a_waiting_image_is_gone(ground):
-    ground.send()
+def test_proxy_says_that_a_waiting_image_is_gone(context):
+    context.send()
     # Another cluster, and a web framework.
     for status, body in (404, {"status": 404, "detail": "unknown receiver"}), (410, {"detail": "Gone"}):
-        proxy = answering(ground, "/1", status, body)
-        User(ground, "receive", proxy, way="careless").fails(status, "not acknowledged")
-        pool = ground.pool(b"picture")
-        User(ground, "work_carelessly", proxy, name=pool, to=ground.name).fails(status, "not acknowledged")
-        assert ground.waiting() == [1] and len(ground.helio.waiting(pool)) == 1
+        proxy = answering(context, "/1", status, body)
+        User(context, "receive", proxy, way="careless").fails(status, "not acknowledged")
+        pool = context.pool(b"picture")
+        User(context, "work_carelessly", proxy, name=pool, to=context.name).fails(status, "not acknowledged")
+        assert context.waiting() == [1] and len(context.helio.waiting(pool)) == 1
 
 
-def test_proxy_fails_an_image_before_the_acknowledged_one(ground):
-    ground.send(count=3)
-    User(ground, "acknowledge_readable", answering(ground, "/2", 502, {}), patience=0).fails(502, "place 2")
-    assert ground.waiting() == [2, 3]
+def test_proxy_fails_an_image_before_the_acknowledged_one(context):
+    context.send(count=3)
+    User(context, "acknowledge_readable", answering(context, "/2", 502, {}), patience=0).fails(502, "place 2")
+    assert context.waiting() == [2, 3]
 
 
-def test_name_that_gets_another_inbox_loses_no_image(ground):
-    ground.send()
-    user = User(ground, "receive", holds=1, way="none")
+def test_name_that_gets_another_inbox_loses_no_image(context):
+    context.send()
+    user = User(context, "receive", holds=1, way="none")
     until(user.places)
-    ground.run_native("unregister", ground.name, "--yes")
-    ground.helio.register(ground.name)
-    ground.send()
+    context.run_native("unregister", context.name, "--yes")
+    context.helio.register(context.name)
+    context.send()
     user.go_on()
     user.fails(409, "another inbox")
-    assert ground.waiting() == [1]
+    assert context.waiting() == [1]

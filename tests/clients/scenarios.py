@@ -1,16 +1,16 @@
 """Scenarios that every client must pass, written once. They check that it never loses or alters an image.
 
-A scenario is a function `test_*(ground)` in this folder. It gives jobs to a program that uses the client: user.py and user_asyncio.py
+A scenario is a function `test_*(context)` in this folder. It gives jobs to a program that uses the client: user.py and user_asyncio.py
 in net/python/tests/client/programs, or user.mjs in net/typescript/tests. Those about addresses take a `stage` instead, and give
 orders to camera.py or camera.mjs. Scenarios use only Python's standard library and our module.
 
 `pytest` in net/python imports them. `npm test` in net/typescript and tests/doors/routes call this program, with tests/ in PYTHONPATH:
 
-    python3 -m clients.scenarios list                          prints each one's FIXTURE, its name, and `slow` if it is
-    python3 -m clients.scenarios serve FIXTURE                 starts the nodes, prints their SITE, and ends them when the input ends
-    python3 -m clients.scenarios run SITE SCENARIO COMMAND...  runs one; COMMAND starts the program that uses the client
+    python3 -m clients.scenarios list                             prints each one's FIXTURE, its name, and `slow` if it is
+    python3 -m clients.scenarios serve FIXTURE                    starts the nodes, prints their CLUSTER, and ends them when the input ends
+    python3 -m clients.scenarios run CLUSTER SCENARIO COMMAND...  runs one; COMMAND starts the program that uses the client
 
-FIXTURE is `ground` or `stage`. For `ground`, SITE is JSON with the fields of `Site`.
+FIXTURE is `context` or `stage`. For `context`, CLUSTER is JSON with the fields of `SharedCluster`.
 """
 
 import contextlib
@@ -22,8 +22,8 @@ import signal
 import sys
 from pathlib import Path
 
-from clients import addresses, ahead, history, receiving, sending, site, stage, typescript, working
-from clients.ground import Ground
+from clients import addresses, ahead, history, receiving, sending, shared_cluster, stage, typescript, working
+from clients.context import ScenarioContext
 from clients.machines import PORT
 from harness.checks import HELIO, workspace
 
@@ -52,8 +52,8 @@ def list_scenarios():
 
 def serve(fixture):
     with workspace("clients") as folder, contextlib.ExitStack() as stack:
-        if fixture == "ground":
-            started = stack.enter_context(site.running(HELIO, folder / "cluster"))
+        if fixture == "context":
+            started = stack.enter_context(shared_cluster.running(HELIO, folder / "cluster"))
             print(json.dumps(started._asdict()), flush=True)
         else:
             clusters = stage.Clusters(*map(copy.copy, stack.enter_context(stage.running(HELIO, folder))))
@@ -68,8 +68,8 @@ def run(served, name, *command):
     scenario = SCENARIOS[name.removesuffix(THROUGH_A_GATEWAY)]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # So that the scenario's processes end, too.
     with contextlib.ExitStack() as stack:
-        if fixture_of(scenario) == "ground":
-            scenario(Ground(stack, site.Site(**json.loads(served)), command))
+        if fixture_of(scenario) == "context":
+            scenario(ScenarioContext(stack, shared_cluster.SharedCluster(**json.loads(served)), command))
         else:
             port = stage.GATEWAY_PORT if name.endswith(THROUGH_A_GATEWAY) else PORT
             scenario(stage.Stage(stack, pickle.loads(Path(served).read_bytes()), command, port))

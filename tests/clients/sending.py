@@ -7,109 +7,109 @@ import threading
 import uuid
 from pathlib import Path
 
-from clients.ground import DETAILS, PATIENCE, UPGRADE, User, slow
+from clients.context import DETAILS, PATIENCE, UPGRADE, User, slow
 from clients.lies import PAGE, drops_details, refusing
 
 
-def test_send_takes_every_kind_of_source_whole(ground):
-    path = ground.picture(200_001)
-    receipts = User(ground, "sources", path=path).result()
-    assert [image.read() for image in ground.helio.waiting(ground.name)] == [path.read_bytes()] * len(receipts)
+def test_send_takes_every_kind_of_source_whole(context):
+    path = context.image_file(200_001)
+    receipts = User(context, "sources", path=path).result()
+    assert [image.read() for image in context.helio.waiting(context.name)] == [path.read_bytes()] * len(receipts)
 
 
-def test_send_of_a_large_picture_arrives_once(ground):
-    path = ground.picture(3_000_001)
-    receipts = [User(ground, "send", path=path, key=ground.name).result() for _ in range(2)]
+def test_send_of_a_large_image_arrives_once(context):
+    path = context.image_file(3_000_001)
+    receipts = [User(context, "send", path=path, key=context.name).result() for _ in range(2)]
     assert receipts[0]["image"] == receipts[1]["image"]
-    user = User(ground, "receive", way="pieces")
+    user = User(context, "receive", way="pieces")
     assert user.result() == 1 and user.files() == [path.read_bytes()]
 
 
-def test_send_reports_refusals(ground):
-    path = ground.picture(2_000_000)
-    User(ground, "send", path=path, name="nobody-has-this-name").fails(404, "regist")
+def test_send_reports_refusals(context):
+    path = context.image_file(2_000_000)
+    User(context, "send", path=path, name="nobody-has-this-name").fails(404, "regist")
     os.truncate(path, 70 << 20)
-    User(ground, "send", path=path, patience=0).fails(413, "bytes")
+    User(context, "send", path=path, patience=0).fails(413, "bytes")
 
 
-def test_send_from_many_threads(ground):
-    User(ground, "many", count=32).result()
+def test_send_from_many_threads(context):
+    User(context, "many", count=32).result()
 
 
-def test_send_and_receive_keep_the_details(ground):
+def test_send_and_receive_keep_the_details(context):
     # A proxy may refuse so large a body.
-    path = ground.picture(1_500_000)
+    path = context.image_file(1_500_000)
     os.utime(path, (0, 1_000_000_000.25))
-    User(ground, "send", path=path, details=DETAILS).result()
-    User(ground, "send", path=path, details={"name": "b.jpg", "labels": {"line": "4"}}).result()
-    User(ground, "send_open", path=path).result()
-    User(ground, "send", path=path, details={"labels": {"no key": ""}}).fails(400, "label")
+    User(context, "send", path=path, details=DETAILS).result()
+    User(context, "send", path=path, details={"name": "b.jpg", "labels": {"line": "4"}}).result()
+    User(context, "send_open", path=path).result()
+    User(context, "send", path=path, details={"labels": {"no key": ""}}).fails(400, "label")
     whole = {**DETAILS, "name": "a&b +%41.tif", "safe_path": "写真/C__.._x_/a&b +%41.tif", "is_known": True}
-    assert User(ground, "waiting", labels={"line": "3", "text": DETAILS["labels"]["text"]}).result() == [whole]
-    ground.helio.waiting(ground.name)[0].save(path, keep_time=True)
+    assert User(context, "waiting", labels={"line": "3", "text": DETAILS["labels"]["text"]}).result() == [whole]
+    context.helio.waiting(context.name)[0].save(path, keep_time=True)
     assert path.stat().st_mtime == DETAILS["modified"]
-    user = User(ground, "receive")
+    user = User(context, "receive")
     assert user.result() == 3
     first, second, third = (image["details"] for image in user.images)
     assert (first, second["content_type"], third["modified"]) == (whole, "image/jpeg", 1_000_000_000.25), user.images
 
 
-def test_name_in_another_encoding_is_sent_with_a_note(ground):
-    receipt = User(ground, "send", path=ground.picture(100), details={"name": os.fsdecode(b"M\xfcller.jpg")}).result()
-    assert "not UTF-8" in str(receipt["notes"]) and ground.helio.waiting(ground.name)[0].name == "M\ufffdller.jpg", receipt
+def test_name_in_another_encoding_is_sent_with_a_note(context):
+    receipt = User(context, "send", path=context.image_file(100), details={"name": os.fsdecode(b"M\xfcller.jpg")}).result()
+    assert "not UTF-8" in str(receipt["notes"]) and context.helio.waiting(context.name)[0].name == "M\ufffdller.jpg", receipt
 
 
-def test_key_file_may_have_been_saved_on_windows(ground):
-    text = Path(ground.site.key_file).read_text().replace("\n", "\r\n")
+def test_key_file_may_have_been_saved_on_windows(context):
+    text = Path(context.cluster.key_file).read_text().replace("\n", "\r\n")
     marked = ["\ufeff" + text, "\ufeff" + text[text.index("Token:") :]]
-    saved = ground.folder / "saved.pem"
+    saved = context.folder / "saved.pem"
     for encoding, starts in ("utf-8", [text, *marked]), ("utf-16-le", marked), ("utf-16-be", marked):
         for start in starts:
             saved.write_bytes(start.encode(encoding))
-            assert User(ground, "waiting", key_file=saved, patience=0).result() == [], encoding
+            assert User(context, "waiting", key_file=saved, patience=0).result() == [], encoding
 
 
-def test_key_file_in_utf16_without_a_mark_is_refused(ground):
-    saved = ground.folder / "saved.pem"
-    job = {"do": "waiting", "name": ground.name, "addresses": ground.site.addresses, "key_file": saved, "patience": 0, "folder": ground.folder}
+def test_key_file_in_utf16_without_a_mark_is_refused(context):
+    saved = context.folder / "saved.pem"
+    job = {"do": "waiting", "name": context.name, "addresses": context.cluster.addresses, "key_file": saved, "patience": 0, "folder": context.folder}
     for encoding in "utf-16-le", "utf-16-be":
-        saved.write_bytes(Path(ground.site.key_file).read_text().encode(encoding))
-        ended = subprocess.run([*ground.user_command, json.dumps(job, default=str)], capture_output=True, text=True, timeout=PATIENCE)
+        saved.write_bytes(Path(context.cluster.key_file).read_text().encode(encoding))
+        ended = subprocess.run([*context.user_command, json.dumps(job, default=str)], capture_output=True, text=True, timeout=PATIENCE)
         assert ended.returncode and f"{saved} has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8" in ended.stderr, ended
 
 
-def test_gateway_that_would_drop_details_is_refused(ground):
-    path, proxy = ground.picture(100), ground.proxy(drops_details)
+def test_gateway_that_would_drop_details_is_refused(context):
+    path, proxy = context.image_file(100), context.proxy(drops_details)
     for details in {"path": "a/b.jpg"}, {"labels": {"line": "3"}}:
-        User(ground, "send", proxy, path=path, details=details).fails(404, UPGRADE)
-    assert not ground.waiting()
-    ground.send()
-    User(ground, "waiting", proxy, labels={"line": "3"}).fails(501, UPGRADE)
-    User(ground, "receive", proxy).fails(501, UPGRADE)
-    assert ground.waiting() == [1]
+        User(context, "send", proxy, path=path, details=details).fails(404, UPGRADE)
+    assert not context.waiting()
+    context.send()
+    User(context, "waiting", proxy, labels={"line": "3"}).fails(501, UPGRADE)
+    User(context, "receive", proxy).fails(501, UPGRADE)
+    assert context.waiting() == [1]
 
 
-def test_upload_in_pieces_needs_a_receipt(ground):
+def test_upload_in_pieces_needs_a_receipt(context):
     def lie(exchange):
         if exchange.length > 1 << 20:
             return exchange.answer(413, {}, PAGE % b"413 Request Entity Too Large")
         status, headers, body = exchange.fetch()
         exchange.answer(status, {name: value for name, value in headers.items() if name.lower() != "heliograph-receipt"}, body)
 
-    User(ground, "send", ground.proxy(lie), path=ground.picture(1_500_000), details=DETAILS).fails(413, UPGRADE)
-    assert not ground.waiting()
+    User(context, "send", context.proxy(lie), path=context.image_file(1_500_000), details=DETAILS).fails(413, UPGRADE)
+    assert not context.waiting()
 
 
-def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(ground):
+def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(context):
     def refuse_second(exchange):
         if "/after/" in exchange.route:
             refusing(exchange, 422, "no rule matches", reason="unrouted")
 
-    User(ground, "send_in_turn", ground.proxy(refuse_second), texts="ab").fails(422, "no rule matches")
-    assert ground.waiting() == [1]
+    User(context, "send_in_turn", context.proxy(refuse_second), texts="ab").fails(422, "no rule matches")
+    assert context.waiting() == [1]
 
 
-def test_new_client_passes_a_refusal_by_its_code_or_its_text(ground):
+def test_new_client_passes_a_refusal_by_its_code_or_its_text(context):
     def send(status, detail, **members):
         """The first of two gateways that gets the image refuses it."""
         refusals = [status]
@@ -118,33 +118,33 @@ def test_new_client_passes_a_refusal_by_its_code_or_its_text(ground):
             if exchange.command == "POST" and refusals:
                 refusing(exchange, refusals.pop(), detail, **members)
 
-        return User(ground, "send", path=ground.picture(100), addresses=[ground.proxy(lie).address for _ in range(2)])
+        return User(context, "send", path=context.image_file(100), addresses=[context.proxy(lie).address for _ in range(2)])
 
     for status, reason, text in (403, "unknown_key", "this cluster does not know the key"), (404, "unknown_receiver", "unknown receiver"):
         send(status, "other words", reason=reason).result()
         send(status, text).result()
         send(status, text, reason="another_code").fails(status, text)
-    assert ground.waiting() == [1, 2, 3, 4]
+    assert context.waiting() == [1, 2, 3, 4]
 
 
-def test_proxy_alters_an_upload(ground):
-    path = ground.picture(100_000)
+def test_proxy_alters_an_upload(context):
+    path = context.image_file(100_000)
 
     def altered(exchange, without=()):
         exchange.body = exchange.read()[::-1]
         exchange.answer(*exchange.fetch(without))
 
-    User(ground, "send", ground.proxy(altered), path=path).fails(400, "")
-    assert not ground.waiting()
-    unchecked = ground.proxy(lambda exchange: altered(exchange, ["x-amz-checksum-crc64nvme"]))
-    User(ground, "send", unchecked, path=path).fails(0, "receipt")
-    portal = ground.proxy(lambda exchange: exchange.read() and exchange.answer(200, {}, PAGE % b"Please log in"))
-    User(ground, "send", portal, path=path, patience=0).fails(0, "Please log in")
+    User(context, "send", context.proxy(altered), path=path).fails(400, "")
+    assert not context.waiting()
+    unchecked = context.proxy(lambda exchange: altered(exchange, ["x-amz-checksum-crc64nvme"]))
+    User(context, "send", unchecked, path=path).fails(0, "receipt")
+    portal = context.proxy(lambda exchange: exchange.read() and exchange.answer(200, {}, PAGE % b"Please log in"))
+    User(context, "send", portal, path=path, patience=0).fails(0, "Please log in")
 
 
-def test_proxy_answers_before_it_has_the_body(ground):
-    path, over = ground.picture(20 << 20), threading.Event()
-    ground.stack.callback(over.set)
+def test_proxy_answers_before_it_has_the_body(context):
+    path, over = context.image_file(20 << 20), threading.Event()
+    context.stack.callback(over.set)
 
     def closes(exchange):
         exchange.answer(403, {}, b'{"detail": "not this one"}')
@@ -154,13 +154,13 @@ def test_proxy_answers_before_it_has_the_body(ground):
         over.wait(PATIENCE)
 
     for lie in closes, stalls:
-        User(ground, "send", ground.proxy(lie), path=path, patience=0).fails(403, "not this one")
-    bad = ground.proxy(lambda exchange: exchange.answer(502, {}, PAGE % b"502 Bad Gateway"))
-    User(ground, "send", bad, path=path, patience=0).fails(502, "Bad Gateway")
+        User(context, "send", context.proxy(lie), path=path, patience=0).fails(403, "not this one")
+    bad = context.proxy(lambda exchange: exchange.answer(502, {}, PAGE % b"502 Bad Gateway"))
+    User(context, "send", bad, path=path, patience=0).fails(502, "Bad Gateway")
 
 
-def test_proxy_limits_bodies_and_loses_pieces(ground):
-    path, pieces = ground.picture(2_500_000), []
+def test_proxy_limits_bodies_and_loses_pieces(context):
+    path, pieces = context.image_file(2_500_000), []
 
     def lie(exchange):
         if exchange.length > 1 << 20:
@@ -174,28 +174,28 @@ def test_proxy_limits_bodies_and_loses_pieces(ground):
         elif exchange.command == "HEAD" and len(pieces) == 2:
             exchange.answer(404, {}, b"")
 
-    assert User(ground, "send", ground.proxy(lie), path=path, details=DETAILS).result()["bytes"] == 2_500_000
-    assert [(image.path, image.labels) for image in ground.helio.waiting(ground.name)] == [(DETAILS["path"], DETAILS["labels"])]
-    assert [image.read() for image in ground.helio.waiting(ground.name)] == [path.read_bytes()]
+    assert User(context, "send", context.proxy(lie), path=path, details=DETAILS).result()["bytes"] == 2_500_000
+    assert [(image.path, image.labels) for image in context.helio.waiting(context.name)] == [(DETAILS["path"], DETAILS["labels"])]
+    assert [image.read() for image in context.helio.waiting(context.name)] == [path.read_bytes()]
 
 
 @slow  # It needs `openssl`.
-def test_proxy_is_trusted_only_with_a_certificate_for_its_host(ground):
-    path = ground.picture(100)
+def test_proxy_is_trusted_only_with_a_certificate_for_its_host(context):
+    path = context.image_file(100)
     for host, is_known, is_trusted in ("127.0.0.1", True, True), ("127.0.0.2", True, False), ("127.0.0.1", False, False):
-        file = str(ground.folder / f"{uuid.uuid4().hex}.pem")
+        file = str(context.folder / f"{uuid.uuid4().hex}.pem")
         make = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy -addext subjectAltName=IP:{host}"
         Path(file).write_bytes(subprocess.run([*make.split(), "-keyout", "-"], capture_output=True, check=True).stdout)
         environment = {"SSL_CERT_FILE": file, "NODE_EXTRA_CA_CERTS": file} if is_known else {}
-        user = User(ground, "send", ground.proxy(lambda _exchange: None, file), environment, path=path)
+        user = User(context, "send", context.proxy(lambda _exchange: None, file), environment, path=path)
         if is_trusted:
             user.result()
         else:
             user.fails(0, "not trusted")
-    assert ground.waiting() == [1]
+    assert context.waiting() == [1]
 
 
-def test_proxy_is_a_source_that_gives_only_a_part(ground):
-    proxy = ground.proxy(lambda exchange: exchange.answer(200, {}, b"picture", 99 if exchange.route.endswith("cut") else None))
-    User(ground, "send_parts", url=f"{proxy.address}/v1", path=ground.picture(100)).result()
-    assert [image.read() for image in ground.helio.waiting(ground.name)] == [b"picture"]
+def test_proxy_is_a_source_that_gives_only_a_part(context):
+    proxy = context.proxy(lambda exchange: exchange.answer(200, {}, b"picture", 99 if exchange.route.endswith("cut") else None))
+    User(context, "send_parts", url=f"{proxy.address}/v1", path=context.image_file(100)).result()
+    assert [image.read() for image in context.helio.waiting(context.name)] == [b"picture"]

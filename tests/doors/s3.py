@@ -1,4 +1,4 @@
-"""boto3, aws, rclone, mc, s3cmd and the AWS SDK for JavaScript use the S3 doors of three nodes with keys, over HTTPS and through haproxy.
+"""boto3, aws, rclone, mc, s3cmd and the AWS SDK for JavaScript use the S3 gateways of three nodes with keys, over HTTPS and through haproxy.
 
 s3.py HELIO [PART ...]    with the Python that has boto3 and awscrt; the other tools must be beside it, the SDK in the
                           node_modules of its prefix, and node and haproxy on PATH
@@ -45,7 +45,7 @@ from harness.process import Process  # noqa: E402
 SHAPE = shape.chosen()
 HELIO = str(Path(sys.argv[1]).resolve())
 HERE = Path(__file__).resolve().parent
-PICTURES = Path(__file__).parents[2] / "tools/images"
+IMAGES = Path(__file__).parents[2] / "tools/images"
 NET = f"127.{random.randrange(2, 252)}.{random.randrange(2, 252)}"
 PROXY, DIRECT, KEYLESS = f"http://{NET}.4:9000", f"https://{NET}.1:9000", f"http://{NET}.5:9000"
 NAMES = ["Größe + 100%.jpg", "東京/写真 1.jpg", "Москва/а&б=в?.jpg", "القاهرة/صورة.jpg", "दिल्ली/🐈 #1.jpg", "a'b\"<c>;~.jpg"]
@@ -87,12 +87,12 @@ def client(endpoint: str, key: tuple, **config):
 
 
 def settings(endpoint: str, key: tuple) -> dict:
-    """Only where the door is, and who asks."""
+    """Only the address of the gateway, and the credentials."""
     scheme, host = endpoint.split("://")
     rclone = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": endpoint, "ACCESS_KEY_ID": key[0], "SECRET_ACCESS_KEY": key[1]}
-    own = {f"RCLONE_CONFIG_DOOR_{name}": value for name, value in rclone.items()}
+    own = {f"RCLONE_CONFIG_GATEWAY_{name}": value for name, value in rclone.items()}
     own |= {"AWS_ACCESS_KEY_ID": key[0], "AWS_SECRET_ACCESS_KEY": key[1], "AWS_ENDPOINT_URL": endpoint}
-    return os.environ | own | {"MC_HOST_door": f"{scheme}://{key[0]}:{key[1]}@{host}"}
+    return os.environ | own | {"MC_HOST_gateway": f"{scheme}://{key[0]}:{key[1]}@{host}"}
 
 
 def tool(endpoint: str, key: tuple, *command) -> str:
@@ -133,7 +133,7 @@ def plain(method: str, url: str, body=None, headers=None):
 
 def tools() -> None:
     """Each tool uploads the tree by each way, and `helio inbox` gives it back."""
-    shutil.copytree(PICTURES, "tree/photos")
+    shutil.copytree(IMAGES, "tree/photos")
     Path("tree/large.tif").write_bytes(os.urandom(60 * MEGABYTE))
     for name in NAMES:
         Path("tree", name).parent.mkdir(exist_ok=True)
@@ -143,26 +143,26 @@ def tools() -> None:
         for name in ("boto3", "aws", "rclone", "mc"):
             bucket = f"{name}-{endpoint.split(':')[0]}"
             if name == "boto3":
-                door = client(endpoint, user)
-                door.create_bucket(Bucket=bucket)
+                gateway = client(endpoint, user)
+                gateway.create_bucket(Bucket=bucket)
                 for path in expected:
-                    door.upload_file(f"tree/{path}", bucket, path)
-                door.download_file(bucket, "large.tif", "large.tif")
+                    gateway.upload_file(f"tree/{path}", bucket, path)
+                gateway.download_file(bucket, "large.tif", "large.tif")
                 assert Path("large.tif").read_bytes() == Path("tree/large.tif").read_bytes()
-                assert [found["Key"] for found in door.list_objects_v2(Bucket=bucket)["Contents"]] == sorted(expected)
+                assert [found["Key"] for found in gateway.list_objects_v2(Bucket=bucket)["Contents"]] == sorted(expected)
             elif name == "aws":
                 tool(endpoint, user, "aws", "s3", "mb", f"s3://{bucket}")
                 tool(endpoint, user, "aws", "s3", "cp", "--recursive", "tree", f"s3://{bucket}")
             elif name == "rclone":
-                tool(endpoint, user, "rclone", "copy", "--retries", "1", "tree", f"door:{bucket}")
+                tool(endpoint, user, "rclone", "copy", "--retries", "1", "tree", f"gateway:{bucket}")
                 # By default it sends parts only from 200 MiB on.
-                tool(endpoint, user, "rclone", "copyto", "--retries", "1", "--s3-upload-cutoff", "5M", "tree/large.tif", "door:parts/" + bucket)
+                tool(endpoint, user, "rclone", "copyto", "--retries", "1", "--s3-upload-cutoff", "5M", "tree/large.tif", "gateway:parts/" + bucket)
             else:
-                tool(endpoint, user, "mc", "mb", f"door/{bucket}")
-                tool(endpoint, user, "mc", "cp", "--recursive", "tree/", f"door/{bucket}")
-                assert tool(endpoint, user, "mc", "cat", f"door/{bucket}/{NAMES[1]}") == NAMES[1]
+                tool(endpoint, user, "mc", "mb", f"gateway/{bucket}")
+                tool(endpoint, user, "mc", "cp", "--recursive", "tree/", f"gateway/{bucket}")
+                assert tool(endpoint, user, "mc", "cat", f"gateway/{bucket}/{NAMES[1]}") == NAMES[1]
             if (name, endpoint) in (("mc", PROXY), ("rclone", DIRECT)):
-                tool(endpoint, user, "rclone", "move", "--retries", "1", f"door:{bucket}", "out")
+                tool(endpoint, user, "rclone", "move", "--retries", "1", f"gateway:{bucket}", "out")
             else:
                 helio("inbox", bucket, "--keep-paths", "--out", "out")
             assert tree("out") == expected and waiting(bucket) == 0, bucket
@@ -184,7 +184,7 @@ def kills() -> None:
     del environment["AWS_CA_BUNDLE"]
     receiver = spawn("receiver", HELIO, "inbox", "archive", "--keep-paths", "--follow", "--out", "arrived")
     # haproxy answers for a node that dies only in the first request of a connection. In later ones it hangs up, which is the easier case.
-    copying, count = spawn("rclone", "rclone", "copy", "--disable-http-keep-alives", "many", "door:archive", env=environment), 0
+    copying, count = spawn("rclone", "rclone", "copy", "--disable-http-keep-alives", "many", "gateway:archive", env=environment), 0
     while copying.poll() is None:
         time.sleep(random.uniform(0.3, 1.5))
         number, count = count % 3 + 1, count + 1
@@ -225,35 +225,35 @@ def chunked(key: tuple, chunks: list, checksum: bytes, spoil=lambda body: body, 
 
 
 def refusals() -> None:
-    door = client(PROXY, user, signature_version="s3v4", retries={"total_max_attempts": 1})
-    door.create_bucket(Bucket="strict")
+    gateway = client(PROXY, user, signature_version="s3v4", retries={"total_max_attempts": 1})
+    gateway.create_bucket(Bucket="strict")
     put = {"Bucket": "strict", "Key": "a.jpg", "Body": b"cat"}
     refused("SignatureDoesNotMatch", client(PROXY, (user[0], "0" * 40)).put_object, **put)
     refused("InvalidAccessKeyId", client(PROXY, ("admin" + user[0][4:], user[1])).put_object, **put)
     assert plain("PUT", f"{PROXY}/strict/a.jpg", b"cat").code == "AccessDenied"
     for name, size in {"ContentMD5": 16, "ChecksumCRC32": 4, "ChecksumCRC32C": 4, "ChecksumCRC64NVME": 8, "ChecksumSHA1": 20, "ChecksumSHA256": 32}.items():
-        refused("BadDigest", door.put_object, **put, **{name: base64.b64encode(bytes(size)).decode()})
-    refused("NoSuchBucket", door.put_object, **put | {"Bucket": "nobody"})
-    refused("EntityTooLarge", door.upload_fileobj, io.BytesIO(bytes(70 * MEGABYTE)), "strict", "large")
-    refused("NotImplemented", door.copy_object, Bucket="strict", Key="b", CopySource="strict/a.jpg")
+        refused("BadDigest", gateway.put_object, **put, **{name: base64.b64encode(bytes(size)).decode()})
+    refused("NoSuchBucket", gateway.put_object, **put | {"Bucket": "nobody"})
+    refused("EntityTooLarge", gateway.upload_fileobj, io.BytesIO(bytes(70 * MEGABYTE)), "strict", "large")
+    refused("NotImplemented", gateway.copy_object, Bucket="strict", Key="b", CopySource="strict/a.jpg")
     helio("register", "sealed", "--seal")
-    refused("InvalidRequest", door.put_object, **put | {"Bucket": "sealed"})
-    refused("InvalidRequest", door.create_multipart_upload, Bucket="sealed", Key="a")
+    refused("InvalidRequest", gateway.put_object, **put | {"Bucket": "sealed"})
+    refused("InvalidRequest", gateway.create_multipart_upload, Bucket="sealed", Key="a")
 
-    stranger = client(PROXY, make_key("stranger"), retries={"total_max_attempts": 1})
+    unauthorized = client(PROXY, make_key("stranger"), retries={"total_max_attempts": 1})
     narrow = client(PROXY, make_key("narrow", "--send-to", "other", "--receive", "other"))
-    for call in (narrow.get_object, narrow.delete_object, narrow.create_multipart_upload, stranger.get_object, stranger.delete_object):
+    for call in (narrow.get_object, narrow.delete_object, narrow.create_multipart_upload, unauthorized.get_object, unauthorized.delete_object):
         refused("AccessDenied", call, Bucket="strict", Key="a.jpg")
     refused("AccessDenied", narrow.put_object, **put)
     refused("AccessDenied", narrow.list_objects_v2, Bucket="strict")
     refused("AccessDenied", narrow.create_bucket, Bucket="strict")
     refused("403", narrow.head_bucket, Bucket="strict")
     assert narrow.list_buckets()["Buckets"] == []
-    stranger.head_bucket(Bucket="strict")
+    unauthorized.head_bucket(Bucket="strict")
     helio("keys", "revoke", "stranger")
-    refused("AccessDenied", stranger.put_object, **put)
+    refused("AccessDenied", unauthorized.put_object, **put)
 
-    address = door.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=60)
+    address = gateway.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=60)
     assert plain("PUT", address.replace("a.jpg", "b.jpg"), b"cat").code == "SignatureDoesNotMatch"
     assert plain("PUT", address.replace("Expires=60", "Expires=600"), b"cat").code == "SignatureDoesNotMatch"
     assert plain("PUT", address, b"cat", {"x-amz-meta-added": "1"}).code == "AccessDenied"
@@ -263,7 +263,7 @@ def refusals() -> None:
         line.sendall(f"PUT {address.removeprefix(PROXY)} HTTP/1.1\r\nHost: {NET}.4:9000\r\nContent-Length: 9\r\n\r\ncat".encode())
         line.shutdown(socket.SHUT_WR)
         assert b"IncompleteBody" in line.makefile("rb").read()
-    address = door.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=1)
+    address = gateway.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=1)
     time.sleep(2.1)
     assert b"expired" in plain("PUT", address, b"cat").body
 
@@ -276,7 +276,7 @@ def refusals() -> None:
     assert chunked(user, chunks, checksum, lambda body: body[: body.index(b"x-amz")]).code == "MalformedTrailerError"
     assert waiting("strict") == 0 and waiting("sealed") == 0
     assert chunked(user, chunks, checksum).status == 200
-    assert door.get_object(Bucket="strict", Key="chunked")["Body"].read() == b"onetwo"
+    assert gateway.get_object(Bucket="strict", Key="chunked")["Body"].read() == b"onetwo"
 
     token = token_of(Path("user.pem"))
     secrets = [user[1].encode(), token.encode(), bytes.fromhex(token), bytes.fromhex(user[1])]
@@ -285,18 +285,18 @@ def refusals() -> None:
 
 
 def objects() -> None:
-    doors = [client(f"https://{NET}.{number}:9000", user, signature_version="s3v4") for number in (1, 2, 3)]
-    door, place = doors[0], {"Bucket": "objects", "Key": "day 1/a.jpg"}
-    door.create_bucket(Bucket="objects")
-    assert door.get_bucket_location(Bucket="objects")["LocationConstraint"] is None
-    assert "objects" in [bucket["Name"] for bucket in doors[1].list_buckets()["Buckets"]]
+    gateways = [client(f"https://{NET}.{number}:9000", user, signature_version="s3v4") for number in (1, 2, 3)]
+    gateway, place = gateways[0], {"Bucket": "objects", "Key": "day 1/a.jpg"}
+    gateway.create_bucket(Bucket="objects")
+    assert gateway.get_bucket_location(Bucket="objects")["LocationConstraint"] is None
+    assert "objects" in [bucket["Name"] for bucket in gateways[1].list_buckets()["Buckets"]]
     for algorithm in ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"):
-        answer = door.put_object(**place, Body=algorithm, ChecksumAlgorithm=algorithm, ContentType="image/jpeg", Metadata={"line": "3"})
+        answer = gateway.put_object(**place, Body=algorithm, ChecksumAlgorithm=algorithm, ContentType="image/jpeg", Metadata={"line": "3"})
         assert answer["ETag"] == f'"{hashlib.md5(algorithm.encode()).hexdigest()}"' and f"Checksum{algorithm}" in answer
-    found = doors[2].get_object(**place, Range="bytes=3-")
+    found = gateways[2].get_object(**place, Range="bytes=3-")
     assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"256", "image/jpeg", {"line": "3"})
-    refused("InvalidRange", door.get_object, **place, Range="bytes=6-")
-    refused("PreconditionFailed", door.delete_object, **place, IfMatch="00")
+    refused("InvalidRange", gateway.get_object, **place, Range="bytes=6-")
+    refused("PreconditionFailed", gateway.delete_object, **place, IfMatch="00")
     first = json.loads(helio("peek", "objects", "--json").splitlines()[0])
     assert (first["from"], first["path"], first["labels"]) == ("user", "day 1/a.jpg", {"line": "3"}), first
 
@@ -308,17 +308,17 @@ def objects() -> None:
 
     # Each part at another node, and the end twice.
     place = {"Bucket": "objects", "Key": "parts"}
-    upload = place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
-    etags = [doors[number % 3].upload_part(**upload, PartNumber=number, Body=str(number))["ETag"] for number in (3, 2, 1)]
+    upload = place | {"UploadId": gateway.create_multipart_upload(**place)["UploadId"]}
+    etags = [gateways[number % 3].upload_part(**upload, PartNumber=number, Body=str(number))["ETag"] for number in (3, 2, 1)]
     parts = [{"PartNumber": number, "ETag": etag} for number, etag in zip((1, 2, 3), reversed(etags))]  # noqa: B905
-    assert len(doors[1].list_parts(**upload)["Parts"]) == 3
-    complete = doors[2].complete_multipart_upload
+    assert len(gateways[1].list_parts(**upload)["Parts"]) == 3
+    complete = gateways[2].complete_multipart_upload
     refused("InvalidPartOrder", complete, **upload, MultipartUpload={"Parts": parts[::-1]})
     refused("InvalidPart", complete, **upload, MultipartUpload={"Parts": [parts[0] | {"PartNumber": 2}]})
     refused("BadDigest", complete, **upload, MultipartUpload={"Parts": parts}, ChecksumCRC32="AAAAAA==")
     whole, before = base64.b64encode(zlib.crc32(b"123").to_bytes(4, "big")).decode(), waiting("objects")
     assert len({complete(**upload, MultipartUpload={"Parts": parts}, ChecksumCRC32=whole)["ETag"] for _ in range(2)}) == 1
-    assert doors[1].get_object(**place)["Body"].read() == b"123" and waiting("objects") == before + 1
+    assert gateways[1].get_object(**place)["Body"].read() == b"123" and waiting("objects") == before + 1
 
     def spooled() -> int:
         count = 0
@@ -327,11 +327,11 @@ def objects() -> None:
                 count += "(deleted)" in os.readlink(link)
         return count
 
-    before, upload = spooled(), place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
-    door.upload_part(**upload, PartNumber=1, Body=bytes(20 * MEGABYTE))  # More than half of the memory, so it gets a file.
+    before, upload = spooled(), place | {"UploadId": gateway.create_multipart_upload(**place)["UploadId"]}
+    gateway.upload_part(**upload, PartNumber=1, Body=bytes(20 * MEGABYTE))  # More than half of the memory, so it gets a file.
     assert spooled() > before
     until("the abandoned upload is deleted", lambda: spooled() <= before)
-    refused("NoSuchUpload", door.list_parts, **upload)
+    refused("NoSuchUpload", gateway.list_parts, **upload)
 
 
 def keyless() -> None:
@@ -340,17 +340,17 @@ def keyless() -> None:
     other = running.enter_context(Cluster(HELIO, work / "keyless", SHAPE.pinned(keys=False), "--http=off", hosts))
     spawn("gateway", HELIO, "gateway", "--http=off", f"--nodes={NET}.5:7400", f"--s3={NET}.5:9000", env=other.environment)
     await_ready(KEYLESS)
-    key, picture = ("anybody", "any-secret"), PICTURES / "chelsea.png"
-    tool(KEYLESS, key, "mc", "mb", "door/pool")
-    tool(KEYLESS, key, "mc", "cp", picture, "door/pool/mc.png")
-    tool(KEYLESS, key, "rclone", "copyto", picture, "door:pool/rclone.png")
-    door = client(KEYLESS, key)
-    assert plain("PUT", door.generate_presigned_url("put_object", {"Bucket": "pool", "Key": "url.png"}), picture.read_bytes()).status == 200
-    keys = [found["Key"] for page in door.get_paginator("list_objects").paginate(Bucket="pool", MaxKeys=2) for found in page["Contents"]]
+    key, image = ("anybody", "any-secret"), IMAGES / "chelsea.png"
+    tool(KEYLESS, key, "mc", "mb", "gateway/pool")
+    tool(KEYLESS, key, "mc", "cp", image, "gateway/pool/mc.png")
+    tool(KEYLESS, key, "rclone", "copyto", image, "gateway:pool/rclone.png")
+    gateway = client(KEYLESS, key)
+    assert plain("PUT", gateway.generate_presigned_url("put_object", {"Bucket": "pool", "Key": "url.png"}), image.read_bytes()).status == 200
+    keys = [found["Key"] for page in gateway.get_paginator("list_objects").paginate(Bucket="pool", MaxKeys=2) for found in page["Contents"]]
     assert keys == ["mc.png", "rclone.png", "url.png"]
-    assert all(door.get_object(Bucket="pool", Key=name)["Body"].read() == picture.read_bytes() for name in keys)
-    tool(KEYLESS, key, "mc", "rm", "--recursive", "--force", "door/pool")
-    assert door.list_objects_v2(Bucket="pool")["KeyCount"] == 0
+    assert all(gateway.get_object(Bucket="pool", Key=name)["Body"].read() == image.read_bytes() for name in keys)
+    tool(KEYLESS, key, "mc", "rm", "--recursive", "--force", "gateway/pool")
+    assert gateway.list_objects_v2(Bucket="pool")["KeyCount"] == 0
 
 
 def javascript() -> None:
@@ -371,10 +371,10 @@ def s3cmd() -> None:
         return run("s3cmd", *arguments, env=settings(PROXY, user) | {"PYTHONPATH": "hosts"})
 
     Path("scans").mkdir()
-    picture = Path("scans", NAMES[0])
-    picture.write_bytes(b"cat")
+    image = Path("scans", NAMES[0])
+    image.write_bytes(b"cat")
     Path("scans/large.tif").write_bytes(os.urandom(16 * MEGABYTE))
-    os.utime(picture, (1, 1))
+    os.utime(image, (1, 1))
     command("mb", "s3://scans")
     command("sync", "scans/", "s3://scans")
     command("sync", "s3://scans", "scans-back/")
@@ -382,8 +382,8 @@ def s3cmd() -> None:
     assert "large.tif" not in command("multipart", "s3://scans")
     command("del", "s3://scans/large.tif")
     for modified, count in ((1, 1), (2, 2)):
-        os.utime(picture, (5, modified))
-        command("put", picture, "s3://scans")
+        os.utime(image, (5, modified))
+        command("put", image, "s3://scans")
         assert waiting("scans") == count
 
 
@@ -406,13 +406,13 @@ def cameras() -> None:
 
     for bucket, senders, count in (("own-keys", keys, 200), ("one-key", [keys[0]] * 2, 200), ("one-key-for-all", [user] * 2, 40)):
         written = shoot(bucket, count)
-        moves = [move(senders[number], f"{bucket}/{side}", f"door:{bucket}") for number, side in enumerate("ab")]
+        moves = [move(senders[number], f"{bucket}/{side}", f"gateway:{bucket}") for number, side in enumerate("ab")]
         passes = 0
         while any(process.poll() is None for process in moves):
             passes += 1
             assert passes < 1000
             # A second attempt would overwrite what the first has moved.
-            move(user, "--retries", "1", f"door:{bucket}", f"{bucket}/out/{passes}", endpoint=DIRECT).wait(2 * checks.TIMEOUT)
+            move(user, "--retries", "1", f"gateway:{bucket}", f"{bucket}/out/{passes}", endpoint=DIRECT).wait(2 * checks.TIMEOUT)
         helio("inbox", bucket, "--out", f"{bucket}/out/rest")
         assert set(tree(bucket).values()) == set(written), bucket
         if bucket == "own-keys":
@@ -421,42 +421,42 @@ def cameras() -> None:
     # One after the other, and each twice.
     written = shoot("in-turn", 1)
     for side in "abab":
-        tool(PROXY, user, "rclone", "copy", "--retries", "1", f"in-turn/{side}", "door:in-turn")
+        tool(PROXY, user, "rclone", "copy", "--retries", "1", f"in-turn/{side}", "gateway:in-turn")
     helio("inbox", "in-turn", "--out", "in-turn/out")
     assert sorted(tree("in-turn/out").values()) == written
     # The same bytes are new only with another time, whether their image was received or still waits.
     for modified, count in ((1000, 0), (2000, 1), (2000, 1), (3000, 2)):
         os.utime("in-turn/b/0.jpg", (modified, modified))
-        tool(PROXY, user, "rclone", "copy", "--retries", "1", "in-turn/b/0.jpg", "door:in-turn")
+        tool(PROXY, user, "rclone", "copy", "--retries", "1", "in-turn/b/0.jpg", "gateway:in-turn")
         assert waiting("in-turn") == count
 
 
 def forms() -> None:
-    door = client(PROXY, user, signature_version="s3v4")
-    door.create_bucket(Bucket="forms")
+    gateway = client(PROXY, user, signature_version="s3v4")
+    gateway.create_bucket(Bucket="forms")
 
-    def post(changed: dict, picture=b"cat", bucket="forms", seconds=600, **signed):
+    def post(changed: dict, image=b"cat", bucket="forms", seconds=600, **signed):
         conditions = [["content-length-range", 2, 5], ["starts-with", "$Content-Type", "image/"], *({name: signed[name]} for name in signed)]
-        fields = door.generate_presigned_post("forms", "in/${filename}", signed, conditions, seconds)["fields"]
-        body, kind = encode_multipart_formdata(fields | {"Content-Type": "image/png"} | changed | {"file": ("a b.png", picture)})
+        fields = gateway.generate_presigned_post("forms", "in/${filename}", signed, conditions, seconds)["fields"]
+        body, kind = encode_multipart_formdata(fields | {"Content-Type": "image/png"} | changed | {"file": ("a b.png", image)})
         return plain("POST", f"{PROXY}/{bucket}", body, {"Content-Type": kind, "x-amz-meta-unsigned": "1"})
 
     for changed in ({"key": "out/a"}, {"x-amz-meta-added": "1"}, {"Content-Type": "text/html"}, {"x-amz-algorithm": ""}):
         assert post(changed).code == "AccessDenied", changed
     assert post({}, seconds=-5).code == post({}, bucket="other").code == "AccessDenied"
     assert post({"policy": "e30="}).code == "SignatureDoesNotMatch"
-    assert [post({}, picture).code for picture in (b"c", b"kitten")] == ["EntityTooSmall", "EntityTooLarge"]
+    assert [post({}, image).code for image in (b"c", b"kitten")] == ["EntityTooSmall", "EntityTooLarge"]
     assert post({}, **{"x-amz-checksum-crc32": "AAAAAA=="}).code == "BadDigest"
     assert waiting("forms") == 0
     assert post({}).headers["Location"] == f"{PROXY}/forms/in/a%20b.png"
     assert b"<Key>in/a b.png</Key>" in post({}, success_action_status="201").body
     assert post({}, success_action_redirect=f"{PROXY}/done").headers["Location"].startswith(f"{PROXY}/done?bucket=forms&key=in/a%20b.png&etag=")
     assert post({}, **{"x-amz-meta-line": "3"}).status == 204 and waiting("forms") == 2
-    found = door.get_object(Bucket="forms", Key="in/a b.png")
+    found = gateway.get_object(Bucket="forms", Key="in/a b.png")
     assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"cat", "image/png", {"line": "3"})
 
 
-def model_of_uploads(door, other) -> None:
+def model_of_uploads(gateway, other) -> None:
     def text(digest: bytes) -> str:
         return base64.b64encode(digest).decode()
 
@@ -465,8 +465,8 @@ def model_of_uploads(door, other) -> None:
         place = {"Bucket": "model", "Key": f"parts/{algorithm}"}
         is_crc = algorithm.startswith("CRC")
         sent = {"ChecksumAlgorithm": algorithm} if is_crc else {field: text(hashlib.new(algorithm, b"cat").digest())}
-        whole = door.put_object(Bucket="model", Key=algorithm, Body=b"cat", **sent)[field]
-        begun = door.create_multipart_upload(**place, ChecksumAlgorithm=algorithm, ChecksumType="FULL_OBJECT" if is_crc else "COMPOSITE")
+        whole = gateway.put_object(Bucket="model", Key=algorithm, Body=b"cat", **sent)[field]
+        begun = gateway.create_multipart_upload(**place, ChecksumAlgorithm=algorithm, ChecksumType="FULL_OBJECT" if is_crc else "COMPOSITE")
         upload = place | {"UploadId": begun["UploadId"]}
         sums = [other.upload_part(**upload, PartNumber=number, Body=body)[field] for number, body in ((1, b"cat"), (2, b""))]
         pages = other.get_paginator("list_parts").paginate(**upload, MaxParts=1)
@@ -474,45 +474,45 @@ def model_of_uploads(door, other) -> None:
         done = other.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
         assert done[field] == (whole if is_crc else text(hashlib.new(algorithm, b"".join(map(base64.b64decode, sums))).digest()) + "-2")
         assert done["Location"] == f"https://{NET}.2:9000/model/parts/{algorithm}"
-    refused("NoSuchUpload", door.abort_multipart_upload, **upload)
+    refused("NoSuchUpload", gateway.abort_multipart_upload, **upload)
 
-    for at, key in ((door, "a"), (other, "a"), (door, "b/1"), (other, "b/2"), (other, "c")):
+    for at, key in ((gateway, "a"), (other, "a"), (gateway, "b/1"), (other, "b/2"), (other, "c")):
         at.create_multipart_upload(Bucket="model", Key=key, ChecksumAlgorithm="CRC32")
-    listed = door.get_paginator("list_multipart_uploads").paginate(Bucket="model", Delimiter="/", MaxUploads=1).build_full_result()
+    listed = gateway.get_paginator("list_multipart_uploads").paginate(Bucket="model", Delimiter="/", MaxUploads=1).build_full_result()
     assert [upload["Key"] for upload in listed["Uploads"]] == ["a", "a", "c"] and listed["CommonPrefixes"] == [{"Prefix": "b/"}]
     assert "Uploads" not in client(PROXY, make_key("neighbour")).list_multipart_uploads(Bucket="model")
     for upload in other.list_multipart_uploads(Bucket="model", EncodingType="url")["Uploads"]:
-        door.abort_multipart_upload(Bucket="model", Key=upload["Key"], UploadId=upload["UploadId"])
-    assert "Uploads" not in door.list_multipart_uploads(Bucket="model")
+        gateway.abort_multipart_upload(Bucket="model", Key=upload["Key"], UploadId=upload["UploadId"])
+    assert "Uploads" not in gateway.list_multipart_uploads(Bucket="model")
 
 
 def model() -> None:
     """Each field and error code that botocore knows for an operation comes in some answer."""
-    door, other = (client(f"https://{NET}.{number}:9000", user) for number in (1, 2))
-    coverage = Coverage([door, other])
-    door.create_bucket(Bucket="model", CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
-    door.head_bucket(Bucket="model")
-    door.get_bucket_location(Bucket="model")
+    gateway, other = (client(f"https://{NET}.{number}:9000", user) for number in (1, 2))
+    coverage = Coverage([gateway, other])
+    gateway.create_bucket(Bucket="model", CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
+    gateway.head_bucket(Bucket="model")
+    gateway.get_bucket_location(Bucket="model")
     helio("register", "model-sealed", "--seal")
-    refused("InvalidRequest", door.put_object, Bucket="model-sealed", Key="a", Body=b"cat")
-    door.list_buckets(Prefix="model", MaxBuckets=1)
-    model_of_uploads(door, other)
+    refused("InvalidRequest", gateway.put_object, Bucket="model-sealed", Key="a", Body=b"cat")
+    gateway.list_buckets(Prefix="model", MaxBuckets=1)
+    model_of_uploads(gateway, other)
     for operation, more in (("list_objects", {}), ("list_objects_v2", {"FetchOwner": True, "StartAfter": "A"})):
-        listed = door.get_paginator(operation).paginate(Bucket="model", Delimiter="/", MaxKeys=3, **more).build_full_result()
+        listed = gateway.get_paginator(operation).paginate(Bucket="model", Delimiter="/", MaxKeys=3, **more).build_full_result()
         assert len(listed["Contents"]) == 7
-        refused("NoSuchBucket", getattr(door, operation), Bucket="nobody")
+        refused("NoSuchBucket", getattr(gateway, operation), Bucket="nobody")
     place = {"Bucket": "model", "Key": "parts/MD5"}
-    wishes = {f"Response{name}": "x" for name in ("CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage")}
-    for read in (door.head_object, door.get_object):
-        found = read(**place, **wishes, ResponseExpires=0, PartNumber=1, ChecksumMode="ENABLED")
+    overrides = {f"Response{name}": "x" for name in ("CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage")}
+    for read in (gateway.head_object, gateway.get_object):
+        found = read(**place, **overrides, ResponseExpires=0, PartNumber=1, ChecksumMode="ENABLED")
         assert (found["ContentRange"], found["PartsCount"]) == ("bytes 0-2/3", 1)
     assert found["Body"].read() == b"cat"  # This verifies the checksum.
-    refused("InvalidPartNumber", door.get_object, **place, PartNumber=2)
-    refused("InvalidDigest", door.put_object, **place, Body=b"cat", ContentMD5="cat")
-    refused("NoSuchKey", door.get_object, Bucket="model", Key="nothing")
-    door.copy_object(**place, CopySource=place, MetadataDirective="REPLACE")
-    door.delete_object(**place)
-    door.delete_objects(Bucket="model", Delete={"Objects": [{"Key": "MD5"}, {"Key": "SHA1", "ETag": "00"}]})
+    refused("InvalidPartNumber", gateway.get_object, **place, PartNumber=2)
+    refused("InvalidDigest", gateway.put_object, **place, Body=b"cat", ContentMD5="cat")
+    refused("NoSuchKey", gateway.get_object, Bucket="model", Key="nothing")
+    gateway.copy_object(**place, CopySource=place, MetadataDirective="REPLACE")
+    gateway.delete_object(**place)
+    gateway.delete_objects(Bucket="model", Delete={"Objects": [{"Key": "MD5"}, {"Key": "SHA1", "ETag": "00"}]})
     assert not coverage.missing(), coverage.missing()
 
 
@@ -530,19 +530,19 @@ def routes() -> None:
             (folder / "parts.jpg").write_bytes(os.urandom(2000))
             expected |= tree("to-route")
             for verb in ("copy", "move") if bucket == "fresh" else ("move",):
-                tool(DIRECT, key, "rclone", verb, "--retries", "1", "--s3-upload-cutoff", "1k", "to-route", f"door:{bucket}")
+                tool(DIRECT, key, "rclone", verb, "--retries", "1", "--s3-upload-cutoff", "1k", "to-route", f"gateway:{bucket}")
             assert not tree("to-route")
-    door = client(PROXY, user, signature_version="s3v4")
+    gateway = client(PROXY, user, signature_version="s3v4")
     for bucket in ("fresh", "taken"):
-        form = door.generate_presigned_post(bucket, f"{bucket}.jpg")
+        form = gateway.generate_presigned_post(bucket, f"{bucket}.jpg")
         body, kind = encode_multipart_formdata([*form["fields"].items(), ("file", ("a.jpg", b"cat"))])
         assert plain("POST", form["url"], body, {"Content-Type": kind}).status == 204
-        assert door.head_object(Bucket=bucket, Key=f"{bucket}.jpg")["ContentLength"] == 3
+        assert gateway.head_object(Bucket=bucket, Key=f"{bucket}.jpg")["ContentLength"] == 3
         expected[f"{bucket}.jpg"] = hashlib.sha256(b"cat").hexdigest()
-        refused("NotImplemented", door.copy_object, Bucket=bucket, Key="renamed.jpg", CopySource=f"{bucket}/{bucket}.jpg")
+        refused("NotImplemented", gateway.copy_object, Bucket=bucket, Key="renamed.jpg", CopySource=f"{bucket}/{bucket}.jpg")
     attempts = []
-    door.meta.events.register("before-send.s3.PutObject", lambda **_: attempts.append(1))
-    refused("InvalidRequest", door.put_object, Bucket="fresh", Key="a.png", Body=b"cat")
+    gateway.meta.events.register("before-send.s3.PutObject", lambda **_: attempts.append(1))
+    refused("InvalidRequest", gateway.put_object, Bucket="fresh", Key="a.png", Body=b"cat")
     assert len(attempts) == 1
     assert (waiting("routed"), waiting("taken")) == (len(expected), 0)
     helio("inbox", "routed", "--keep-paths", "--out", "routed")
@@ -550,10 +550,10 @@ def routes() -> None:
 
 
 def auditor() -> None:
-    door = client(PROXY, user)
-    door.create_bucket(Bucket="audited")
+    gateway = client(PROXY, user)
+    gateway.create_bucket(Bucket="audited")
     image = {"Bucket": "audited", "Key": "a.jpg"}
-    door.put_object(**image, Body=b"cat")
+    gateway.put_object(**image, Body=b"cat")
     key = make_key("auditor", "--read", "audited")
     for host in cluster.hosts:
         refused("AccessDenied", client(f"http://{host}:9000", key).delete_object, **image)
@@ -573,7 +573,7 @@ HAPROXY = f"""defaults
     timeout connect 5s
     timeout client 50s
     timeout server 50s
-listen door
+listen gateway
     bind {NET}.4:9000
     balance roundrobin
     # A consumer deletes at the server that it has downloaded from.
@@ -584,8 +584,8 @@ listen door
     default-server check inter 200ms fall 2 rise 1
 """ + "".join(f"    server n{number} {NET}.{number}:9000\n" for number in (1, 2, 3))
 
-with checks.workspace("s3") as site, ExitStack() as running:
-    work = site / "cluster"
+with checks.workspace("s3") as scratch, ExitStack() as running:
+    work = scratch / "cluster"
     cluster = Cluster(HELIO, work, SHAPE.pinned(keys=True, nodes=3), FLAGS, [f"{NET}.{number}" for number in (1, 2, 3)])
     running.push(cluster.form("--hosts", ",".join(cluster.hosts)))
     os.chdir(work)

@@ -23,18 +23,18 @@ from harness.cluster import Cluster
 from shape import chosen
 
 FLAGS = "--http={host}:7480 --session-idle-seconds=60 --upload-idle-seconds=60"
-PICTURE = b"\xff\xd8\xff\xe0" + os.urandom(20_000)
+IMAGE = b"\xff\xd8\xff\xe0" + os.urandom(20_000)
 #: By how much the last quarter's mean may exceed that of the third.
 GROWTH = 1.05
 SAMPLES = 120
 
 
-class Site:
+class Client:
     def __init__(self, cluster):
         self.cluster = cluster
         self.tls = ssl.create_default_context(cafile=cluster.folder / "tester.pem")
         self.tls.check_hostname = False  # The nodes' addresses are random.
-        (cluster.folder / "a.jpg").write_bytes(PICTURE)
+        (cluster.folder / "a.jpg").write_bytes(IMAGE)
         cluster.run("cluster", "set", "--retain-for=1m")
         cluster.run("register", "web", "folder", "idle")
         cluster.run("register", "jobs", "empty", "--pool")
@@ -56,50 +56,50 @@ class Site:
     def leave(self, host, method, target, **headers):
         """Hangs up in the middle of a request."""
         with self.connection(host) as connection:
-            connection.request(method, target, PICTURE if method == "POST" else None, self.cluster.headers | headers)
+            connection.request(method, target, IMAGE if method == "POST" else None, self.cluster.headers | headers)
             time.sleep(0.05)
 
 
 # Each kind returns how many connections it has opened.
 
 
-def ports(site, host):
+def ports(client, host):
     for port in (7400, 7500, 7480):
         socket.create_connection((host, port), TIMEOUT).close()
     return 3
 
 
-def probes(site, host):
+def probes(client, host):
     for target in ("/readyz", "/metrics", "/v1/cluster"):
-        site.ask(host, "GET", target)
+        client.ask(host, "GET", target)
     return 3
 
 
-def requests(site, host):
-    site.ask(host, "POST", "/v1/images?from=tester&to=web", PICTURE)
-    site.ask(host, "POST", "/v1/images?from=tester&to=web", PICTURE, **{"Idempotency-Key": secrets.token_hex(16)})
-    page = json.loads(site.ask(host, "GET", "/v1/inboxes/web") or '{"images": []}')
+def requests(client, host):
+    client.ask(host, "POST", "/v1/images?from=tester&to=web", IMAGE)
+    client.ask(host, "POST", "/v1/images?from=tester&to=web", IMAGE, **{"Idempotency-Key": secrets.token_hex(16)})
+    page = json.loads(client.ask(host, "GET", "/v1/inboxes/web") or '{"images": []}')
     if not page["images"]:
         return 3
     last = page["images"][-1]
-    assert site.ask(host, "GET", last["href"]) in (PICTURE, None)
-    site.ask(host, "POST", last["ack"])
+    assert client.ask(host, "GET", last["href"]) in (IMAGE, None)
+    client.ask(host, "POST", last["ack"])
     return 5
 
 
-def hangups(site, host):
-    site.leave(host, "POST", "/v1/images?from=tester&to=idle", **{"Content-Length": "900000"})
-    site.leave(host, "GET", "/v1/inboxes/idle/events")
-    site.leave(host, "PUT", f"/v1/pools/empty/leases/{secrets.token_hex(8)}?wait_ms=20000")
+def hangups(client, host):
+    client.leave(host, "POST", "/v1/images?from=tester&to=idle", **{"Content-Length": "900000"})
+    client.leave(host, "GET", "/v1/inboxes/idle/events")
+    client.leave(host, "PUT", f"/v1/pools/empty/leases/{secrets.token_hex(8)}?wait_ms=20000")
     return 3
 
 
-def commands(site, host):
+def commands(client, host):
     for command in ("send a.jpg --to=folder,jobs", "inbox folder --out=out", "work jobs -- true", "list"):
         name, *arguments = command.split()
-        site.cluster.run(name, f"--nodes={host}:7400", *arguments)
-    for picture in (site.cluster.folder / "out").glob("*.jpg"):
-        picture.unlink()
+        client.cluster.run(name, f"--nodes={host}:7400", *arguments)
+    for file in (client.cluster.folder / "out").glob("*.jpg"):
+        file.unlink()
     return 4
 
 
@@ -109,7 +109,7 @@ def resident_mib(node):
     return [int(re.search(rf"{name}:\s+(\d+)", status)[1]) / 1024 for name in ("RssAnon", "RssFile")]
 
 
-def measure(site, kinds, minutes, pause):
+def measure(client, kinds, minutes, pause):
     """Returns the samples of each node."""
     is_over = threading.Event()
     opened = Counter()
@@ -117,10 +117,10 @@ def measure(site, kinds, minutes, pause):
     def repeat(kind):
         rounds = 0
         while not is_over.wait(pause):
-            opened[kind.__name__] += kind(site, site.cluster.hosts[rounds % len(site.cluster.hosts)])
+            opened[kind.__name__] += kind(client, client.cluster.hosts[rounds % len(client.cluster.hosts)])
             rounds += 1
 
-    samples = {number: [] for number in site.cluster.numbers}
+    samples = {number: [] for number in client.cluster.numbers}
     with ThreadPoolExecutor(len(kinds)) as pool:
         loads = [pool.submit(repeat, kind) for kind in kinds]
         try:
@@ -128,7 +128,7 @@ def measure(site, kinds, minutes, pause):
                 time.sleep(minutes * 60 / SAMPLES)
                 for load in filter(lambda load: load.done(), loads):
                     load.result()
-                for number, node in site.cluster.nodes.items():
+                for number, node in client.cluster.nodes.items():
                     samples[number].append(resident_mib(node))
                 if sample % 6 == 0:
                     figures = "  ".join(f"{found[-1][0]:5.1f} + {found[-1][1]:3.0f}" for found in samples.values())
@@ -146,7 +146,7 @@ def test_memory_stays_flat(helio, folder, pytestconfig):
     shape = chosen().pinned(keys=True)  # TLS keeps the most for each connection.
     print(f"{shape}; MiB of each node: allocated + mapped files", flush=True)
     with Cluster(helio, folder / "cluster", shape, FLAGS) as cluster:
-        samples = measure(Site(cluster), kinds, options.minutes, options.pause)
+        samples = measure(Client(cluster), kinds, options.minutes, options.pause)
     quarter = SAMPLES // 4
     for number, found in samples.items():
         totals = [sum(sample) for sample in found]

@@ -51,11 +51,11 @@ def test_no_good_image_fails(long_scenario, pytestconfig):
     scenario.rules(attempts=0, retry_after_ms=0, lease_ms=0, attempt_time_ms=ATTEMPT_MS)
     scenario.limit_results(IMAGES * 4 // 10)
     names = [f"image{number:05}" for number in range(IMAGES)]
-    pictures = scenario.folder / "pictures"
-    pictures.mkdir()
+    images = scenario.folder / "pictures"
+    images.mkdir()
     for name in names:
-        (pictures / name).write_text(name * 400)
-    cluster.run("send", pictures, "--to", scenario.pool)
+        (images / name).write_text(name * 400)
+    cluster.run("send", images, "--to", scenario.pool)
     workers = {
         (health, kind): scenario.start(kind, always=steps, jobs=2)
         for health, steps in {"healthy": "", "broken": ".fail", "hanging": ".hang"}.items()

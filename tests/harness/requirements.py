@@ -34,12 +34,12 @@ def require_success(need: str, *command: str | Path) -> None:
     require(ended.returncode == 0, f"{need}: {ended.stderr[-1000:]}")
 
 
-def require_typescript(site: Path, modules: Path = ROOT / "net") -> None:
-    """Compiles the TypeScript module into `site/node_modules`, where the programs in and below `site` find it."""
-    require_success("npm with its registry", "npm", "install", "--prefix", site, "--no-audit", "typescript@5.9", "@types/node@20")
-    module = site / "node_modules/heliograph"
+def require_typescript(prefix: Path, modules: Path = ROOT / "net") -> None:
+    """Compiles the TypeScript module into `prefix/node_modules`, where the programs in and below `prefix` find it."""
+    require_success("npm with its registry", "npm", "install", "--prefix", prefix, "--no-audit", "typescript@5.9", "@types/node@20")
+    module = prefix / "node_modules/heliograph"
     shutil.copytree(modules / "typescript", module, ignore=shutil.ignore_patterns("node_modules", "dist"))
-    subprocess.run([site / "node_modules/.bin/tsc", "--project", module], check=True)
+    subprocess.run([prefix / "node_modules/.bin/tsc", "--project", module], check=True)
 
 
 def require_release(commit: str) -> Path:

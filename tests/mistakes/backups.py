@@ -26,10 +26,10 @@ def copy(*paths):
 class Backup:
     """A copy of directories with different names. The caller ensures that nothing writes to them meanwhile."""
 
-    def __init__(self, directories, pictures=(), is_live=False):
+    def __init__(self, directories, images=(), is_live=False):
         self.is_live = is_live  # Its programs were only halted.
         self.directories = directories
-        self.pictures = set(pictures)  # Those that it is known to hold.
+        self.images = set(images)  # Those that it is known to hold.
         self.folder = Path("backups", str(next(numbers)))
         self.folder.mkdir(parents=True)
         note(f"cp -a {' '.join(map(str, directories))} {self.folder}")

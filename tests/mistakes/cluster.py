@@ -27,7 +27,7 @@ class Cluster(harness.cluster.Cluster):
     transient = (OSError, http.client.HTTPException)
 
     def __init__(self, port, inboxes):
-        """`inboxes` tells for each name whether it is a pool, in the order in which pictures pass them."""
+        """`inboxes` tells for each name whether it is a pool, in the order in which images pass them."""
         hosts = [f"127.0.0.{number + 1}" for number in range(SHAPE.nodes)]
         super().__init__("helio", Path(f"cluster-{port}"), SHAPE, hosts=hosts)
         self.inboxes = inboxes
@@ -68,12 +68,12 @@ class Cluster(harness.cluster.Cluster):
         return [Path(directory) for directory in SHAPE.directories(self.folder / f"data-{number}")]
 
     def node_command(self, number, folder, port):
-        doors = ["--http", f"{self.hosts[number - 1]}:{port + 2}", "--s3", f"{self.hosts[number - 1]}:{port + 3}"]
+        listeners = ["--http", f"{self.hosts[number - 1]}:{port + 2}", "--s3", f"{self.hosts[number - 1]}:{port + 3}"]
         secret = ["--s3-secret", self.keys / "s3.secret"] if self.keys else []
         # As in a cluster that has grown from three nodes: a minority can have all copies of an image.
         copies = ["--copies=2"] if SHAPE.nodes > 3 else []
         return ["helio", "node", *SHAPE.flags(number, self.hosts, port, folder, self.keys),
-                "--segment-bytes", "1M", *doors, "--http-names", HOST_NAME, *secret, *copies]
+                "--segment-bytes", "1M", *listeners, "--http-names", HOST_NAME, *secret, *copies]
 
     def await_dispensable(self, number: int) -> None:
         def can_stop() -> bool:

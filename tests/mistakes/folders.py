@@ -1,4 +1,4 @@
-"""Folders that hold pictures, and drives that come and go."""
+"""Folders that hold images, and drives that come and go."""
 
 import os
 import subprocess

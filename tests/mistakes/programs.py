@@ -1,4 +1,4 @@
-"""The programs that move pictures, each with the command lines that a seed may draw for it."""
+"""The programs that move images, each with the command lines that a seed may draw for it."""
 
 import itertools
 import math
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster import HOST_NAME
 from folders import Drive, contents
-from pictures import SIZES
+from images import SIZES
 from processes import Process
 
 REMOVE_AFTER_SECONDS = 4
@@ -18,7 +18,7 @@ HANDLERS = {
     "python": ["plain", "flaky", "coroutine", "wrapped_coroutine", "generator", "async_generator"],
     "typescript": ["plain", "flaky", "slow", "thenable", "generator", "asyncGenerator"],
 }
-# Each of these writes the whole picture into a pipe, or fails.
+# Each of these writes the whole image into a pipe, or fails.
 COMMANDS = [
     "cat",
     'head -c 1000 "$1"; sleep 0.3; tail -c +1001 "$1"',
@@ -70,9 +70,9 @@ class Program:
 
 
 class Watcher(Program):
-    def __init__(self, random, pictures, is_share):
+    def __init__(self, random, images, is_share):
         super().__init__("share-watcher" if is_share else "watcher")
-        self.pictures = pictures
+        self.images = images
         self.has_clock = random.random() < 0.5
         self.source = Drive("sources", "camera", random.choice(["", "DCIM"]), is_share)
         self.sent = Drive("sources", "sent", random.choice(["", "old"]))
@@ -94,17 +94,17 @@ class Watcher(Program):
             self.write(random)
 
     def write(self, random, **manner):
-        self.pictures.write(self.source.storage, random.choice(SIZES), self.has_clock, stall_max=self.stall_max, **manner)
+        self.images.write(self.source.storage, random.choice(SIZES), self.has_clock, stall_max=self.stall_max, **manner)
 
     def drives(self):
-        return [self.source, self.sent] if self.pictures.among(contents(self.sent.storage)) else [self.source]
+        return [self.source, self.sent] if self.images.among(contents(self.sent.storage)) else [self.source]
 
 
 class JournalWatcher(Watcher):
     """Watches a local folder, and keeps its journal in a known place."""
 
-    def __init__(self, random, pictures):
-        super().__init__(random, pictures, is_share=False)
+    def __init__(self, random, images):
+        super().__init__(random, images, is_share=False)
         self.journal = Path("journal")
 
     def draw(self, random, cluster, is_careful):
@@ -120,9 +120,9 @@ class Uploader(Program):
 
     is_batch = True
 
-    def __init__(self, pictures, tool, camera):
+    def __init__(self, images, tool, camera):
         super().__init__(f"{tool}-{camera}")
-        self.pictures = pictures
+        self.images = images
         self.tool = tool
         self.camera = camera
         self.folder = Path("sources", camera)
@@ -143,7 +143,7 @@ class Uploader(Program):
         for process in self.processes:
             process.finish(2)
         for _ in range(random.randint(4, 12)):
-            self.pictures.write(self.folder, random.choice(SIZES))
+            self.images.write(self.folder, random.choice(SIZES))
 
 
 class Work(Program):
@@ -170,9 +170,9 @@ class Module(Program):
 
 
 class Inbox(Program):
-    def __init__(self, pictures, inbox):
+    def __init__(self, images, inbox):
         super().__init__("inbox")
-        self.pictures = pictures
+        self.images = images
         self.inbox = inbox
         self.targets = {}  # By cluster.
         self.target = None
@@ -187,7 +187,7 @@ class Inbox(Program):
         return ["helio", "inbox", self.inbox, "--follow", "--out", self.target.path, *cluster.flags, *flags]
 
     def drives(self):
-        return [self.target] if self.pictures.among(contents(self.target.storage)) else []
+        return [self.target] if self.images.among(contents(self.target.storage)) else []
 
 
 class Downloader(Program):

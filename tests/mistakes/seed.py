@@ -48,8 +48,8 @@ def play(seed, world, draw, count):
     check_command_lines()
     if found := discards(Path("logs").glob("*-node*.log")):
         raise Failure("\n".join(found))
-    print(f"{world}: {len(world.pictures.written)} pictures, {len(world.delivered())} at their target, "
-          f"{len(world.pictures.given_up | world.pictures.undone)} given up by the person")
+    print(f"{world}: {len(world.images.written)} images, {len(world.delivered())} at their target, "
+          f"{len(world.images.given_up | world.images.undone)} given up by the person")
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ LIMITS = [
 ]
 
 
-def take_pictures(world, random):
+def take_images(world, random):
     for sender in world.senders:
         sender.photograph(random)
     for program in world.programs:
@@ -28,8 +28,8 @@ def stall_a_writer(world, random):
     world.watcher.write(random, stall=stall, preallocates=preallocates)
 
 
-def save_over_a_picture(world, random):
-    world.pictures.replace(world.watcher.source.storage / f"IMG_{random.randint(1, 2):04}.jpg")
+def save_over_an_image(world, random):
+    world.images.replace(world.watcher.source.storage / f"IMG_{random.randint(1, 2):04}.jpg")
 
 
 def stop(program, random):
@@ -77,7 +77,7 @@ def switch_to_the_other_cluster(world, random):
 
 
 def throw_the_trial_away(world, random):
-    """Deletes the cluster and what it delivered. Pictures that were nowhere else are the person's loss; all others must last."""
+    """Deletes the cluster and what it delivered. Images that were nowhere else are the person's loss; all others must last."""
     cluster = world.cluster()
     world.check()
     cluster.discard()
@@ -85,7 +85,7 @@ def throw_the_trial_away(world, random):
     # What a remaining cluster has delivered must stay, since a watcher may rely on that cluster's receipts.
     if not world.clusters:
         world.delete_delivered()
-    world.pictures.given_up.update(world.pictures.missing(world.collect()))
+    world.images.given_up.update(world.images.missing(world.collect()))
     world.port = random.choice(PORTS)
     reconfigure(world, random, world.programs)
 
@@ -123,13 +123,13 @@ def mistype_a_limit(world, random):
     for program in world.consumers:
         program.stop()
     for number in range(8):
-        picture = world.pictures.new(3000, f"sent to {inbox}")
-        cluster.fetch("POST", f"/v1/images?from=scanner&to={inbox}&name=scan{number}.jpg", picture)
+        image = world.images.new(3000, f"sent to {inbox}")
+        cluster.fetch("POST", f"/v1/images?from=scanner&to={inbox}&name=scan{number}.jpg", image)
     if "--ttl" in typed:
         pause(2)
         wait_for("the backlog to age", lambda: cluster.page(inbox)["oldest_ms"] >= 2000)
     register(typed)
-    random.choice([take_pictures, take_pictures, kill_the_nodes, start_what_has_ended])(world, random)
+    random.choice([take_images, take_images, kill_the_nodes, start_what_has_ended])(world, random)
     pause(1)
     wait_for("the limit to be corrected", lambda: register(meant) == 0)
     start_what_has_ended(world, random)
@@ -155,11 +155,11 @@ def draw(world, random, count):
         mistype_a_limit: 0.5,
     }
     if world.watcher:
-        weights.update({stall_a_writer: 3, save_over_a_picture: 1, throw_the_trial_away: 2})
+        weights.update({stall_a_writer: 3, save_over_an_image: 1, throw_the_trial_away: 2})
     if any(program.drives() for program in world.programs):
         weights.update({unmount: 2, mount_again: 2, mount_another_disk: 0.5})
     favoured = [weight * random.choice([0.3, 1, 3]) for weight in weights.values()]
     steps = []
     for mistake in random.choices(list(weights), favoured, k=count):
-        steps += [take_pictures, mistake] if random.random() < 0.5 else [mistake]
-    return [*steps, start_what_has_ended, take_pictures, put_things_right]
+        steps += [take_images, mistake] if random.random() < 0.5 else [mistake]
+    return [*steps, start_what_has_ended, take_images, put_things_right]

@@ -22,7 +22,7 @@ LAST_REMOVAL_SECONDS = 1.5
 CLONE_SECONDS_MAX = 20
 
 
-def take_pictures(world, random):
+def take_images(world, random):
     for sender in world.senders:
         sender.photograph(random)
     world.scan(random.randint(0, 3))
@@ -69,14 +69,14 @@ def at_rest(program, random):
     program.revive()
 
 
-def copy_nodes(cluster, random, numbers, pictures=()):
+def copy_nodes(cluster, random, numbers, images=()):
     """Copies all directories of these nodes at one instant."""
     directories = [directory for number in numbers for directory in cluster.directories(number)]
     if random.random() < 0.5:
         with frozen([cluster.nodes[number] for number in numbers]):
-            return Backup(directories, pictures, is_live=True)
+            return Backup(directories, images, is_live=True)
     cluster.stop(numbers)
-    backup = Backup(directories, pictures)
+    backup = Backup(directories, images)
     cluster.start()
     return backup
 
@@ -106,8 +106,8 @@ def restore_the_cluster(world, random):
         cluster.stop(cluster.numbers, random.choice([signal.SIGTERM, signal.SIGKILL]))
         pause(LAST_REMOVAL_SECONDS)
         backup.restore(tool)
-        world.pictures.undone.update(world.pictures.missing(world.unsent() | world.delivered()))
-        world.pictures.undone -= backup.pictures
+        world.images.undone.update(world.images.missing(world.unsent() | world.delivered()))
+        world.images.undone -= backup.images
         if tool and "--delete" not in tool and cluster.try_start():
             note("a node refuses the mixture of older and newer files")
             cluster.kill()
@@ -117,7 +117,7 @@ def restore_the_cluster(world, random):
         world.scan(random.randint(4, 16))
         # A node cannot tell its files from a copy of its last second.
         if cluster.page("first")["inbox"] == inbox and not (tool and backup.is_live):
-            world.blame("UNNOTICED: the inbox keeps its id, so clients without proofs acknowledge unseen pictures")
+            world.blame("UNNOTICED: the inbox keeps its id, so clients without proofs acknowledge unseen images")
     world.deliver(2)
 
 
@@ -136,8 +136,8 @@ def restore_the_source(world, random):
     world.check_running()
     backup = random.choice(world.backups["source"])
     with at_rest(world.watcher, random):
-        world.pictures.undone.update(world.unsent() - world.waiting() - world.delivered())
-        world.pictures.undone -= backup.pictures
+        world.images.undone.update(world.unsent() - world.waiting() - world.delivered())
+        world.images.undone -= backup.images
         backup.restore()
 
 
@@ -152,7 +152,7 @@ def restore_the_target(world, random):
     with at_rest(world.receiver, random):
         # Unfinished files count, too: the receiver may have recorded them already.
         files = [path.read_bytes() for path in world.receiver.target.storage.rglob("*") if path.is_file()]
-        world.pictures.given_up.update(world.pictures.among(files) - backup.pictures)
+        world.images.given_up.update(world.images.among(files) - backup.images)
         backup.restore()
 
 
@@ -171,7 +171,7 @@ def start_with_an_outdated_directory(world, random):
         world.scan(8, 150_000)
         cluster.stop([number])
         if times_of(compared) == before:
-            note("no picture went to the drive, so it fits the data directory of either time")
+            note("no image went to the drive, so it fits the data directory of either time")
             cluster.start()
             return
         current = directory.rename("current")
@@ -234,7 +234,7 @@ def start_clones(world, random):
         for process in [test, *clones]:
             process.end()
         taken = set(contents(folder / "taken"))
-        faults += [f"LOST: {world.pictures.written[picture]} went to the test" for picture in later if picture in taken]
+        faults += [f"LOST: {world.images.written[image]} went to the test" for image in later if image in taken]
         if faults:
             raise Failure("\n".join(faults))
         cluster.start()
@@ -293,5 +293,5 @@ def draw(world, random, count):
     travels = random.choices(list(weights), list(weights.values()), k=count)
     steps = [back_up_the_folders, back_up_the_cluster] if restore_the_cluster in travels else [back_up_the_folders]
     for travel in travels:
-        steps += [take_pictures, random.choice(others), travel] if random.random() < 0.5 else [take_pictures, travel]
-    return [*steps, take_pictures]
+        steps += [take_images, random.choice(others), travel] if random.random() < 0.5 else [take_images, travel]
+    return [*steps, take_images]

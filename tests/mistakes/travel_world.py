@@ -1,6 +1,6 @@
 """An installation whose parts go back in time, and the further checks that it needs.
 
-A picture is owed unless the person's own restore took it away. Each such restore is preceded by a check, so that it
+An image is owed unless the person's own restore took it away. Each such restore is preceded by a check, so that it
 excuses no earlier loss.
 """
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from folders import contents
 from harness.checks import TIMEOUT
-from pictures import SIZES
+from images import SIZES
 from processes import Failure, Process, pause
 from programs import Inbox, JournalWatcher, Module, Uploader, Work
 from world import World
@@ -28,14 +28,14 @@ class TravelWorld(World):
         super().__init__(random)
         self.receiver = self.consumers[-1]
         self.backups = defaultdict(list)  # By what was saved.
-        self.waiting_senders = []  # Each `helio send --wait received`, with its pictures.
+        self.waiting_senders = []  # Each `helio send --wait received`, with its images.
         self.faults = []
         self.scans = itertools.count(1)
 
     def draw_senders(self, random):
         if random.random() < 0.2:
-            return [Uploader(self.pictures, random.choice(["python", "typescript"]), "north")]
-        self.watcher = JournalWatcher(random, self.pictures)
+            return [Uploader(self.images, random.choice(["python", "typescript"]), "north")]
+        self.watcher = JournalWatcher(random, self.images)
         return [self.watcher]
 
     def draw_workers(self, random):
@@ -51,16 +51,16 @@ class TravelWorld(World):
         is_pool = random.random() < 0.25
         self.inboxes[inbox] = is_pool
         if kind == "inbox":
-            return Inbox(self.pictures, inbox)
+            return Inbox(self.images, inbox)
         return Module(kind, "work" if is_pool else "receive", inbox, "gated")
 
     def unsent(self):
-        """The pictures in the folders of the senders."""
+        """The images in the folders of the senders."""
         folder = self.watcher.source.storage if self.watcher else self.senders[0].folder
-        return self.pictures.among(contents(folder))
+        return self.images.among(contents(folder))
 
     def waiting(self):
-        return self.pictures.among(self.cluster().contents())
+        return self.images.among(self.cluster().contents())
 
     def revive(self):
         """Starts what has ended, as a service manager does."""
@@ -69,26 +69,26 @@ class TravelWorld(World):
                 program.revive()
 
     def scan(self, count, size=3000):
-        """Sends pictures that are in no folder, so that the cluster has their only copies."""
-        pictures = [self.pictures.new(size, "sent to first") for _ in range(count)]
-        for picture in pictures:
+        """Sends images that are in no folder, so that the cluster has their only copies."""
+        images = [self.images.new(size, "sent to first") for _ in range(count)]
+        for image in images:
             name = f"scan{next(self.scans)}.jpg"
-            self.cluster().fetch("POST", f"/v1/images?from=scanner&to=first&name={name}", picture)
-        return pictures
+            self.cluster().fetch("POST", f"/v1/images?from=scanner&to=first&name={name}", image)
+        return images
 
     def send_and_wait(self, random):
         """Starts `helio send --wait received`, straight to the receiver's inbox."""
         folder = PROOFS / str(len(self.waiting_senders) + 1)
         folder.mkdir(parents=True)
         for _ in range(2):
-            self.pictures.write(folder, random.choice(SIZES))
+            self.images.write(folder, random.choice(SIZES))
         process = Process("send-and-wait", "helio", "send", folder, "--to", list(self.inboxes)[-1],
                           "--wait", "received", *self.cluster().flags)
         self.waiting_senders.append((process, set(contents(folder))))
         pause(2, until=lambda: process.has_ended() or "accepted" in process.log.read_text())
 
     def undelivered(self):
-        return self.pictures.missing({*contents("targets"), *contents(PROOFS)})
+        return self.images.missing({*contents("targets"), *contents(PROOFS)})
 
     def deliver(self, seconds):
         """Keeps the programs running until all that is owed is at its target. Returns whether it got there in time."""
@@ -98,8 +98,8 @@ class TravelWorld(World):
         return not self.undelivered()
 
     def check_running(self):
-        """Like `check`, but stops the programs only if a picture is not found. It looks in the order of the flow."""
-        if self.pictures.missing({*contents("sources"), *self.waiting(), *contents("targets")}):
+        """Like `check`, but stops the programs only if an image is not found. It looks in the order of the flow."""
+        if self.images.missing({*contents("sources"), *self.waiting(), *contents("targets")}):
             self.check()
             self.revive()
 
@@ -110,23 +110,23 @@ class TravelWorld(World):
             self.faults.append(fault)
 
     def check(self):
-        # Exit codes are read first, since a picture is at its target before it may be reported.
-        reports = [(process, pictures) for process, pictures in self.waiting_senders if process.poll() == 0]
-        received = self.delivered() | self.pictures.given_up
-        for process, pictures in reports:
-            for picture in pictures - received:
-                self.blame(f"FALSELY REPORTED: {self.pictures.written[picture]} as received, by {process.log.stem}")
+        # Exit codes are read first, since an image is at its target before it may be reported.
+        reports = [(process, images) for process, images in self.waiting_senders if process.poll() == 0]
+        received = self.delivered() | self.images.given_up
+        for process, images in reports:
+            for image in images - received:
+                self.blame(f"FALSELY REPORTED: {self.images.written[image]} as received, by {process.log.stem}")
         super().check()
 
     def finish(self):
-        """Waits for delivery, too: a program that skips a picture for good may leave it whole at its source."""
+        """Waits for delivery, too: a program that skips an image for good may leave it whole at its source."""
         if not self.deliver(5):
             self.check()
             self.deliver(DELIVERY_TIMEOUT)
         pause(1, until=lambda: all(process.has_ended() for process, _ in self.waiting_senders))
         self.check()
-        for picture in self.undelivered():
-            self.blame(f"STUCK: {self.pictures.written[picture]} does not reach its target")
+        for image in self.undelivered():
+            self.blame(f"STUCK: {self.images.written[image]} does not reach its target")
         self.cluster().start()  # Fails if a node has ended by itself.
         self.cluster().kill()
         if self.faults:

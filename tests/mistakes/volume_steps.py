@@ -19,7 +19,7 @@ from travel_world import TravelWorld
 # Without a majority, nobody answers a node that asks to rejoin. The person gives up after this time.
 UNANSWERED_SECONDS = 2
 
-shelves = itertools.count(1)
+storage_numbers = itertools.count(1)
 
 
 class Volumes:
@@ -27,21 +27,21 @@ class Volumes:
 
     def __init__(self, cluster: Cluster, number: int) -> None:
         self.places = cluster.directories(number)
-        self.shelf = Path("volumes", str(next(shelves)))
+        self.storage = Path("volumes", str(next(storage_numbers)))
         for place in self.places:
-            (self.shelf / place.name).mkdir(parents=True)
+            (self.storage / place.name).mkdir(parents=True)
         self.exchange()
 
     def exchange(self) -> None:
-        note(f"exchange {' '.join(map(str, self.places))} with those in {self.shelf}")
+        note(f"exchange {' '.join(map(str, self.places))} with those in {self.storage}")
         for place in self.places:
-            present = place.rename(self.shelf / "present")
-            (self.shelf / place.name).rename(place)
-            present.rename(self.shelf / place.name)
+            present = place.rename(self.storage / "present")
+            (self.storage / place.name).rename(place)
+            present.rename(self.storage / place.name)
 
     def put_back(self) -> None:
         self.exchange()
-        shutil.rmtree(self.shelf)
+        shutil.rmtree(self.storage)
 
 
 def auto_join(cluster: Cluster, numbers: list[int], *flags: str, is_answered: bool = True) -> dict[int, str]:
@@ -119,7 +119,7 @@ def start_on_empty_volumes(world: TravelWorld, random: Random) -> None:
         stop(program, random)
     world.scan(6)
     if random.random() < 0.7:
-        # The holders of the last picture.
+        # The holders of the last image.
         numbers = sorted(cluster.numbers, key=lambda number: last_stored_ns(cluster, number))[-len(numbers):]
     owed = world.waiting()
     cluster.await_dispensable(numbers[0])
@@ -150,7 +150,7 @@ def rejoin_and_take_back(world: TravelWorld, random: Random, former: dict[int, V
             raise Failure(f"REFUSED: node {number} cannot rejoin with --lose: {again[number]}")
     cluster.start("--auto-join")
     if not (refusals and insists) and (lost := owed - world.waiting() - world.delivered()):
-        raise Failure(f"LOST: the nodes {list(former)} have rejoined, and had all copies of {len(lost)} pictures")
+        raise Failure(f"LOST: the nodes {list(former)} have rejoined, and had all copies of {len(lost)} images")
     for number, volumes in former.items() if tries_former else ():
         cluster.stop([number])
         volumes.exchange()
@@ -158,21 +158,21 @@ def rejoin_and_take_back(world: TravelWorld, random: Random, former: dict[int, V
             raise Failure(f"UNNOTICED: node {number} starts on its former volume after a rejoin")
         volumes.exchange()
         cluster.start("--auto-join")
-    times = times_of([volumes.shelf for volumes in former.values()])
-    directories = [directory for volumes in former.values() for directory in volumes.shelf.iterdir()]
+    times = times_of([volumes.storage for volumes in former.values()])
+    directories = [directory for volumes in former.values() for directory in volumes.storage.iterdir()]
     if directories:
         take_back(cluster, directories)
     if refusals and insists:
         pause(UNANSWERED_SECONDS)
         if "took back 0 images" not in take_back(cluster, directories):
-            raise Failure("UNNOTICED: take-back succeeded before it had all pictures back")
-    wait_for("the pictures to be back", lambda: owed <= world.waiting() | world.delivered())
-    if times_of([volumes.shelf for volumes in former.values()]) != times:
+            raise Failure("UNNOTICED: take-back succeeded before it had all images back")
+    wait_for("the images to be back", lambda: owed <= world.waiting() | world.delivered())
+    if times_of([volumes.storage for volumes in former.values()]) != times:
         raise Failure("CHANGED: take-back has written to a former volume")
 
 
 def take_back(cluster: Cluster, directories: list[Path]) -> str:
     command = Process("take-back", "helio", "cluster", "take-back", *directories, *cluster.flags)
     if command.wait():
-        raise Failure(f"REFUSED: the pictures are not taken back: {command.log.read_text()}")
+        raise Failure(f"REFUSED: the images are not taken back: {command.log.read_text()}")
     return command.log.read_text()

@@ -1,4 +1,4 @@
-"""The installation that a seed draws, and the check that it has lost no picture.
+"""The installation that a seed draws, and the check that it has lost no image.
 
     sources -> senders -> inbox "first" -> [worker -> inbox "second" ->] receiver -> targets
 """
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster import Cluster
 from folders import contents, hidden_contents
-from pictures import Pictures
+from images import Images
 from processes import Failure, pause, wait_for
 from programs import REMOVE_AFTER_SECONDS, Downloader, Inbox, Module, Uploader, Watcher, Work
 
@@ -18,7 +18,7 @@ FAILED_STARTS_MAX = 20
 
 class World:
     def __init__(self, random):
-        self.pictures = Pictures()
+        self.images = Images()
         self.inboxes = {}
         self.watcher = None
         self.senders = self.draw_senders(random)
@@ -31,10 +31,10 @@ class World:
     def draw_senders(self, random):
         kind = random.choices(["local", "share", "rclone", "scripts"], [3, 3, 2, 1])[0]
         if kind in ("local", "share"):
-            self.watcher = Watcher(random, self.pictures, is_share=kind == "share")
+            self.watcher = Watcher(random, self.images, is_share=kind == "share")
             return [self.watcher]
         tools = ["rclone", "rclone"] if kind == "rclone" else random.sample(["python", "typescript", "put"], 2)
-        return [Uploader(self.pictures, tool, camera) for tool, camera in zip(tools, ["north", "south"])]
+        return [Uploader(self.images, tool, camera) for tool, camera in zip(tools, ["north", "south"])]
 
     def draw_workers(self, random):
         kind = random.choices([None, "work", "python", "typescript"], [5, 3, 1, 1])[0]
@@ -49,7 +49,7 @@ class World:
         is_pool = kind == "rclone" or random.random() < 0.4
         self.inboxes[inbox] = is_pool
         if kind == "inbox":
-            return Inbox(self.pictures, inbox)
+            return Inbox(self.images, inbox)
         if kind == "rclone":
             return Downloader(inbox)
         return Module(kind, "work" if is_pool else "receive", inbox)
@@ -61,7 +61,7 @@ class World:
         return self.clusters[self.port]
 
     def rehearse(self, random):
-        """Has each sender's pictures go all the way without mistakes. Programs that move nothing would pass the check."""
+        """Has each sender's images go all the way without mistakes. Programs that move nothing would pass the check."""
         for program in self.programs:
             program.configure(random, self.cluster(), is_careful=True)
         for sender in self.senders:
@@ -70,7 +70,7 @@ class World:
 
     def await_delivery(self, programs):
         def is_delivered():
-            if not self.pictures.missing(self.delivered()):
+            if not self.images.missing(self.delivered()):
                 return True
             for program in programs:
                 failed = [process for process in program.processes if process.poll()]
@@ -79,19 +79,19 @@ class World:
                 program.revive()
             return False
 
-        wait_for("the first pictures to reach their target", is_delivered)
+        wait_for("the first images to reach their target", is_delivered)
 
     def delivered(self):
-        return self.pictures.among(contents("targets"))
+        return self.images.among(contents("targets"))
 
     def delete_delivered(self):
         for path in list(Path("targets").rglob("*")):
-            if path.is_file() and path.read_bytes() in self.pictures.written:
+            if path.is_file() and path.read_bytes() in self.images.written:
                 path.unlink()
 
     def collect(self):
         """Stops the programs, and returns the bytes of all files and images in the places that count."""
-        self.pictures.finish_writing()
+        self.images.finish_writing()
         for program in self.programs:
             program.stop()
         found = {*contents("sources"), *contents("targets")}
@@ -101,19 +101,19 @@ class World:
 
     def check(self):
         found = self.collect()
-        lost = self.pictures.missing(found)
+        lost = self.images.missing(found)
         if not lost:
             return
         hidden = set(hidden_contents())
-        for picture in lost:
-            if picture in hidden:
+        for image in lost:
+            if image in hidden:
                 fate = "is hidden under a mount point"
-            elif any(content[:100] == picture[:100] or content[-100:] == picture[-100:] for content in found | hidden):
+            elif any(content[:100] == image[:100] or content[-100:] == image[-100:] for content in found | hidden):
                 fate = "is left only in part"
             else:
                 fate = "is nowhere"
-            print(f"LOST: {self.pictures.written[picture]} {fate}")
-        raise Failure(f"{self}: {len(lost)} of {len(self.pictures.written)} pictures are lost")
+            print(f"LOST: {self.images.written[image]} {fate}")
+        raise Failure(f"{self}: {len(lost)} of {len(self.images.written)} images are lost")
 
     def finish(self):
         pause(1)

@@ -8,7 +8,7 @@ import { setTimeout } from "node:timers/promises";
 import { Heliograph } from "heliograph";
 
 /** As in client.py. */
-function picture(number) {
+function imageBytes(number) {
   const digest = createHash("sha256").update(`typescript-${number}`).digest();
   const body = Buffer.alloc(digest.length * (number % 25 ? 1000 : 70_000), digest);
   return Buffer.concat([Buffer.from([0xff, 0xd8, 0xff, 0xe0]), body]);
@@ -25,7 +25,7 @@ if (role === "worker") {
   });
 } else {
   for (let count = 0; !existsSync("stop"); count++) {
-    await helio.send(picture(count), { from: "camera-typescript", to: name, name: `typescript-${count}.jpg` });
+    await helio.send(imageBytes(count), { from: "camera-typescript", to: name, name: `typescript-${count}.jpg` });
     await appendFile("sent-typescript", ".");
     await setTimeout(100);
   }

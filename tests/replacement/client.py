@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 
-def picture(camera, number):
+def image_bytes(camera, number):
     """Every 25th has several chunks. client.mjs makes the same."""
     digest = hashlib.sha256(f"{camera}-{number}".encode()).digest()
     return b"\xff\xd8\xff\xe0" + digest * (1000 if number % 25 else 70_000)
@@ -24,7 +24,7 @@ def main(url, role, name, target=None):
     else:
         count = 0
         while not Path("stop").exists():
-            helio.send(picture("python", count), sender="camera-python", to=name, name=f"python-{count}.jpg")
+            helio.send(image_bytes("python", count), sender="camera-python", to=name, name=f"python-{count}.jpg")
             count += 1
             with open("sent-python", "a") as tally:
                 tally.write(".")

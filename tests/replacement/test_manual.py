@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness.checks import ROOT, TIMEOUT, equal, pause, until
-from replacement.client import picture
+from replacement.client import image_bytes
 from replacement.network import NAME, host
 from shape import chosen
 
@@ -125,7 +125,7 @@ class Load:
             count = self.sent("rust")
             if count - len(self.received("rust")) >= AHEAD_MAX:
                 continue
-            (self.folder / "draft").write_bytes(picture("rust", count))
+            (self.folder / "draft").write_bytes(image_bytes("rust", count))
             (self.folder / "draft").rename(self.folder / f"watched/rust-{count}.jpg")
             with open(self.folder / "sent-rust", "a") as tally:
                 tally.write(".")
@@ -164,7 +164,7 @@ class Load:
             received = self.received(camera)
             equal(sorted(received.values()), list(range(sent)))
             for file, number in received.items():
-                assert file.read_bytes() == picture(camera, number), f"{file} has other bytes"
+                assert file.read_bytes() == image_bytes(camera, number), f"{file} has other bytes"
             print(f"  all {sent} images of the camera in {camera} have arrived once, and intact", flush=True)
         until("no image waits", lambda: not any(inbox["images"] for inbox in self.network.lines("helio list --json")))
         self.check_running(set(self.programs) - {self.cameras["python"], self.cameras["typescript"]})

@@ -75,15 +75,15 @@ def playing(request, helio):
     shape = chosen()
     has_keys = {item: shape.keys or needs_of(item).needs_keys for item in items}
     with tempfile.TemporaryDirectory(prefix="workers-") as temporary, contextlib.ExitStack() as stack:
-        site = Path(temporary)
-        install(site, helio, set(map(kind_of, items)))
+        prefix = Path(temporary)
+        install(prefix, helio, set(map(kind_of, items)))
         clusters = {}
         for keys in set(has_keys.values()):
-            clusters[keys] = stack.enter_context(Cluster(helio, site / f"cluster-{len(clusters)}", shape.pinned(keys=keys)))
+            clusters[keys] = stack.enter_context(Cluster(helio, prefix / f"cluster-{len(clusters)}", shape.pinned(keys=keys)))
         threads = ThreadPoolExecutor(request.config.option.jobs or JOBS)
         started = {}
         for number, item in enumerate(items):
-            folder = site / str(number)
+            folder = prefix / str(number)
             started[item] = (folder, threads.submit(play, item, clusters[has_keys[item]], folder))
         yield started
         # Scenarios are left only after an interrupt, or a failure with --exitfirst.

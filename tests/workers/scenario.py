@@ -129,13 +129,13 @@ class Scenario:
             **({"batch": self.batch} if self.batch else {}),
             **chosen,
         }
-        site = self.folder.parent
+        prefix = self.folder.parent
         command = {
-            "command": [self.cluster.helio, *arguments_of(settings, site / "programs/command.sh")],
+            "command": [self.cluster.helio, *arguments_of(settings, prefix / "programs/command.sh")],
             "rust": [rust_worker(self.cluster.helio)],
-            "python": [site / "python/bin/python", site / "programs/with_threads.py"],
-            "asyncio": [site / "python/bin/python", site / "programs/with_asyncio.py"],
-            "typescript": ["node", site / "programs/with_node.mjs"],
+            "python": [prefix / "python/bin/python", prefix / "programs/with_threads.py"],
+            "asyncio": [prefix / "python/bin/python", prefix / "programs/with_asyncio.py"],
+            "typescript": ["node", prefix / "programs/with_node.mjs"],
         }[kind or self.kind]
         return self.spawn([*wrapper, *command], **{name.upper(): str(value) for name, value in settings.items()})
 
@@ -148,10 +148,10 @@ class Scenario:
         if self.cluster.shape.keys:
             self.replace_key("--more-rights")
 
-    def send(self, *names, to=None, picture=None):
+    def send(self, *names, to=None, content=None):
         for name in names:
             query = {"from": "camera", "to": to or self.pool, "name": name, "label": "line=3"}
-            self.cluster.request("POST", "images", picture or name.encode(), **query)
+            self.cluster.request("POST", "images", content or name.encode(), **query)
 
     def send_alone(self, *names):
         """Fills an idle pool with images that even a batch handler leases alone, since they were in a batch that failed."""

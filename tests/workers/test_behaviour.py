@@ -135,9 +135,9 @@ def test_receiver_outlasts_outages_and_stops_in_one(scenario):
 
 @pytest.mark.workers(PYTHON, has_own_cluster=True)
 def test_stream_arrives_once_and_in_order_through_a_kill(scenario):
-    site = scenario.folder.parent
+    prefix = scenario.folder.parent
     settings = {"ADDRESS": scenario.cluster.urls[0], "SENDER": scenario.client, "RESULTS": scenario.receiver}
-    sender = scenario.spawn([site / "python/bin/python", site / "programs/sending.py", scenario.kind], **settings)
+    sender = scenario.spawn([prefix / "python/bin/python", prefix / "programs/sending.py", scenario.kind], **settings)
     scenario.until("keys that are used again", lambda: scenario.cluster.page(scenario.receiver, limit=1)["waiting"] > 150)
     scenario.cluster.kill()
     scenario.release("end")
@@ -319,7 +319,7 @@ def test_worker_is_named_after_its_host_and_process(scenario):
 
 @pytest.mark.workers(["command"])
 def test_image_that_does_not_fit_holds_up_no_other(scenario):
-    scenario.send("large", picture=bytes(900_000))
+    scenario.send("large", content=bytes(900_000))
     # A limit on the size of files stands in for a small disk, which only root could mount.
     scenario.start(wrapper=["sh", "-c", 'trap "" XFSZ; ulimit -f 256; exec "$@"', "sh"])
     matches(scenario.failed("large"), "TMPDIR")

@@ -258,9 +258,9 @@ def refusal_of(cluster: Cluster, entrance: str, call: str) -> str:
 def refusals_of(scenario: Scenario, cluster: Cluster, entrance: str, calls: list[str]) -> list[str]:
     if entrance not in MODULES:
         return [refusal_of(cluster, entrance, call) for call in calls]
-    site = scenario.folder.parent
-    python = [site / "python/bin/python", site / "programs/destroying.py", entrance]
-    program = ["node", site / "programs/destroying.mjs"] if entrance == "typescript" else python
+    prefix = scenario.folder.parent
+    python = [prefix / "python/bin/python", prefix / "programs/destroying.py", entrance]
+    program = ["node", prefix / "programs/destroying.mjs"] if entrance == "typescript" else python
     process = scenario.spawn([*program, *calls], ADDRESS=cluster.urls[0], HELIO_KEY="")
     equal(process.exit_code(), 0)
     return json.loads(process.output())

@@ -20,9 +20,9 @@ GLOBEX = {"line": "globex"}
 
 def call(scenario, name, key=None, **options):
     """What the module returns, by default to an administrator."""
-    site = scenario.folder.parent
-    python = [site / "python/bin/python", site / "programs/erasing.py", scenario.kind]
-    program = ["node", site / "programs/erasing.mjs"] if scenario.kind == "typescript" else python
+    prefix = scenario.folder.parent
+    python = [prefix / "python/bin/python", prefix / "programs/erasing.py", scenario.kind]
+    program = ["node", prefix / "programs/erasing.mjs"] if scenario.kind == "typescript" else python
     key = key or scenario.cluster.folder / "tester.pem"
     process = scenario.spawn([*program, name, json.dumps(options)], ADDRESS=scenario.cluster.urls[0], HELIO_KEY=str(key))
     equal(process.exit_code(), 0)
@@ -144,7 +144,7 @@ def test_result_behind_that_of_a_later_step_is_erased(scenario):
 
 
 @pytest.mark.workers(MODULES, has_own_cluster=True, needs_keys=True)
-def test_picture_that_a_reviewer_has_reassigned_stays(scenario):
+def test_image_that_a_reviewer_has_reassigned_stays(scenario):
     scenario.cluster.request("PUT", "retention", for_ms=3_600_000)
     send(scenario, "misread", "acme", scenario.pool)
     scenario.cluster.run("work", scenario.pool, "--pass-on", "--result-to", scenario.receiver, "--", "echo", "line=globex")

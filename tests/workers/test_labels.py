@@ -102,24 +102,24 @@ def by_s3(cluster, file, row, inbox):
     return cluster.exchange("PUT", f"/{inbox}/{file.name}", b"image", headers, port=7490)[0] == 200
 
 
-def try_door(cluster, folder, door, inbox, rows):
+def try_interface(cluster, folder, send, inbox, rows):
     cluster.request("PUT", f"inboxes/{inbox}")
     for name, row in rows.items():
         file = folder / f"{name}.jpg"
         if not file.exists():
             file.write_bytes(b"image")
             os.utime(file, (0, 0))
-        equal((inbox, name, door(cluster, file, row, inbox)), (inbox, name, row.labels is not None))
+        equal((inbox, name, send(cluster, file, row, inbox)), (inbox, name, row.labels is not None))
     check(cluster, inbox, rows)
 
 
 @pytest.mark.workers(["command"])
-def test_equal_input_gives_equal_labels_at_every_door(scenario):
-    for door in [by_flag, by_sidecar, by_path, by_query, by_form]:
-        try_door(scenario.cluster, scenario.folder, door, f"{scenario.receiver}-{door.__name__[3:]}", ROWS)
+def test_equal_input_gives_equal_labels_at_every_interface(scenario):
+    for send in [by_flag, by_sidecar, by_path, by_query, by_form]:
+        try_interface(scenario.cluster, scenario.folder, send, f"{scenario.receiver}-{send.__name__[3:]}", ROWS)
     # S3 takes requests without signatures only if there are no keys. The names of its headers have no capitals.
     with Cluster(scenario.cluster.helio, scenario.folder / "plain", scenario.cluster.shape.pinned(keys=False, nodes=1)) as plain:
-        try_door(plain, scenario.folder, by_s3, "bucket", {name: row for name, row in ROWS.items() if name != "nested"})
+        try_interface(plain, scenario.folder, by_s3, "bucket", {name: row for name, row in ROWS.items() if name != "nested"})
 
 
 @pytest.mark.workers(["python", "typescript"])
@@ -129,8 +129,8 @@ def test_equal_input_gives_equal_labels_in_a_send_and_a_filter(scenario):
     for name, row in TYPED.items():
         (rows / f"{name}.json").write_text(row.json)
     scenario.allow("--receive", scenario.receiver, "--send-to", scenario.receiver)
-    site = scenario.folder.parent
-    program = {"python": [site / "python/bin/python", site / "programs/labelling.py"], "typescript": ["node", site / "programs/labelling.mjs"]}
+    prefix = scenario.folder.parent
+    program = {"python": [prefix / "python/bin/python", prefix / "programs/labelling.py"], "typescript": ["node", prefix / "programs/labelling.mjs"]}
     sender = scenario.spawn([*program[scenario.kind], rows], ADDRESS=scenario.cluster.urls[0], SENDER=scenario.client, INBOX=scenario.receiver)
     equal(sender.exit_code(), 0)
     check(scenario.cluster, scenario.receiver, TYPED)
@@ -141,10 +141,10 @@ def test_equal_input_gives_equal_labels_in_a_result(scenario):
     flat = {name: row for name, row in TYPED.items() if name != "nested"}
     rows = {"command": printed, "rust": flat}.get(scenario.kind, TYPED)
     for name, row in rows.items():
-        scenario.send(f"{name}.told", picture=row.json.encode())
+        scenario.send(f"{name}.told", content=row.json.encode())
     if scenario.kind == "command":
         for name, row in ROWS.items():
-            scenario.send(f"{name}2.told", picture="\n".join(texts_of(row.texts)).encode())
+            scenario.send(f"{name}2.told", content="\n".join(texts_of(row.texts)).encode())
         rows = {**rows, **{f"{name}2": row for name, row in printed.items()}}
     full = {"from": "camera", "to": scenario.pool, "name": "full.told.crops", "label": texts_of(MOST.items())}
     more = {key.upper(): value for key, value in MOST.items()}

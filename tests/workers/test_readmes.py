@@ -41,21 +41,21 @@ def arrivals(scenario, name):
     return page["received_upto"] + page["waiting"]
 
 
-def check_worker(scenario, command, code, picture):
+def check_worker(scenario, command, code, content):
     place = arrivals(scenario, "review") + 1
     process = scenario.spawn(command)
     scenario.until("the pool", lambda: b'"detect"' in scenario.cluster.request("GET", "inboxes"))
-    scenario.send("cat.png", to="detect", picture=picture)
+    scenario.send("cat.png", to="detect", content=content)
     scenario.until("the result", lambda: arrivals(scenario, "review") == place + code.count("Output("))
-    assert scenario.cluster.request("GET", f"inboxes/review/{place}") == b"seen " + picture
+    assert scenario.cluster.request("GET", f"inboxes/review/{place}") == b"seen " + content
     if "PassOn(" in code:
-        assert scenario.cluster.request("GET", f"inboxes/review/{place + 1}") == picture
+        assert scenario.cluster.request("GET", f"inboxes/review/{place + 1}") == content
         equal(scenario.cluster.images("review")[-1]["labels"]["score"], "0.9")
     process.send_signal(signal.SIGINT)
     assert process.exit_code() in (0, -signal.SIGINT)
 
 
-def check_client(scenario, command, code, picture):
+def check_client(scenario, command, code, content):
     sent = code.count(".send(") + code.count(".replay(")
     assert sent or ".receive(" in code, f"what should this example do?\n{code}"
     shutil.rmtree(scenario.folder / "pictures", ignore_errors=True)
@@ -69,24 +69,24 @@ def check_client(scenario, command, code, picture):
         process.says("waiting")
     if ".receive(" in code:
         equal(scenario.cluster.images("gallery"), [])
-        assert {path.read_bytes() for path in scenario.folder.glob("pictures/*cat.png")} == {picture}
+        assert {path.read_bytes() for path in scenario.folder.glob("pictures/*cat.png")} == {content}
 
 
 # The READMEs prescribe keys, and the examples must work with exactly those rights.
 @pytest.mark.workers(("python", "typescript"), has_own_cluster=True, needs_keys=True)
 def test_readme_examples_run(scenario):
-    site = scenario.folder.parent
-    picture = (site / "cat.png").read_bytes()
-    (scenario.folder / "cat.png").write_bytes(picture)
+    prefix = scenario.folder.parent
+    content = (prefix / "cat.png").read_bytes()
+    (scenario.folder / "cat.png").write_bytes(content)
     scenario.cluster.run("register", "gallery", "review")
-    for name, rights in re.findall(r"`helio keys client (\S+) (.*?)`", readme(site, scenario.kind)):
+    for name, rights in re.findall(r"`helio keys client (\S+) (.*?)`", readme(prefix, scenario.kind)):
         scenario.cluster.run("keys", "client", name, *rights.split(), "--more-rights", "--out", scenario.folder / f"{name}.pem")
     imports = {}
-    examples = [(language, code) for language, code in blocks(site, scenario.kind) if language]
+    examples = [(language, code) for language, code in blocks(prefix, scenario.kind) if language]
     assert examples
     for language, code in examples:
         assert language in PROGRAMS, f"nothing runs this block of {language}:\n{code}"
         imports.update(dict.fromkeys(re.findall(r"^(?:import|from) .*", code, re.M)))
         key, check = ("gpu-1.pem", check_worker) if ".work(" in code else ("gallery.pem", check_client)
         command = PROGRAMS[language](scenario, imports, code, scenario.cluster.urls[0], key)
-        check(scenario, command, code, picture)
+        check(scenario, command, code, content)

@@ -88,7 +88,7 @@ def works_through(scenario, **limits):
     url = scenario.cluster.urls[0]
     with Relay(url) as relay:
         relay.freeze_after(**limits)
-        scenario.send("large", picture=LARGE)
+        scenario.send("large", content=LARGE)
         worker = scenario.start(addresses=f"{relay.url},{url}", prefetch=0, **patient(scenario))
         scenario.done("large")
         assert relay.is_silent
@@ -102,7 +102,7 @@ def works_through(scenario, **limits):
 def waits_for(scenario, is_whole, delay_seconds):
     with Relay(scenario.cluster.urls[0]) as relay, bystander(scenario.cluster, delay_seconds) as other:
         relay.freeze_after(up=PART_BYTES, is_whole=is_whole)
-        scenario.send("large", picture=LARGE)
+        scenario.send("large", content=LARGE)
         worker = scenario.start(addresses=f"{relay.url},{other}", prefetch=0, **patient(scenario))
         scenario.until("a part of the result", lambda: relay.is_silent)
         pause(HELD_SECONDS)
@@ -112,9 +112,9 @@ def waits_for(scenario, is_whole, delay_seconds):
 
 
 def start_stream(scenario, addresses, **environment):
-    site = scenario.folder.parent
-    python = [site / "python/bin/python", site / "programs/sending.py", scenario.kind]
-    command = ["node", site / "programs/sending.mjs"] if scenario.kind == "typescript" else python
+    prefix = scenario.folder.parent
+    python = [prefix / "python/bin/python", prefix / "programs/sending.py", scenario.kind]
+    command = ["node", prefix / "programs/sending.mjs"] if scenario.kind == "typescript" else python
     return scenario.spawn(command, ADDRESS=addresses, SENDER=scenario.client, RESULTS=scenario.receiver, **patient(scenario), **environment)
 
 
@@ -199,7 +199,7 @@ def test_worker_returns_to_its_first_gateway(scenario):
 
         def has_returned():
             name = next(names)
-            scenario.send(name, picture=LARGE)
+            scenario.send(name, content=LARGE)
             scenario.done(name)
             pause(0.5)
             return relay.carried["down"] > PART_BYTES

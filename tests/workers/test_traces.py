@@ -39,7 +39,7 @@ def python_decisions(events: list[Event]) -> Iterator[Decisions]:
             now += session.pause(now)
         elif event == "waiting":
             images, ms = numbers
-            decided["back"] = images if session.is_hoarding(images, ms / 1000) else 0
+            decided["back"] = images if session.holds_too_long(images, ms / 1000) else 0
         elif event == "leased":
             decided["renew"] = round(1000 * renew_after(numbers[0] / 1000))
         else:
@@ -48,11 +48,11 @@ def python_decisions(events: list[Event]) -> Iterator[Decisions]:
         yield dict(decided, ask=session.ask(), ahead=session.ahead(), failures=session.failures, pause=round(1000 * session.pause(now)))
 
 
-def typescript_decisions(events: list[Event], site: Path) -> Iterator[Decisions]:
-    (site / "package.json").write_text('{"type": "module"}')
-    require_success("npm with its registry", "npm", "install", "--prefix", site, "--no-audit", "typescript@5.9")
-    subprocess.check_call([f"{site}/node_modules/.bin/tsc", "--project", ROOT / "net/typescript", "--noCheck", "--outDir", site])
-    printed = subprocess.check_output(["node", HERE / "traces.mjs", f"{site}/worker_session.js", json.dumps(events)])
+def typescript_decisions(events: list[Event], prefix: Path) -> Iterator[Decisions]:
+    (prefix / "package.json").write_text('{"type": "module"}')
+    require_success("npm with its registry", "npm", "install", "--prefix", prefix, "--no-audit", "typescript@5.9")
+    subprocess.check_call([f"{prefix}/node_modules/.bin/tsc", "--project", ROOT / "net/typescript", "--noCheck", "--outDir", prefix])
+    printed = subprocess.check_output(["node", HERE / "traces.mjs", f"{prefix}/worker_session.js", json.dumps(events)])
     return iter(json.loads(printed))
 
 

@@ -14,7 +14,7 @@ const events = {
     while (count--) session.onFailed(attempt, now);
   },
   rested: () => void (now += session.pause(now)),
-  waiting: (images, ms) => ({ back: session.isHoarding(images, ms) ? images : 0 }),
+  waiting: (images, ms) => ({ back: session.holdsTooLong(images, ms) ? images : 0 }),
   leased: (ms) => ({ renew: renewAfter(ms) }),
   untouched: (...ids) => ({ requests: runsOf(ids, BigInt).map(({ first, batch }) => `${first}+${batch}`).join() }),
 };

@@ -97,7 +97,7 @@ export class Pipeline {
     const timer = setTimeout(() => this.#stall(), PREFETCH_HOLD_MAX);
     const retries = await this.#call(inputs).finally(() => clearTimeout(timer));
     // The timer misses a function that blocks the event loop.
-    if (this.#setup.session.isHoarding(this.#stale(), performance.now() - began)) this.#stall();
+    if (this.#setup.session.holdsTooLong(this.#stale(), performance.now() - began)) this.#stall();
     this.#isStalled = false;
     this.#retries.push(...retries);
     await nextTurn();

@@ -69,7 +69,7 @@ export class WorkerSession {
   }
 
   /** Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones. */
-  isHoarding(waiting: number, callTime: number): boolean {
+  holdsTooLong(waiting: number, callTime: number): boolean {
     return callTime >= PREFETCH_HOLD_MAX || waiting > 4 * this.ahead;
   }
 

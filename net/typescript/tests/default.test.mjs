@@ -3,4 +3,4 @@ import "./refusals.mjs";
 import { describeScenarios } from "./scenarios.mjs";
 
 // They mostly wait.
-describeScenarios("scenarios", { fixture: "ground", slow: false, concurrency: 3 });
+describeScenarios("scenarios", { fixture: "context", slow: false, concurrency: 3 });

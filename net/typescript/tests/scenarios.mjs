@@ -41,15 +41,15 @@ export function describeScenarios(title, { fixture, slow, concurrency }) {
   const lines = execFileSync("python3", ["-m", "clients.scenarios", "list"], { env, encoding: "utf8" }).trim().split("\n");
   const scenarios = lines.map((line) => line.split(" ")).filter(([taken, , mark]) => taken === fixture && (mark === "slow") === slow);
   assert.ok(scenarios.length > 0, "there are no scenarios");
-  const program = path(fixture === "ground" ? "user.mjs" : "camera.mjs");
+  const program = path(fixture === "context" ? "user.mjs" : "camera.mjs");
 
   describe(title, { concurrency }, () => {
     let cluster;
-    let site;
+    let served;
 
     before(async () => {
       cluster = start(["serve", fixture]);
-      for await (site of createInterface(cluster.child.stdout)) return;
+      for await (served of createInterface(cluster.child.stdout)) return;
       await succeeds(cluster);
     });
 
@@ -60,7 +60,7 @@ export function describeScenarios(title, { fixture, slow, concurrency }) {
     });
 
     for (const [, name] of scenarios) {
-      it(name, { timeout: 400_000 }, (test) => succeeds(start(["run", site, name, process.execPath, program], test.signal)));
+      it(name, { timeout: 400_000 }, (test) => succeeds(start(["run", served, name, process.execPath, program], test.signal)));
     }
   });
 }

@@ -123,11 +123,11 @@ async function sources() {
 }
 
 async function many() {
-  const pictures = Array.from({ length: job.count }, (_, n) => randomBytes(1 + 5000 * n));
-  const receipts = await Promise.all(pictures.map(sent));
-  assert.deepEqual(receipts.map((receipt) => receipt.bytes), pictures.map((picture) => picture.length));
+  const contents = Array.from({ length: job.count }, (_, n) => randomBytes(1 + 5000 * n));
+  const receipts = await Promise.all(contents.map(sent));
+  assert.deepEqual(receipts.map((receipt) => receipt.bytes), contents.map((content) => content.length));
   const found = await Promise.all((await helio.waiting(job.name)).map((image) => image.bytes()));
-  assert.deepEqual(found.map((bytes) => Buffer.from(bytes)).sort((one, other) => one.length - other.length), pictures);
+  assert.deepEqual(found.map((bytes) => Buffer.from(bytes)).sort((one, other) => one.length - other.length), contents);
   await streamWithRefusals();
   await streamToFullReceiver();
   await streamWithLostAnswers();
@@ -210,10 +210,10 @@ async function handle(image) {
 
 /** As quickly as it can. */
 async function drain() {
-  const pictures = [];
-  const keep = async (image) => pictures.push(Buffer.from(await image.bytes()).toString("hex"));
+  const contents = [];
+  const keep = async (image) => contents.push(Buffer.from(await image.bytes()).toString("hex"));
   await helio.receive(job.name, keep, { forever: false });
-  return pictures;
+  return contents;
 }
 
 const receive = () => helio.receive(job.name, handle, { forever: job.forever, signal: stop.signal });

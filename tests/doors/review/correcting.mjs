@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { photograph } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, viewing, work } from "./site.mjs";
+import { adminKey, baseUrl, helio, inView, inspect, key, send, signedIn, told, viewing, work } from "./harness.mjs";
 
 const BYTES = photograph("grace_hopper.jpg");
 
@@ -31,7 +31,7 @@ export async function verdicts() {
   await helio("register", "graded");
   await send(numbered(6), "--to=grading", "--from=camera");
   const [nina, omar] = await Promise.all(["nina", "omar"].map((name) => key(name, "--receive=grading", "--send-to=graded", "--no-manage")));
-  const page = await signedIn(nina.file, `${site()}/#/inboxes/grading/0?review&to=graded&key=verdict%3Dok&key=verdict%3Dcrack`);
+  const page = await signedIn(nina.file, `${baseUrl()}/#/inboxes/grading/0?review&to=graded&key=verdict%3Dok&key=verdict%3Dcrack`);
   await press(page, "Shift", "1.jpg");
   await undoes(page, "nothing to undo");
   await press(page, "1", "2.jpg");
@@ -88,7 +88,7 @@ export async function bulkUndo() {
   await helio("register", "bundle", "--pool");
   await helio("register", "bundled");
   await send(numbered(3), "--to=bundle");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/bundle?to=bundled`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/bundle?to=bundled`);
   const decide = async (letter) => {
     await page.reload();
     await inView(page);
@@ -121,15 +121,15 @@ export async function auditor() {
   const changes = [];
   page.on("request", (request) => request.method() !== "GET" && changes.push(request.url()));
   await page.getByRole("link", { name: "audited-pool", exact: true }).first().waitFor();
-  await page.goto(`${site()}/#/inboxes`);
+  await page.goto(`${baseUrl()}/#/inboxes`);
   await page.getByRole("heading", { name: "Inboxes", level: 1 }).waitFor();
   assert.equal(await page.getByText("Register a receiver").count(), 0);
   const offers = page.locator(".start, .pick, .bar button, .review, .reviewing, .undo, #to-send").locator("visible=true");
   for (const gallery of ["audited?", "audited?state=received&", "audited-pool?"]) {
-    await page.goto(`${site()}/#/inboxes/${gallery}path=2.jpg`);
+    await page.goto(`${baseUrl()}/#/inboxes/${gallery}path=2.jpg`);
     await page.locator(".pictures a").getByText("2.jpg").waitFor();
     assert.equal(await offers.count(), 0);
-    await page.goto(`${site()}/${await page.locator(".pictures a").getAttribute("href")}&review`);
+    await page.goto(`${baseUrl()}/${await page.locator(".pictures a").getAttribute("href")}&review`);
     await viewing(page, "2.jpg");
     assert.equal(await offers.count(), 0);
     for (const letter of [..."vdrstupz1", "Delete"]) await page.keyboard.press(letter);
@@ -137,7 +137,7 @@ export async function auditor() {
     assert(BYTES.equals(await readFile(await download.path())));
   }
   await inspect(page, "viewer-read-only", { isBrief: true });
-  await page.goto(`${site()}/#/inboxes/audited-pool/0?review`);
+  await page.goto(`${baseUrl()}/#/inboxes/audited-pool/0?review`);
   await page.locator(".pictures a").getByText("1.jpg").waitFor();
   assert.deepEqual(changes, []);
   await page.context().close();
@@ -149,7 +149,7 @@ export async function gestures() {
   await helio("register", "sorted");
   await send(numbered(6), "--to=sorting", "--from=model", "--label=verdict=ok", "--label=line=3");
   const { file } = await key("paula", "--receive=sorting", "--send-to=sorted", "--read=sorted");
-  const page = await signedIn(file, `${site()}/#/inboxes/sorting/0?review&to=sorted&key=verdict%3Dcrack`);
+  const page = await signedIn(file, `${baseUrl()}/#/inboxes/sorting/0?review&to=sorted&key=verdict%3Dcrack`);
   await press(page, "Shift", "1.jpg");
   const verdict = page.locator("[aria-keyshortcuts='1']");
   // The second half of each gesture comes when the next image is ready.
@@ -169,7 +169,7 @@ export async function gestures() {
   await press(page, "d", "4.jpg");
   assert.deepEqual((await lines("find", "sorted")).map(({ name }) => name), ["1.jpg", "2.jpg"]);
 
-  await page.goto(`${site()}/#/inboxes/sorting?path=1.jpg`);
+  await page.goto(`${baseUrl()}/#/inboxes/sorting?path=1.jpg`);
   await page.getByText("The history has 1 match.").waitFor();
   await inspect(page, "gallery-only-history", { isBrief: true });
   await page.getByRole("link", { name: "1 match" }).click();
@@ -183,7 +183,7 @@ export async function gestures() {
   await page.getByText("The image arrived with these labels, before paula saw it.").waitFor();
   await page.getByText("paula sent it on with verdict=crack.").waitFor();
   await inspect(page, "viewer-authors", { isBrief: true });
-  await page.goto(`${site()}/#/inboxes/sorted/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/sorted/1`);
   await page.getByText("It had line=3 before paula sent it on.").waitFor();
   await page.context().close();
 }

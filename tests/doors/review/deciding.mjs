@@ -5,13 +5,13 @@ import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photographs } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
+import { adminKey, baseUrl, helio, inView, inspect, key, send, signedIn, told, until, viewing, work } from "./harness.mjs";
 
 const lines = async (...words) => (await helio(...words, "--json")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
 const names = (files) => Object.keys(files).map((path) => path.split("/").pop());
 
 async function listed(name, token) {
-  return (await (await fetch(`${site()}/v1/inboxes/${name}`, { headers: { Authorization: `Bearer ${token}` } })).json()).images;
+  return (await (await fetch(`${baseUrl()}/v1/inboxes/${name}`, { headers: { Authorization: `Bearer ${token}` } })).json()).images;
 }
 
 /** Reloads the page, which then hears late that its address has changed. What it does meanwhile must not write the old one back. */
@@ -111,7 +111,7 @@ export async function rivals() {
   const files = photographs("a", cases.length + 1);
   await send(files, "--to=shared");
   const keys = [await key("ben", "--receive=shared", "--receive=passed", "--send-to=passed"), await key("cleo", "--receive=shared", "--send-to=passed")];
-  const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, site(at + 1))));
+  const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, baseUrl(at + 1))));
   const sent = [];
   const open = async (page, at) => {
     const { origin } = new URL(page.url());
@@ -161,7 +161,7 @@ export async function sealed() {
   const files = photographs("ward-7", 2);
   await send(files, "--to=secret", "--from=scanner", "--label=bed=4");
   await send(photographs("plain", 1), "--to=open");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/secret`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/secret`);
   await page.getByText("Sealed", { exact: true }).first().waitFor();
   await inspect(page, "gallery-sealed");
   await page.setInputFiles(".key input", join(work, "config/heliograph/secret.seal-key"));
@@ -176,13 +176,13 @@ export async function sealed() {
   await sendOn("vault", "is sent on");
   await viewing(page, "IMG_02.png");
   await page.reload();
-  await page.goto(`${site()}/#/inboxes/open/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/open/1`);
   await sendOn("nobody", "nobody");
   assert.deepEqual((await lines("list", "open"))[0].pool.leased, 0, "an image that was not sent is given back");
   await sendOn("vault", "is sent on");
   const token = await page.evaluate(() => localStorage.getItem("token"));
   assert.doesNotMatch(JSON.stringify(await listed("vault", token)), /IMG|ward|bed|plain/);
-  await page.goto(`${site()}/#/inboxes/vault`);
+  await page.goto(`${baseUrl()}/#/inboxes/vault`);
   await page.setInputFiles(".key input", join(work, "config/heliograph/vault.seal-key"));
   await page.getByText("scanner via console").waitFor();
   await helio("inbox", "vault", "--out=vault", "--keep-paths");
@@ -190,7 +190,7 @@ export async function sealed() {
 
   // For a receiver with the same key, it is forwarded as it is.
   await helio("register", "twin", "--seal", "--seal-key=config/heliograph/secret.seal-key");
-  await page.goto(`${site()}/#/inboxes/secret/2`);
+  await page.goto(`${baseUrl()}/#/inboxes/secret/2`);
   await viewing(page, "IMG_02.png");
   const [{ checksum }] = await listed("secret", token);
   await page.fill("input[name=to]", "twin");
@@ -204,11 +204,11 @@ export async function sealed() {
 export async function ordered() {
   await helio("register", "studio");
   const { file } = await key("dora", "--receive=studio");
-  const watcher = await signedIn(file, site(2));
+  const watcher = await signedIn(file, baseUrl(2));
   await watcher.getByText("No image waits here").waitFor();
   await send(photographs("shoot", 6), "--to=studio", "--label=take=1");
   await until(async () => assert.deepEqual(await inView(watcher), [6, 5, 4, 3, 2, 1]));
-  const page = await signedIn(file, site(), { viewport: { width: 390, height: 800 }, hasTouch: true });
+  const page = await signedIn(file, baseUrl(), { viewport: { width: 390, height: 800 }, hasTouch: true });
   await page.getByText("IMG_05.jpg").tap();
   await viewing(page, "IMG_05.jpg");
   const devtools = await page.context().newCDPSession(page);
@@ -247,7 +247,7 @@ export async function unproven() {
   await helio("register", "proof");
   const { file } = await key("egon", "--receive=proof", "--send-to=proof");
   await send(photographs("former", 1), "--to=proof");
-  const page = await signedIn(file, site());
+  const page = await signedIn(file, baseUrl());
   await page.route("**/v1/uploads/**", (route) => (route.request().method() === "PATCH" ? route.fulfill({ body: "Sign in" }) : route.continue()));
   const outcome = await page.evaluate(async () => {
     const { uploadInPieces } = await import(new URL("pieces.js", document.querySelector("script[src]").src));
@@ -256,13 +256,13 @@ export async function unproven() {
   assert.match(outcome.text ?? "accepted", /not sent/);
   // A gateway that would drop the label lacks this route.
   await page.route(/images\/described/, (route) => route.fulfill({ status: 404, json: { detail: "there is nothing here" } }));
-  await page.goto(`${site()}/#/send`);
+  await page.goto(`${baseUrl()}/#/send`);
   await page.fill("input[name=to]", "proof");
   await page.fill("textarea[name=labels]", "line=3");
   await page.setInputFiles(".drop input", { name: "cat.png", mimeType: "image/png", buffer: Buffer.from("cat") });
   await page.locator(".sent .bad", { hasText: "upgrade the cluster to 0.6.0 or newer" }).waitFor();
 
-  await page.goto(`${site()}/#/inboxes/proof/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/proof/1`);
   await page.getByText("Received up to here").click();
   await page.locator("dialog .danger").waitFor();
   await helio("unregister", "proof", "--yes");

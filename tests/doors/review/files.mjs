@@ -3,7 +3,7 @@
 import { readFile, readdir } from "node:fs/promises";
 import { extname, join } from "node:path";
 import { deflateSync, gzipSync } from "node:zlib";
-import { images } from "./site.mjs";
+import { images } from "./harness.mjs";
 
 const names = (await readdir(images)).filter((name) => name !== "LICENSES.md").sort();
 const all = await Promise.all(names.map((name) => readFile(join(images, name))));

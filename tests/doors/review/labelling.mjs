@@ -5,7 +5,7 @@ import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph, photographs } from "./files.mjs";
-import { adminKey, fact, helio, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
+import { adminKey, baseUrl, fact, helio, inspect, key, send, signedIn, told, until, viewing, work } from "./harness.mjs";
 
 const KEYS = ["verdict=ok", "verdict=scratch", "verdict=dent, severity=2"];
 const LABELS = [{ verdict: "ok" }, { verdict: "scratch" }, { verdict: "dent", severity: "2" }];
@@ -55,7 +55,7 @@ export async function labels() {
   await helio("route", "add", "judged", "--label=verdict=scratch", "--to=rework");
   await send(photographs("line", 50), "--to=inspect", "--from=camera-1", "--label=verdict=unsure");
   const keyOf = async (name) => (await key(name, "--receive=inspect", "--send-to=judged", "--send-as=*")).file;
-  const lead = await signedIn(await keyOf("jana"), `${site()}/#/inboxes/inspect/1`);
+  const lead = await signedIn(await keyOf("jana"), `${baseUrl()}/#/inboxes/inspect/1`);
   await lead.getByText("Labels for the keys").click();
   await lead.fill("textarea[name=keys]", "scratch");
   await click(lead, "Save keys");
@@ -65,11 +65,11 @@ export async function labels() {
   const { hash } = new URL(await lead.inputValue("input[name=link]"));
   await leased("inspect", 0);
 
-  const pages = { jana: lead, karl: await signedIn(await keyOf("karl"), site(2)) };
-  await lead.goto(`${site()}/#/inboxes/inspect`);
+  const pages = { jana: lead, karl: await signedIn(await keyOf("karl"), baseUrl(2)) };
+  await lead.goto(`${baseUrl()}/#/inboxes/inspect`);
   await lead.reload();
   for (const page of Object.values(pages)) await page.getByText("50 images").waitFor().then(() => watchViewer(page));
-  await Promise.all([lead.getByText("Start reviewing").click(), pages.karl.goto(`${site(2)}/${hash}`)]);
+  await Promise.all([lead.getByText("Start reviewing").click(), pages.karl.goto(`${baseUrl(2)}/${hash}`)]);
   await leased("inspect", 2);
   await pages.karl.locator(".label-keys button:enabled").first().waitFor();
   await inspect(pages.karl, "viewer-labels", { isBrief: true });
@@ -132,11 +132,11 @@ export async function holding() {
   assert.equal((await lines("find", "desk", "--place=1"))[0].attempts, 0);
 
   // The lease of a reviewer who is cut off runs out, and another gets the image.
-  await lena.goto(`${site()}/#/inboxes/desk/1?review`);
+  await lena.goto(`${baseUrl()}/#/inboxes/desk/1?review`);
   await ready(lena, "IMG_01.png");
   await lena.context().setOffline(true);
   await leased("desk", 0);
-  await mark.goto(`${site()}/#/inboxes/desk/1?review`);
+  await mark.goto(`${baseUrl()}/#/inboxes/desk/1?review`);
   await viewing(mark, "IMG_01.png");
   await lena.context().setOffline(false);
   await told(lena, "mark is working on IMG_01.png");
@@ -148,7 +148,7 @@ export async function holding() {
 export async function leaving() {
   await helio("register", "left", "--pool", "--lease=10m");
   await send(photographs("a", 1), "--to=left");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/left`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/left`);
   await page.evaluate(() => {
     const ask = window.fetch;
     window.fetch = (address, options) => ask(address, options).then((answer) => (options?.method === "PUT" ? new Promise(() => {}) : answer));
@@ -164,9 +164,9 @@ export async function leaving() {
 export async function names() {
   await helio("register", "signed", "--pool");
   await send(photographs("a", 2), "--to=signed");
-  const nora = await signedIn((await key("nora", "--receive=signed")).file, `${site()}/#/inboxes/signed/1?review`);
+  const nora = await signedIn((await key("nora", "--receive=signed")).file, `${baseUrl()}/#/inboxes/signed/1?review`);
   await ready(nora, "IMG_01.png");
-  const other = await signedIn(adminKey, `${site()}/#/inboxes/signed/1`);
+  const other = await signedIn(adminKey, `${baseUrl()}/#/inboxes/signed/1`);
   await until(async () => assert.deepEqual(await fact(other, "Held by"), ["nora"]));
   await nora.keyboard.press("d");
   await told(other, "nora has decided IMG_01.png");
@@ -175,7 +175,7 @@ export async function names() {
   await nora.keyboard.press("r");
   await nora.getByText("IMG_02.png", { exact: true }).and(nora.locator(".name")).click();
   await until(async () => assert.deepEqual(await fact(nora, "Set aside by"), ["nora"]));
-  await nora.goto(`${site()}/#/inboxes/signed?state=received`);
+  await nora.goto(`${baseUrl()}/#/inboxes/signed?state=received`);
   await nora.getByText("Finished by nora").waitFor();
   await close(nora, other);
 }
@@ -189,7 +189,7 @@ export async function bulk() {
   await send(photographs("right", 5), "--to=first", "--from=camera-2");
   for (const [pool, next] of [["first", "second"], ["second", "heap"]]) await helio("work", pool, "--jobs=1", "--pass-on", `--result-to=${next}`, "--", "true");
   const { file } = await key("olga", "--receive=heap", "--send-to=picky");
-  const page = await signedIn(file, `${site()}/#/inboxes/heap?key=verdict=ok`);
+  const page = await signedIn(file, `${baseUrl()}/#/inboxes/heap?key=verdict=ok`);
   await page.getByText("11 images").waitFor();
   const searching = new Promise((hold) => void page.route(/origin=.*limit=|limit=.*origin=/, hold, { times: 1 }));
   await page.fill("input[name=origin]", "camera-1");
@@ -199,14 +199,14 @@ export async function bulk() {
   await page.getByText("6 matches").waitFor();
 
   // Its key may not read the input, so the image has the viewer to itself.
-  const rival = await signedIn(file, `${site()}/#/inboxes/heap/1`);
-  await viewing(rival, "IMG_01.png");
+  const secondTab = await signedIn(file, `${baseUrl()}/#/inboxes/heap/1`);
+  await viewing(secondTab, "IMG_01.png");
   await click(page, "Select all");
   await inspect(page, "gallery-selected", { isBrief: true });
-  assert.equal(await rival.locator(".pane").count(), 1);
+  assert.equal(await secondTab.locator(".pane").count(), 1);
   await click(page, "Decide 6 selected");
   await inspect(page, "bulk", { isBrief: true });
-  await rival.keyboard.press("v");
+  await secondTab.keyboard.press("v");
   await leased("heap", 1);
   await page.keyboard.press("1");
   await page.locator("dialog").getByText(/Decided 2 images.*first: 1.*cannot be routed/).waitFor();
@@ -222,7 +222,7 @@ export async function bulk() {
   await page.keyboard.press("d");
   await told(page, "Decided 2 images.");
   await page.getByText("2 matches").waitFor();
-  await close(page, rival);
+  await close(page, secondTab);
 }
 
 /** A label goes inside the seal, also for a receiver with the same key. */
@@ -230,7 +230,7 @@ export async function sealedLabels() {
   await helio("register", "ward", "--pool", "--seal");
   await helio("register", "records", "--seal", "--seal-key=config/heliograph/ward.seal-key");
   await send({ "scan.jpg": photograph("retina.jpg") }, "--to=ward", "--label=bed=4");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/ward/1?to=records&key=finding=none`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/ward/1?to=records&key=finding=none`);
   await page.setInputFiles(".key input", join(work, "config/heliograph/ward.seal-key"));
   await ready(page, "scan.jpg");
   await page.fill("input[name=reviewer]", "paul");

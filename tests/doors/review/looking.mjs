@@ -1,10 +1,10 @@
-// Galleries of very many images, of deep pictures, and of files that are no good.
+// Galleries of very many images, of deep images, and of files that are no good.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph, photographs, png, ramps, treacherous, turnedTiff } from "./files.mjs";
-import { helio, inView, inspect, key, processes, send, signedIn, site, until, viewing, visit, written } from "./site.mjs";
+import { baseUrl, helio, inView, inspect, key, processes, send, signedIn, until, viewing, visit, written } from "./harness.mjs";
 
 const CROWD = 100_000;
 
@@ -25,7 +25,7 @@ export async function crowd() {
   let transferred = 0;
   devtools.on("Network.loadingFinished", ({ encodedDataLength }) => (transferred += encodedDataLength));
   await devtools.send("Network.enable");
-  await page.goto(`${site()}/#/inboxes/archive`);
+  await page.goto(`${baseUrl()}/#/inboxes/archive`);
   await page.getByText("100,000 images").waitFor();
   assert.equal((await inView(page))[0], CROWD);
   await sleep(2000);
@@ -61,11 +61,11 @@ export async function crowd() {
 
   await page.press(".bar input", "End");
   await until(async () => assert.equal((await inView(page)).at(-1), 1));
-  await page.goto(`${site()}/#/inboxes/archive?label=roll=1`);
+  await page.goto(`${baseUrl()}/#/inboxes/archive?label=roll=1`);
   await until(async () => assert.equal((await inView(page))[0], 60));
 
   // The newest image of a pool is decided, although all others lie before it.
-  await page.goto(`${site()}/#/inboxes/pile/${CROWD}?order=newest`);
+  await page.goto(`${baseUrl()}/#/inboxes/pile/${CROWD}?order=newest`);
   await viewing(page, "IMG_60.jpg");
   await page.keyboard.press("d");
   await viewing(page, "IMG_59.jpg");
@@ -74,20 +74,20 @@ export async function crowd() {
   await page.context().close();
 }
 
-/** Deep pictures look the same at every size, also if the first request for each size fails. */
+/** Deep images look the same at every size, also if the first request for each size fails. */
 export async function deep() {
   await helio("register", "sensor", "--pool");
   await send(ramps(2400, 60), "--to=sensor");
-  const page = await visit(site());
+  const page = await visit(baseUrl());
   for (const [size, status] of [["small", 429], ["large", 404], ["full", 503]]) {
     await page.route(new RegExp(`size=${size}`), (route) => route.fulfill({ status }), { times: 1 });
   }
   await page.setInputFiles("input[name=key]", (await key("hanna", "--receive=sensor")).file);
   const showsRamp = (selector, width) => until(async () => {
-    const seen = await page.$eval(selector, (picture) => {
+    const seen = await page.$eval(selector, (image) => {
       const canvas = new OffscreenCanvas(100, 1).getContext("2d");
-      canvas.drawImage(picture, 0, 0, 100, 1);
-      return [picture.naturalWidth, ...[10, 50, 90].map((x) => Math.round(canvas.getImageData(x, 0, 1, 1).data[0] / 25.5))];
+      canvas.drawImage(image, 0, 0, 100, 1);
+      return [image.naturalWidth, ...[10, 50, 90].map((x) => Math.round(canvas.getImageData(x, 0, 1, 1).data[0] / 25.5))];
     });
     assert.deepEqual(seen, [width, 1, 5, 9]);
   });
@@ -108,7 +108,7 @@ export async function zoom() {
   await helio("register", "lens");
   const files = treacherous();
   await send(files, "--to=lens");
-  const page = await signedIn((await key("ivo", "--receive=lens")).file, `${site()}/#/inboxes/lens/1?order=oldest`);
+  const page = await signedIn((await key("ivo", "--receive=lens")).file, `${baseUrl()}/#/inboxes/lens/1?order=oldest`);
   const colours = async () => page.evaluate(async (bytes) => {
     const canvas = new OffscreenCanvas(6, 6).getContext("2d");
     canvas.drawImage(await createImageBitmap(new Blob([new Uint8Array(bytes)]), { resizeWidth: 6, resizeHeight: 6, resizeQuality: "high" }), 0, 0);
@@ -119,7 +119,7 @@ export async function zoom() {
     const preview = await page.$(".sheet img");
     const before = await colours();
     await page.keyboard.press("+");
-    await page.waitForFunction((picture) => !picture.isConnected, preview);
+    await page.waitForFunction((image) => !image.isConnected, preview);
     await page.keyboard.press("-");
     const after = await colours();
     assert(before.every((value, at) => Math.abs(value - after[at]) <= 6), `${name}: ${before} and then ${after}`);
@@ -142,7 +142,7 @@ export async function hostile() {
   const good = { "7 scan.tiff": turnedTiff(), "8 really a JPEG.png": jpeg, "9 huge.png": png(11_000, 11_000), [`<b>${markup}/${markup}.jpg`]: jpeg };
   await send({ ...bad, ...good }, "--to=junk", `--label=note=${markup}`);
   const { file, token } = await key("fritz", "--receive=junk");
-  const thumbnail = (place, given = token) => fetch(`${site(3)}/v1/inboxes/junk/${place}/thumbnail`, { headers: { Authorization: `Bearer ${given}` } });
+  const thumbnail = (place, given = token) => fetch(`${baseUrl(3)}/v1/inboxes/junk/${place}/thumbnail`, { headers: { Authorization: `Bearer ${given}` } });
   const memory = async () => Number(/VmRSS:\s*(\d+)/.exec(await readFile(`/proc/${processes[3].pid}/status`, "utf8"))[1]) / 1024;
   assert.equal((await thumbnail(8)).status, 200);
   assert.equal((await thumbnail(8, (await key("gus")).token)).status, 403, "a known thumbnail is not for everybody");
@@ -162,7 +162,7 @@ export async function hostile() {
   console.log(`bad files are refused within ${slowest} ms; the node grew by ${Math.round(most - before)} MiB`);
   assert(slowest < 1000 && most - before < 32);
 
-  const page = await signedIn(file, site(3));
+  const page = await signedIn(file, baseUrl(3));
   await page.setViewportSize({ width: 1280, height: 1200 });
   await inView(page);
   const frames = await page.$$eval(".frame > *", (all) => all.map((each) => each.naturalWidth ? `${each.naturalWidth}x${each.naturalHeight}` : each.firstChild.textContent));
@@ -179,7 +179,7 @@ export async function hostile() {
   await page.locator(".label-list dt:text-is('note') + dd").getByText(markup).waitFor();
   for (const text of [`<b>${markup}/`, `fritz: ${markup}`]) await page.locator(".details").getByText(text).waitFor();
   assert.equal(await page.locator("img[src=x]").count(), 0);
-  await page.goto(`${site(3)}/#/inboxes/junk/1`);
+  await page.goto(`${baseUrl(3)}/#/inboxes/junk/1`);
   await page.getByText("32768 by 32768 pixels").waitFor();
   await page.context().close();
 }

@@ -1,4 +1,4 @@
-// People sign in to the console, review pictures and see trouble, in Chromium. Every page is checked by axe, and pictured in OUT.
+// People sign in to the console, review images and see health issues, in Chromium. Every page is checked by axe, with screenshots in OUT.
 //
 //   node main.mjs HELIO IMAGES OUT CHROMIUM [PART...]
 //
@@ -13,12 +13,12 @@ import * as operating from "./operating.mjs";
 import * as recalling from "./recalling.mjs";
 import * as reporting from "./reporting.mjs";
 import { routes } from "./routing.mjs";
-import { faults, finish, helio, start, until } from "./site.mjs";
+import { faults, finish, helio, start, until } from "./harness.mjs";
 import { tutorial } from "./tutorial.mjs";
 import { workers } from "./working.mjs";
 
-const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, ...reporting, routes, workers, tutorial: () => following, ...looking, trouble, demo };
+const { keys, health, demo } = operating;
+const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, ...reporting, routes, workers, tutorial: () => following, ...looking, health, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

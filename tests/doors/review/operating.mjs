@@ -6,15 +6,15 @@ import { once } from "node:events";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { photographs } from "./files.mjs";
-import { TIMEOUT_MS, adminKey, background, helio, inView, inspect, key, kill, program, send, signedIn, site, start, until, visit, work } from "./site.mjs";
+import { TIMEOUT_MS, adminKey, background, baseUrl, helio, inView, inspect, key, kill, program, send, signedIn, start, until, visit, work } from "./harness.mjs";
 
 const heading = (page, text) => page.locator("h1").getByText(text, { exact: true }).waitFor();
 const summary = (page, text) => page.locator("#summary").getByText(text).first().waitFor();
-const statusFor = async (token) => (await fetch(`${site()}/v1/rights`, { headers: { Authorization: `Bearer ${token}` } })).status;
+const statusFor = async (token) => (await fetch(`${baseUrl()}/v1/rights`, { headers: { Authorization: `Bearer ${token}` } })).status;
 
 export async function keys() {
   await helio("register", "one", "two");
-  const page = await visit(site());
+  const page = await visit(baseUrl());
   await heading(page, "Sign in");
   const posted = [];
   page.on("request", (request) => request.method() === "POST" && posted.push(request.url()));
@@ -45,7 +45,7 @@ export async function keys() {
   await heading(page, "one");
   assert(await page.locator("#to-send").isHidden());
   const tab = await page.context().newPage();
-  await tab.goto(`${site()}/#/inboxes`);
+  await tab.goto(`${baseUrl()}/#/inboxes`);
   await tab.getByRole("link", { name: "one" }).click();
   await heading(tab, "one");
   await signOut();
@@ -62,15 +62,15 @@ export async function keys() {
 
   await page.setInputFiles("input[name=key]", join(work, "heliograph-keys/node-1.pem"));
   await refused("only administrators");
-  await page.goto(site());
+  await page.goto(baseUrl());
   await page.setInputFiles("input[name=key]", adminKey);
   await summary(page, "Healthy");
   const token = await page.evaluate(() => localStorage.getItem("token"));
   await signOut();
   await until(async () => assert.equal(await statusFor(token), 403));
-  await page.goto((await helio("console", `--url=${site()}/`)).trim());
+  await page.goto((await helio("console", `--url=${baseUrl()}/`)).trim());
   await summary(page, "Healthy");
-  assert.equal(page.url(), `${site()}/#/`);
+  assert.equal(page.url(), `${baseUrl()}/#/`);
 
   const own = background("console");
   const link = `${await once(own.stdout, "data")}`.trim();
@@ -82,17 +82,17 @@ export async function keys() {
   await Promise.all([once(own, "exit"), own.kill("SIGINT")]);
   assert.equal(own.exitCode, 0);
   await until(async () => assert.equal(await statusFor(linked), 403));
-  await page.goto(`${site()}/${new URL(link).hash}`);
+  await page.goto(`${baseUrl()}/${new URL(link).hash}`);
   await refused("used before");
   await page.context().close();
 }
 
-export async function trouble() {
+export async function health() {
   await helio("register", "followed");
   await helio("register", "stuck", "--max-images=12");
   await helio("register", "brief", "--ttl=1s");
   await helio("register", "detect", "--pool");
-  const page = await signedIn(adminKey, `${site()}/#/`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/`);
   await summary(page, "Healthy");
   await send(photographs("a", 12), "--to=stuck,detect,brief");
   await helio("work", "detect", "--", "sh", "-c", "exit 65").catch(() => {});
@@ -126,7 +126,7 @@ export async function trouble() {
   await page.locator(".facts div", { hasText: "node that is down" }).getByText(down.toLocaleString("en"), { exact: true }).waitFor();
   assert.match(await helio("status"), /of them with a copy on a node that is down[^]*^degraded: n3 is down/m);
   const headers = { Authorization: `Bearer ${await page.evaluate(() => localStorage.getItem("token"))}` };
-  assert((await (await fetch(`${site()}/metrics`, { headers })).text()).includes(`heliograph_images_with_copy_down ${down}\n`));
+  assert((await (await fetch(`${baseUrl()}/metrics`, { headers })).text()).includes(`heliograph_images_with_copy_down ${down}\n`));
   await inspect(page, "cluster-degraded");
   await turns("Stopped", () => kill(2));
   await inspect(page, "cluster-stopped");

@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph, photographs } from "./files.mjs";
-import { adminKey, helio, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
+import { adminKey, baseUrl, helio, inspect, key, send, signedIn, told, until, viewing, work } from "./harness.mjs";
 
 const shows = (page, places) => until(async () => {
   assert.deepEqual(await page.$$eval(".pictures li", (all) => all.map((tile) => Number(tile.dataset.place))), places);
@@ -16,7 +16,7 @@ const stands = (page, text) => page.locator(".position").getByText(text, { exact
 /** A request with the page's key. */
 async function request(page, path, options) {
   const token = await page.evaluate(() => localStorage.getItem("token"));
-  const answer = await fetch(`${site()}/v1/${path}`, { ...options, headers: { Authorization: `Bearer ${token}` } });
+  const answer = await fetch(`${baseUrl()}/v1/${path}`, { ...options, headers: { Authorization: `Bearer ${token}` } });
   assert(answer.ok, `${path}: ${answer.status}`);
   return answer.json();
 }
@@ -31,7 +31,7 @@ export async function history() {
   await sleep(1100);
   const late = photographs("late", 5);
   await send(late, "--to=line", "--from=camera-2", "--label=serial=4712", "--label=recipe=housing-left-anodised-revision-12-of-the-second-shift");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/line`, { timezoneId: "Asia/Kolkata" });
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/line`, { timezoneId: "Asia/Kolkata" });
   const border = (await waiting(page, "line"))[3].accepted_ms;
   await helio("inbox", "line", "--out=line");
   await page.getByText("8 in history").click();
@@ -96,7 +96,7 @@ export async function undo() {
   const files = photographs("a", 3);
   const names = Object.keys(files).map((path) => path.slice(2));
   await send(files, "--to=check", "--from=camera", "--label=serial=7");
-  const page = await signedIn((await key("ida", "--receive=check")).file, `${site()}/#/inboxes/check/1`);
+  const page = await signedIn((await key("ida", "--receive=check")).file, `${baseUrl()}/#/inboxes/check/1`);
   const press = async (letter, name, position) => {
     await page.keyboard.press(letter);
     await viewing(page, name);
@@ -143,7 +143,7 @@ export async function results() {
   await helio("register", "measured");
   await send(photographs("a", 5), "--to=measure");
   await helio("work", "measure", "--", "sh", "-c", "echo 'the model of station 4 is missing' >&2; exit 65").catch(() => {});
-  const page = await signedIn(adminKey, `${site()}/#/`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/`);
   await page.locator("#attention li", { hasText: "measure has 5 failed images" }).getByRole("link").click();
   await shows(page, [1, 2, 3, 4, 5]);
   assert.equal(await page.locator(".reason").getByText("station 4 is missing").count(), 5);
@@ -162,7 +162,7 @@ export async function results() {
     await request(page, `pools/measure/images/${place}/result?inbox=${inbox}&from=model&to=measured&file_name=${name}`, { method: "POST", body });
   };
   await finish(1, "marked.png", photograph("coffee.png"));
-  await page.goto(`${site()}/#/inboxes/measured/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/measured/1`);
   await page.getByText("Input: IMG_01.png in measure").waitFor();
   await until(async () => assert.deepEqual(await page.$$eval(".sheet img", (all) => all.map(({ alt }) => alt)), ["IMG_01.png", "marked.png"]));
   await page.keyboard.press("f");
@@ -178,7 +178,7 @@ export async function results() {
   await page.getByText("in measure").click();
   await page.getByText("Result: third.png in measured").waitFor();
 
-  await page.goto(`${site()}/#/inboxes/measure/4`);
+  await page.goto(`${baseUrl()}/#/inboxes/measure/4`);
   await viewing(page, "IMG_04.jpg");
   const [source] = await waiting(page, "measure");
   await page.fill("input[name=to]", "measured");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph, png } from "./files.mjs";
-import { TIMEOUT_MS, adminKey, helio, inView, inspect, key, out, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
+import { TIMEOUT_MS, adminKey, baseUrl, helio, inView, inspect, key, out, processes, send, signedIn, told, until, viewing, written } from "./harness.mjs";
 
 const DOT = png(4, 3);
 
@@ -30,7 +30,7 @@ async function leave(page, ...inboxes) {
 export async function ranges() {
   await helio("register", "long", "--pool");
   await send(numbered(300), "--to=long");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/long`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/long`);
   const scrollTo = (place) => until(async () => {
     await page.locator(".bar input").fill(`${page.url().includes("newest") ? -place : place}`);
     await box(page, place).waitFor({ timeout: 2000 });
@@ -70,7 +70,7 @@ export async function ranges() {
 export async function unretained() {
   await helio("register", "fleeting", "--pool");
   await send(numbered(4), "--to=fleeting");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/fleeting/1?review`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/fleeting/1?review`);
   const left = async () => (await lines("list", "fleeting"))[0].images;
   await ready(page, 1);
   await helio("register", "fleeting", "--pool", "--retain-for=off", "--yes");
@@ -103,7 +103,7 @@ export async function blankKeys() {
   await helio("register", "gaps", "--pool");
   await helio("register", "gaps-out");
   await send(numbered(3), "--to=gaps");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/gaps/1?to=gaps-out`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/gaps/1?to=gaps-out`);
   await page.getByText("Labels for the keys").click();
   await page.fill("textarea[name=keys]", "\nline=2\n \nline=4\nline=5\n\n");
   await button(page, "Save keys").click();
@@ -125,7 +125,7 @@ export async function blankKeys() {
 export async function ticks() {
   await helio("register", "ticked", "--pool");
   await send(numbered(10), "--to=ticked");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/ticked`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/ticked`);
   const has = (places) => until(async () => {
     assert.deepEqual(await page.$$eval(".pick:checked", (all) => all.map(({ value }) => Number(value))), places);
   });
@@ -149,7 +149,7 @@ export async function ticks() {
   await button(page, "Decide 7 selected").waitFor();
   await has([1, 2, 4, 5, 6, 7, 8]);
   await inspect(page, "ticks-kept", { isBrief: true });
-  await page.goto(`${site()}/#/inboxes/ticked?path=001`);
+  await page.goto(`${baseUrl()}/#/inboxes/ticked?path=001`);
   await page.getByText("1 match").waitFor();
   await has([]);
   await leave(page, "ticked");
@@ -161,7 +161,7 @@ export async function lostAnswers() {
   await helio("register", "flaky-out");
   await send(numbered(8), "--to=flaky");
   const { file } = await key("rosa", "--receive=flaky", "--send-to=flaky-out", "--read=flaky-out");
-  const page = await signedIn(file, `${site()}/#/inboxes/flaky/0?review&to=flaky-out&key=verdict%3Dok&key=verdict%3Dbad`);
+  const page = await signedIn(file, `${baseUrl()}/#/inboxes/flaky/0?review&to=flaky-out&key=verdict%3Dok&key=verdict%3Dbad`);
   const DECISION = /\/(forward\/described|back)\?/;
   const loseNext = (lose = (route) => route.abort()) => page.route(DECISION, (route) => route.fetch().then(() => lose(route)), { times: 1 });
   const press = async (letter, text, number) => {
@@ -207,7 +207,7 @@ export async function lostAnswers() {
 export async function sending() {
   await helio("register", "narrow", "--max-images=20");
   const { file } = await key("sina", "--send-to=narrow", "--read=narrow");
-  const page = await signedIn(file, `${site()}/#/send`);
+  const page = await signedIn(file, `${baseUrl()}/#/send`);
   const arrived = async () => (await lines("find", "narrow")).sort((one, other) => one.place - other.place).map(({ name }) => name);
   const choose = async (count) => page.setInputFiles("input[name=folder]", await written(numbered(count)));
   const IMAGES = /v1\/(images|uploads)/;
@@ -259,7 +259,7 @@ export async function sending() {
 export async function folderOrder() {
   const paths = ["a.png", "b.png", "z.png", ...Object.keys(numbered(12)).map((name) => `b/${name}`), "b/0/1.png", "b-2/1.png", "c/1.png"];
   const folder = await written(Object.fromEntries(paths.toReversed().map((path) => [path, DOT])));
-  const page = await signedIn(adminKey, `${site()}/#/send`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/send`);
   const devtools = await page.context().newCDPSession(page);
   const drop = async () => {
     const { x, y } = await page.locator(".drop").boundingBox();
@@ -286,12 +286,12 @@ export async function hanging() {
   await helio("route", "add", "stalling", "--to=stalled");
   await send(numbered(1), "--to=stalled");
   const { file } = await key("tess", "--receive=stall*");
-  const first = await signedIn(file, site(3));
+  const first = await signedIn(file, baseUrl(3));
   const figures = { "": "a[href$=stalled]", "inboxes": "tbody", "inboxes/stalled": ".totals:not(:empty)", "inboxes/stalled/workers": ".facts", "routes": ".route" };
   const tabs = [];
   for (const [address, selector] of Object.entries(figures)) {
     const page = await first.context().newPage();
-    await page.goto(`${site(3)}/#/${address}`);
+    await page.goto(`${baseUrl(3)}/#/${address}`);
     tabs.push({ page, figure: page.locator(selector).first() });
     await page.locator(selector).first().waitFor();
   }
@@ -317,7 +317,7 @@ export async function manyInboxes() {
   const names = Array.from({ length: 300 }, (_, at) => `many-${100 + at}`);
   await helio("register", ...names);
   await send(numbered(1), "--to=many-399");
-  const page = await signedIn((await key("ulla", "--receive=many-*", "--send-to=many-*")).file, `${site()}/#/`);
+  const page = await signedIn((await key("ulla", "--receive=many-*", "--send-to=many-*")).file, `${baseUrl()}/#/`);
   const lists = (expected) => until(async () => assert.deepEqual(await page.locator("tbody th").allInnerTexts(), expected));
   await page.getByText("Of 300, these are full or have the oldest images").waitFor();
   assert.equal(await page.locator("tbody th a").first().innerText(), "many-399");
@@ -339,7 +339,7 @@ export async function manyInboxes() {
 export async function undoOrder() {
   await helio("register", "redone", "--pool");
   await send(numbered(7), "--to=redone");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/redone/0?review`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/redone/0?review`);
   await ready(page, 1);
   for (const step of "d2 r3 d4 z3 z2 z1 d2 d3 z2 d3 d4 z3 ArrowRight4 d5".split(" ")) {
     await page.keyboard.press(step.slice(0, -1));
@@ -353,7 +353,7 @@ export async function corrections() {
   await helio("register", "judging", "--pool");
   await helio("register", "judged-30");
   await send(numbered(30), "--to=judging");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/judging/0?review&to=judged-30&key=verdict%3Dok&key=verdict%3Dbad`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/judging/0?review&to=judged-30&key=verdict%3Dok&key=verdict%3Dbad`);
   const isCorrected = (number) => number % 6 === 2;
   for (let number = 1; number <= 30; number++) {
     await ready(page, number);
@@ -373,13 +373,13 @@ export async function corrections() {
   const [{ images, bytes, last }] = await lines("list", "judged-30");
   assert.deepEqual([images, bytes, last], [30, 30 * DOT.length, 35]);
 
-  await page.goto(`${site()}/#/inboxes?search=judged-30`);
+  await page.goto(`${baseUrl()}/#/inboxes?search=judged-30`);
   assert.equal((await page.locator("tr", { hasText: "judged-30" }).locator("[data-name=Images]").innerText()).trim(), "30");
-  await page.goto(`${site()}/#/inboxes/judged-30?order=oldest`);
+  await page.goto(`${baseUrl()}/#/inboxes/judged-30?order=oldest`);
   await page.locator(".totals").getByText(/^30 images/).waitFor();
   assert.deepEqual((await inView(page)).slice(0, 3), [1, 3, 4]);
   assert.equal(await page.locator(".pictures").getByText(/erased/i).count(), 0);
-  await page.goto(`${site()}/#/inboxes/judged-30/35?order=oldest`);
+  await page.goto(`${baseUrl()}/#/inboxes/judged-30/35?order=oldest`);
   await page.getByText("30 of 30").waitFor();
   await leave(page, "judging", "judged-30");
 }
@@ -388,7 +388,7 @@ export async function corrections() {
 export async function pathParts() {
   await helio("register", "parts", "parts-again");
   await send({ "acme/1.png": DOT, "other/2.png": DOT, "pharmacmed/3.png": DOT }, "--to=parts");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/parts?order=oldest`);
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/parts?order=oldest`);
   const finds = async (text, places) => {
     await page.fill("input[name=path]", text);
     await page.keyboard.press("Enter");
@@ -417,7 +417,7 @@ export async function laptop() {
   const labels = Array.from({ length: 6 }, (_, at) => `--label=measure${at}=1`);
   await send({ [nameOf(1)]: photograph("coffee.png"), [nameOf(2)]: photograph("chelsea.png") }, "--to=small-screen", ...labels);
   const keys = Array.from({ length: 9 }, (_, at) => `key=class%3D${at}`).join("&");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/small-screen/0?review&${keys}`, { viewport: { width: 1366, height: 640 } });
+  const page = await signedIn(adminKey, `${baseUrl()}/#/inboxes/small-screen/0?review&${keys}`, { viewport: { width: 1366, height: 640 } });
   const isInView = async (selector) => {
     const { y, height } = await page.locator(selector).boundingBox();
     assert(y >= 0 && y + height <= 640, `${selector} is at ${y} to ${y + height}`);
@@ -448,13 +448,13 @@ export async function ages() {
     assert(seconds >= 1 && seconds <= (Date.now() - began) / 1000 + 5, oldest);
   };
   const findsLastHour = async () => {
-    await page.goto(`${site()}/#/inboxes/aging?state=received`);
+    await page.goto(`${baseUrl()}/#/inboxes/aging?state=received`);
     await button(page, "Last hour").click();
     await page.getByText("2 matches").waitFor();
   };
   for (const hours of [3, -3]) {
     await page.clock.setSystemTime(Date.now() + hours * 3_600_000);
-    await page.goto(`${site()}/#/inboxes?search=aging`);
+    await page.goto(`${baseUrl()}/#/inboxes?search=aging`);
     await hasTrueAge();
     await findsLastHour();
   }
@@ -465,7 +465,7 @@ export async function ages() {
     const response = await route.fetch();
     await route.fulfill({ response, headers: { ...response.headers(), date: wrongNow().toUTCString() } });
   });
-  await page.goto(`${site()}/#/inboxes?search=aging`);
+  await page.goto(`${baseUrl()}/#/inboxes?search=aging`);
   await page.reload();
   await until(hasTrueAge);
   await findsLastHour();

@@ -4,25 +4,25 @@ import assert from "node:assert/strict";
 import { utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { photograph } from "./files.mjs";
-import { fact, helio, inspect, key, rows, signedIn, site, told, until, viewing, written } from "./site.mjs";
+import { baseUrl, fact, helio, inspect, key, rows, signedIn, told, until, viewing, written } from "./harness.mjs";
 
 export async function routes() {
   await helio("register", "belt", "bin", "--pool");
   await helio("route", "add", "belt", "--to=bin", "--sender=camera-*", "--path=*.tif", "--label=note=<b>scratched</b>");
   await helio("route", "add", "sorter", "--to=bin", "--path=*.tif");
   const { file } = await key("packer", "--receive=belt", "--receive=bin", "--send-to=belt", "--send-to=sort*");
-  const page = await signedIn(file, `${site()}/#/send`);
+  const page = await signedIn(file, `${baseUrl()}/#/send`);
   const suggests = () => until(async () => {
     assert.deepEqual(await page.$eval("input[name=to]", ({ list }) => [...list.options].map(({ label }) => label)), ["belt (route)", "sorter (route)"]);
   });
   await suggests();
-  const picture = join(await written({ "part.jpg": photograph("grace_hopper.jpg") }), "part.jpg");
-  await utimes(picture, 0, new Date("2020-06-15"));
+  const image = join(await written({ "part.jpg": photograph("grace_hopper.jpg") }), "part.jpg");
+  await utimes(image, 0, new Date("2020-06-15"));
   await page.fill("input[name=to]", "belt");
-  await page.setInputFiles(".drop input", picture);
+  await page.setInputFiles(".drop input", image);
   await page.locator(".sent .good").waitFor();
 
-  await page.goto(`${site()}/#/inboxes/belt/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/belt/1`);
   await viewing(page, "part.jpg");
   await suggests();
   await page.fill("input[name=to]", "sorter");
@@ -34,7 +34,7 @@ export async function routes() {
   await page.waitForSelector(".totals");
 
   // The result shares the bytes of its input. It is finished, and put back.
-  await page.goto(`${site()}/#/inboxes/bin/1`);
+  await page.goto(`${baseUrl()}/#/inboxes/bin/1`);
   await viewing(page, "part.jpg");
   assert.deepEqual(await fact(page, "Origin"), ["packer"]);
   await page.keyboard.press("d");

@@ -8,7 +8,7 @@ import { mkdir, readFile, readdir, stat, symlink, writeFile } from "node:fs/prom
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { photograph } from "./files.mjs";
-import { TIMEOUT_MS, fact, images, program, rows, signedIn, site, told, until, viewing, work } from "./site.mjs";
+import { TIMEOUT_MS, baseUrl, fact, images, program, rows, signedIn, told, until, viewing, work } from "./harness.mjs";
 
 const repository = resolve(images, "../..");
 const home = join(work, "home");
@@ -16,7 +16,7 @@ const at = (...parts) => join(home, "helio-tutorial", ...parts);
 const files = async (folder, pattern) => (await readdir(at(folder), { recursive: true })).filter((path) => pattern.test(path)).sort();
 const blocks = (step, language) => [...step.matchAll(/^```(\w*)\n(.*?)^```/gms)].filter((block) => block[1] === language).map((block) => block[2]);
 
-/** Waits until a folder has the pictures that a step lists. */
+/** Waits until a folder has the images that a step lists. */
 const holds = (folder, step) => until(async () => assert.deepEqual(await files(folder, /day\/.*jpg$/), blocks(step, "text")[0].trim().split("\n")));
 
 class Shell {
@@ -48,7 +48,7 @@ class Shell {
 }
 
 export async function tutorial() {
-  const text = (await readFile(join(repository, "docs/tutorial.md"), "utf8")).replaceAll("127.0.0.1", new URL(site(9)).hostname);
+  const text = (await readFile(join(repository, "docs/tutorial.md"), "utf8")).replaceAll("127.0.0.1", new URL(baseUrl(9)).hostname);
   const [, node, routes, cameras, originals, worker, review, consumer, stop] = text.split(/^## /m);
   await mkdir(home);
   await symlink(program, join(home, "helio"));
@@ -98,7 +98,7 @@ async function decide(address) {
   await page.context().close();
 }
 
-/** Pictures are accepted before, during and after the change. Returns their paths. */
+/** Images are accepted before, during and after the change. Returns their paths. */
 async function whileCameraRuns(change) {
   const taken = [];
   let isOver = false;

@@ -1,14 +1,14 @@
 // An operator looks for the slow worker of a pool.
 
 import assert from "node:assert/strict";
-import { background, helio, inspect, key, send, signedIn, site, until } from "./site.mjs";
+import { background, baseUrl, helio, inspect, key, send, signedIn, until } from "./harness.mjs";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
 export async function workers() {
   await helio("register", "grade", "--pool", "--attempts=100", "--retry-after=10ms");
   const { file } = await key("foreman", "--read=grade");
-  const page = await signedIn(file, `${site(2)}/#/inboxes/grade`);
+  const page = await signedIn(file, `${baseUrl(2)}/#/inboxes/grade`);
   await page.getByRole("link", { name: "Workers", exact: true }).click();
   await page.getByText("No worker is there").waitFor();
   await inspect(page, "workers-none", { isBrief: true });

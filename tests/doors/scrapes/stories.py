@@ -1,4 +1,4 @@
-"""Tests docs/alerts.yml on scrapes of real nodes: a day of ordinary work fires no alert, and each trouble fires its own.
+"""Tests docs/alerts.yml on scrapes of real nodes: a day of ordinary work fires no alert, and each fault fires its own.
 
 stories.py HELIO [STORY...]
 """
@@ -16,7 +16,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness.checks import check, select, summary, until, workspace  # noqa: E402
-from plant import PICTURE, Plant  # noqa: E402
+from system import IMAGE, SystemUnderTest  # noqa: E402
 from timeline import RULES, Scrape, Timeline  # noqa: E402
 
 FIRED: set[str] = set()
@@ -32,44 +32,44 @@ def fires(timeline: Timeline, alerts: str, label: str = "") -> None:
     FIRED.update(alerts.split())
 
 
-def lasts(plant: Plant, alerts: str, has_begun: Callable[[Scrape], object], label: str = "") -> None:
-    """The present trouble fires these alerts if it lasts for 70 minutes."""
-    timeline = Timeline(plant.scrape_when(alerts, has_begun))
+def lasts(system: SystemUnderTest, alerts: str, has_begun: Callable[[Scrape], object], label: str = "") -> None:
+    """The present fault fires these alerts if it lasts for 70 minutes."""
+    timeline = Timeline(system.scrape_when(alerts, has_begun))
     next_second()
-    timeline.add(plant.scrape_when(alerts, has_begun), 70)
+    timeline.add(system.scrape_when(alerts, has_begun), 70)
     fires(timeline, alerts, label)
 
 
-def reject(plant: Plant, place: int) -> None:
+def reject(system: SystemUnderTest, place: int) -> None:
     """As a reviewer does in the console."""
     lease = f"/v1/pools/review/leases/{place:016x}"
-    status, text = plant.ask(f"PUT {lease}?place={place}", "reviewer")
+    status, text = system.ask(f"PUT {lease}?place={place}", "reviewer")
     assert status == 200, text
-    status, text = plant.ask(f"POST {lease}/back?how=rejected&reason=blurred&inbox={json.loads(text)['inbox']}", "reviewer")
+    status, text = system.ask(f"POST {lease}/back?how=rejected&reason=blurred&inbox={json.loads(text)['inbox']}", "reviewer")
     assert 200 <= status < 300, text
 
 
-def add_review(plant: Plant) -> None:
-    plant.helio("register review --pool")
-    plant.helio("keys client reviewer --receive review")
+def add_review(system: SystemUnderTest) -> None:
+    system.helio("register review --pool")
+    system.helio("keys client reviewer --receive review")
 
 
-def ordinary_day(plant: Plant) -> None:
-    add_review(plant)
-    plant.helio("register detect --pool")
-    plant.helio("route add line --to detect")
-    plant.spawn("archive", "inbox archive --out out --follow")
+def ordinary_day(system: SystemUnderTest) -> None:
+    add_review(system)
+    system.helio("register detect --pool")
+    system.helio("route add line --to detect")
+    system.spawn("archive", "inbox archive --out out --follow")
     # Its first attempt fails.
-    plant.spawn("worker", "work detect --follow --pass-on --result-to archive -- sh -c '! mkdir tried'")
-    plant.watch("line")
-    day = Timeline(plant.scrape_when("it is healthy", plant.is_healthy))
+    system.spawn("worker", "work detect --follow --pass-on --result-to archive -- sh -c '! mkdir tried'")
+    system.watch("line")
+    day = Timeline(system.scrape_when("it is healthy", system.is_healthy))
 
     def is_done(scrape: Scrape) -> bool:
         """What takes a moment must not be stretched to hours."""
         senders = [key for key in scrape.values if "sender_last" in key and "trial" not in key]
         return (
-            plant.is_healthy(scrape)
-            and len(senders) == 2 * len(plant.cluster.numbers)
+            system.is_healthy(scrape)
+            and len(senders) == 2 * len(system.cluster.numbers)
             and all(scrape.values[key] > day.last.values.get(key, 0) for key in senders)
             and scrape.sum("watch_accepted_total") > day.last.sum("watch_accepted_total")
             and scrape.sum("watch_backlog_files") + scrape.sum("watch_held_up") == 0
@@ -79,13 +79,13 @@ def ordinary_day(plant: Plant) -> None:
     def add(minutes: int, what: str, holds: Callable[[Scrape], object]) -> None:
         """The watcher must have written its file again, or it would seem dead for that long."""
         scans = day.last.sum("watch_scans_total")
-        day.add(plant.scrape_when(what, lambda scrape: holds(scrape) and scrape.sum("watch_scans_total") > scans), minutes)
+        day.add(system.scrape_when(what, lambda scrape: holds(scrape) and scrape.sum("watch_scans_total") > scans), minutes)
 
     def work(minutes: int) -> None:
         next_second()
-        plant.write_file()
+        system.write_file()
         key = {"Idempotency-Key": str(len(day.minutes))}
-        assert [plant.post("line", headers=key) for _ in range(2)] == [201, 201]
+        assert [system.post("line", headers=key) for _ in range(2)] == [201, 201]
         add(minutes, "the work is done", is_done)
 
     def mishap() -> None:
@@ -95,29 +95,29 @@ def ordinary_day(plant: Plant) -> None:
 
     mishap()
     assert day.last.sum("recent_refusals") == 0
-    assert plant.helio("status").endswith("\nhealthy\n")
-    plant.helio("send a.jpg --from trial --to lnie", succeeds=False)
-    plant.helio("send a.jpg --from trial --to line")
+    assert system.helio("status").endswith("\nhealthy\n")
+    system.helio("send a.jpg --from trial --to lnie", succeeds=False)
+    system.helio("send a.jpg --from trial --to line")
     mishap()
-    assert plant.post("line", key="") == 401
-    plant.scrape_when("it is counted", lambda scrape: scrape.sum("recent_refusals", "not_permitted"))
+    assert system.post("line", key="") == 401
+    system.scrape_when("it is counted", lambda scrape: scrape.sum("recent_refusals", "not_permitted"))
     mishap()
-    assert plant.post("review") == 201
-    add(10, "it waits for the reviewer", plant.is_healthy)
-    reject(plant, 1)
+    assert system.post("review") == 201
+    add(10, "it waits for the reviewer", system.is_healthy)
+    reject(system, 1)
     mishap()
-    for node in plant.cluster.numbers:
-        plant.cluster.stop([node])
+    for node in system.cluster.numbers:
+        system.cluster.stop([node])
         add(3, "it is down", lambda scrape: scrape.sum("nodes_down") == scrape.sum("has_leader") == 2)
-        plant.cluster.start_node(node)
-        add(1, "it is back", plant.is_healthy)
+        system.cluster.start_node(node)
+        add(1, "it is back", system.is_healthy)
     mishap()
     work(240)
     day.never_fired()
 
 
-def refused_cameras(plant: Plant) -> None:
-    plant.cluster.start_node(1, f"--s3={plant.cluster.hosts[0]}:7490", "--s3-secret=heliograph-keys/s3.secret")
+def refused_cameras(system: SystemUnderTest) -> None:
+    system.cluster.start_node(1, f"--s3={system.cluster.hosts[0]}:7490", "--s3-secret=heliograph-keys/s3.secret")
     for line in (
         "register full --pool --max-images 1",
         "send a.jpg --to full",
@@ -128,10 +128,10 @@ def refused_cameras(plant: Plant) -> None:
         "keys revoke revoked",
         "keys init --nodes 1 --dir foreign",
     ):
-        plant.helio(line)
-    (plant.folder / "large.jpg").write_bytes(bytes(2_000_000))
-    plant.spawn("gateway", f"gateway --http {plant.cluster.hosts[0]}:7481")
-    until("the separate gateway listens", lambda: plant.ask("GET /livez", port=7481)[0] == 200)
+        system.helio(line)
+    (system.folder / "large.jpg").write_bytes(bytes(2_000_000))
+    system.spawn("gateway", f"gateway --http {system.cluster.hosts[0]}:7481")
+    until("the separate gateway listens", lambda: system.ask("GET /livez", port=7481)[0] == 200)
     unknown = {"Authorization": "Bearer " + "5" * 64}
     metadata = f"from {b64encode(b'camera').decode()},to {b64encode(b'line').decode()}"
     tus = {"Tus-Resumable": "1.0.0", "Upload-Length": "2000000", "Upload-Metadata": metadata}
@@ -140,37 +140,37 @@ def refused_cameras(plant: Plant) -> None:
     s3 = {"Authorization": f"AWS4-HMAC-SHA256 {signature}", "x-amz-date": now, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
 
     def send(flags: str) -> Callable[[], object]:
-        return lambda: plant.helio(f"send a.jpg --timeout 3 {flags}", succeeds=False)
+        return lambda: system.helio(f"send a.jpg --timeout 3 {flags}", succeeds=False)
 
     ways: list[tuple[str, str, Callable[[], object]]] = [
         ("no_space", "a full pool", send("--to full")),
-        ("no_space", "a full pool over HTTP", lambda: plant.post("full")),
+        ("no_space", "a full pool over HTTP", lambda: system.post("full")),
         ("unknown_receiver", "a wrong name", send("--to nobody")),
-        ("bad_request", "no rule", lambda: plant.post("picky")),
-        ("bad_request", "no bytes", lambda: plant.ask("POST /v1/images?from=camera&to=line", "camera")),
-        ("wrong_seal", "no seal", lambda: plant.post("sealed")),
+        ("bad_request", "no rule", lambda: system.post("picky")),
+        ("bad_request", "no bytes", lambda: system.ask("POST /v1/images?from=camera&to=line", "camera")),
+        ("wrong_seal", "no seal", lambda: system.post("sealed")),
         ("wrong_cluster", "another cluster", send(f"--to line --cluster {'5' * 32}")),
-        ("image_too_large", "its size over HTTP", lambda: plant.post("line", headers={"Content-Length": "2000000"})),
-        ("image_too_large", "its size over tus", lambda: plant.ask("POST /v1/uploads", "camera", headers=tus)),
-        ("image_too_large", "its size, in the command", lambda: plant.helio("send large.jpg --to line", succeeds=False)),
-        ("not_permitted", "a separate gateway", lambda: plant.ask("POST /v1/images?from=camera&to=line", body=PICTURE, port=7481)),
+        ("image_too_large", "its size over HTTP", lambda: system.post("line", headers={"Content-Length": "2000000"})),
+        ("image_too_large", "its size over tus", lambda: system.ask("POST /v1/uploads", "camera", headers=tus)),
+        ("image_too_large", "its size, in the command", lambda: system.helio("send large.jpg --to line", succeeds=False)),
+        ("not_permitted", "a separate gateway", lambda: system.ask("POST /v1/images?from=camera&to=line", body=IMAGE, port=7481)),
         ("not_permitted", "a revoked key", send("--to line --key revoked.pem")),
         ("not_permitted", "a foreign key", send("--to line --key foreign/admin.pem")),
         ("not_permitted", "no right to the receiver", send("--to line --key narrow.pem")),
         ("not_permitted", "no right to the name", send("--to line --key camera.pem --from other")),
-        ("not_permitted", "a revoked token", lambda: plant.post("line", "revoked")),
-        ("not_permitted", "an unknown token", lambda: plant.post("line", "", unknown)),
-        ("not_permitted", "no token", lambda: plant.post("line", "")),
-        ("not_permitted", "no S3 signature", lambda: plant.ask("PUT /line/a.jpg", body=PICTURE, port=7490)),
-        ("not_permitted", "wrong S3 credentials", lambda: plant.ask("HEAD /line", headers=s3, port=7490)),
+        ("not_permitted", "a revoked token", lambda: system.post("line", "revoked")),
+        ("not_permitted", "an unknown token", lambda: system.post("line", "", unknown)),
+        ("not_permitted", "no token", lambda: system.post("line", "")),
+        ("not_permitted", "no S3 signature", lambda: system.ask("PUT /line/a.jpg", body=IMAGE, port=7490)),
+        ("not_permitted", "wrong S3 credentials", lambda: system.ask("HEAD /line", headers=s3, port=7490)),
     ]
 
     def refuse(reason: str, what: str, attempt: Callable[[], object]) -> tuple[Scrape, Scrape]:
         next_second()  # The gateway's count of the attempt before arrives.
-        before = plant.scrape()
+        before = system.scrape()
         answer = attempt()
         count = before.sum("recent_refusals", reason)
-        return before, plant.scrape_when(f"{what} is counted: {answer}", lambda scrape: scrape.sum("recent_refusals", reason) > count)
+        return before, system.scrape_when(f"{what} is counted: {answer}", lambda scrape: scrape.sum("recent_refusals", reason) > count)
 
     for reason, what, attempt in ways:
         before, after = refuse(reason, what, attempt)
@@ -182,120 +182,120 @@ def refused_cameras(plant: Plant) -> None:
 
     hourly = Timeline(after)
     for _ in range(7):
-        assert plant.post("full") == 507
-        hourly.add(plant.scrape(), 1)
-        hourly.add(plant.scrape(), 59)
+        assert system.post("full") == 507
+        hourly.add(system.scrape(), 1)
+        hourly.add(system.scrape(), 59)
     fires(hourly, "SendersRefusedForHours", 'reason="no_space"')
 
-    plant.scrape_when("it is healthy", plant.is_healthy)
-    text = plant.helio("status")
+    system.scrape_when("it is healthy", system.is_healthy)
+    text = system.helio("status")
     assert text.splitlines()[-1].startswith("healthy, but senders were refused"), text
-    for report in (plant.helio("status --json"), plant.ask("GET /v1/cluster", "prometheus")[1]):
+    for report in (system.helio("status --json"), system.ask("GET /v1/cluster", "prometheus")[1]):
         health = json.loads(report)["health"]
         assert (health["state"], health["troubles"], health["can_stop"]) == ("healthy", [], [1, 2, 3]), health
         assert {refused["kind"] for refused in health["refused"]} >= {reason for reason, _, _ in ways}, health
         assert all(refused["remedy"] in text for refused in health["refused"]), text
-    plant.helio("cluster can-stop 1")
+    system.helio("cluster can-stop 1")
 
 
-def lost_nodes(plant: Plant) -> None:
-    plant.helio("cluster set --copies 3")
-    plant.helio("send a.jpg --to archive")
-    plant.cluster.nodes[3].kill()
-    lasts(plant, "NodeSilent NodeDown CopiesMissing NotHealthy", lambda scrape: scrape.sum("images_with_copy_down"))
-    plant.cluster.nodes[2].kill()
-    lasts(plant, "NoLeader Stopped", lambda scrape: scrape.sum("health") and not scrape.sum("has_leader"))
-    plant.cluster.nodes[1].kill()
-    lasts(plant, "NoNodeAnswers", lambda scrape: True)
+def lost_nodes(system: SystemUnderTest) -> None:
+    system.helio("cluster set --copies 3")
+    system.helio("send a.jpg --to archive")
+    system.cluster.nodes[3].kill()
+    lasts(system, "NodeSilent NodeDown CopiesMissing NotHealthy", lambda scrape: scrape.sum("images_with_copy_down"))
+    system.cluster.nodes[2].kill()
+    lasts(system, "NoLeader Stopped", lambda scrape: scrape.sum("health") and not scrape.sum("has_leader"))
+    system.cluster.nodes[1].kill()
+    lasts(system, "NoNodeAnswers", lambda scrape: True)
 
 
-def neglected_inboxes(plant: Plant) -> None:
-    add_review(plant)
-    plant.helio("route add line --from CAMERA --to review")
+def neglected_inboxes(system: SystemUnderTest) -> None:
+    add_review(system)
+    system.helio("route add line --from CAMERA --to review")
     for _ in range(10):
-        assert plant.post("line") == 201
-    lasts(plant, "InboxStuck NobodyReceives SenderSilent", lambda scrape: scrape.sum("route_case_misses", 'rule="2"') == 10)
-    plant.helio("send a.jpg a.jpg --to review")
-    reject(plant, 1)
-    lasts(plant, "InboxStuck", lambda scrape: scrape.sum("inbox_rejected"), 'inbox="review"')
-    plant.spawn("worker", "work review --follow -- sh -c 'exit 65'")
-    lasts(plant, "ImagesFailed", lambda scrape: scrape.sum("inbox_failed") == 2)
-    plant.helio("register latest --max-images 1 --when-full drop-oldest")
-    timeline = Timeline(plant.scrape())
-    plant.helio("send a.jpg a.jpg --to latest")
-    timeline.add(plant.scrape_when("one is dropped", lambda scrape: scrape.sum("inbox_dropped_total")), 5)
+        assert system.post("line") == 201
+    lasts(system, "InboxStuck NobodyReceives SenderSilent", lambda scrape: scrape.sum("route_case_misses", 'rule="2"') == 10)
+    system.helio("send a.jpg a.jpg --to review")
+    reject(system, 1)
+    lasts(system, "InboxStuck", lambda scrape: scrape.sum("inbox_rejected"), 'inbox="review"')
+    system.spawn("worker", "work review --follow -- sh -c 'exit 65'")
+    lasts(system, "ImagesFailed", lambda scrape: scrape.sum("inbox_failed") == 2)
+    system.helio("register latest --max-images 1 --when-full drop-oldest")
+    timeline = Timeline(system.scrape())
+    system.helio("send a.jpg a.jpg --to latest")
+    timeline.add(system.scrape_when("one is dropped", lambda scrape: scrape.sum("inbox_dropped_total")), 5)
     fires(timeline, "ImagesDeleted")
 
 
-def shortages(plant: Plant) -> None:
-    plant.helio("keys renew --days 9")
-    plant.helio(f"send {'a.jpg ' * 900} --to archive")
-    plant.cluster.start_node(1, "--memory-bytes=64K", "--reserve-bytes=1000000G")
-    lasts(plant, "KeyExpires LittleMemory LittleRoom", lambda scrape: scrape.sum("troubles", "image_memory"))
+def shortages(system: SystemUnderTest) -> None:
+    system.helio("keys renew --days 9")
+    system.helio(f"send {'a.jpg ' * 900} --to archive")
+    system.cluster.start_node(1, "--memory-bytes=64K", "--reserve-bytes=1000000G")
+    lasts(system, "KeyExpires LittleMemory LittleRoom", lambda scrape: scrape.sum("troubles", "image_memory"))
 
 
-def lost_files(plant: Plant) -> None:
-    plant.helio("cluster set --copies 2")
-    plant.helio("send a.jpg --to archive")
-    for node in plant.cluster.numbers:
-        plant.cluster.stop([node])
-    for file in plant.folder.glob("data-?/core-*/*.chk"):
+def lost_files(system: SystemUnderTest) -> None:
+    system.helio("cluster set --copies 2")
+    system.helio("send a.jpg --to archive")
+    for node in system.cluster.numbers:
+        system.cluster.stop([node])
+    for file in system.folder.glob("data-?/core-*/*.chk"):
         file.unlink()
-    plant.cluster.start()
-    plant.spawn("archive", "inbox archive --out out --follow")
-    lasts(plant, "DriveFailed ImagesStranded Stalled", lambda scrape: scrape.sum("images_stranded") == 2 and scrape.sum("stalled"))
-    plant.processes["archive"].kill()
-    for node in plant.cluster.numbers:
-        plant.helio(f"cluster give-up {node} --yes")
-    lasts(plant, "ImagesDamaged", lambda scrape: scrape.sum("images_damaged"))
-    for file in plant.folder.glob("data-1/log/*.seg"):
+    system.cluster.start()
+    system.spawn("archive", "inbox archive --out out --follow")
+    lasts(system, "DriveFailed ImagesStranded Stalled", lambda scrape: scrape.sum("images_stranded") == 2 and scrape.sum("stalled"))
+    system.processes["archive"].kill()
+    for node in system.cluster.numbers:
+        system.helio(f"cluster give-up {node} --yes")
+    lasts(system, "ImagesDamaged", lambda scrape: scrape.sum("images_damaged"))
+    for file in system.folder.glob("data-1/log/*.seg"):
         file.unlink()
-    lasts(plant, "CannotRestart", lambda scrape: scrape.sum("troubles", "files_deleted"))
+    lasts(system, "CannotRestart", lambda scrape: scrape.sum("troubles", "files_deleted"))
 
 
-def troubled_watcher(plant: Plant) -> None:
-    plant.helio("register archive --max-images 1")
-    plant.helio("send a.jpg --to archive")
-    plant.watch("archive")
-    (plant.folder / "card/empty.jpg").touch()
-    lasts(plant, "WatcherFilesFail", lambda scrape: scrape.sum("watch_passed_over_files"))
-    plant.write_file()
-    lasts(plant, "WatcherHeldUp WatcherBehind", lambda scrape: scrape.sum("watch_held_up") and scrape.sum("watch_oldest_timestamp_seconds"))
-    timeline = Timeline(plant.scrape())
+def failing_watcher(system: SystemUnderTest) -> None:
+    system.helio("register archive --max-images 1")
+    system.helio("send a.jpg --to archive")
+    system.watch("archive")
+    (system.folder / "card/empty.jpg").touch()
+    lasts(system, "WatcherFilesFail", lambda scrape: scrape.sum("watch_passed_over_files"))
+    system.write_file()
+    lasts(system, "WatcherHeldUp WatcherBehind", lambda scrape: scrape.sum("watch_held_up") and scrape.sum("watch_oldest_timestamp_seconds"))
+    timeline = Timeline(system.scrape())
     files = timeline.last.sum("watch_backlog_files")
-    plant.write_file()
-    timeline.add(plant.scrape_when("it waits", lambda scrape: scrape.sum("watch_backlog_files") > files), 45)
+    system.write_file()
+    timeline.add(system.scrape_when("it waits", lambda scrape: scrape.sum("watch_backlog_files") > files), 45)
     fires(timeline, "WatcherBacklogGrows")
-    (plant.folder / "card").rename(plant.folder / "away")
-    lasts(plant, "WatcherFolderMissing", lambda scrape: scrape.sum("watch_folder_missing"))
-    plant.processes["watcher"].kill()
-    lasts(plant, "WatcherDown", lambda scrape: True)
-    plant.watcher_file.unlink()
-    timeline.add(plant.scrape(), 10)
+    (system.folder / "card").rename(system.folder / "away")
+    lasts(system, "WatcherFolderMissing", lambda scrape: scrape.sum("watch_folder_missing"))
+    system.processes["watcher"].kill()
+    lasts(system, "WatcherDown", lambda scrape: True)
+    system.watcher_file.unlink()
+    timeline.add(system.scrape(), 10)
     fires(timeline, "WatcherSilent")
 
 
-def troubled_archiver(plant: Plant) -> None:
-    plant.helio("register records --pool")
-    plant.helio("send a.jpg --to records")
-    plant.helio("archive --create store")
-    plant.helio("archive records --to store")
+def failing_archiver(system: SystemUnderTest) -> None:
+    system.helio("register records --pool")
+    system.helio("send a.jpg --to records")
+    system.helio("archive --create store")
+    system.helio("archive records --to store")
     # At its start, an archiver reads the days that have recent erasures.
-    plant.helio("erase --archive-only --archive store --since yesterday --yes")
-    for day in plant.folder.glob("store/erased/*-*-*"):
-        (plant.folder / "store/index" / day.name / "damaged.parquet").write_bytes(PICTURE)
-    command = f"archive records --to store --follow --metrics-file {plant.archiver_file}"
-    plant.spawn("archiver", command)
-    lasts(plant, "ArchiveNeedsRepair", lambda scrape: scrape.sum("archive_damaged_files"))
-    (plant.folder / "store").rename(plant.folder / "away")
-    plant.helio("send a.jpg --to records")
-    lasts(plant, "ArchiverHeldUp", lambda scrape: scrape.sum("archive_held_up"))
-    plant.processes["archiver"].kill()
-    lasts(plant, "ArchiverDown", lambda scrape: True)
-    timeline = Timeline(plant.scrape())
-    timeline.add(plant.scrape(), 5)
-    plant.archiver_file.unlink()
-    timeline.add(plant.scrape(), 10)
+    system.helio("erase --archive-only --archive store --since yesterday --yes")
+    for day in system.folder.glob("store/erased/*-*-*"):
+        (system.folder / "store/index" / day.name / "damaged.parquet").write_bytes(IMAGE)
+    command = f"archive records --to store --follow --metrics-file {system.archiver_file}"
+    system.spawn("archiver", command)
+    lasts(system, "ArchiveNeedsRepair", lambda scrape: scrape.sum("archive_damaged_files"))
+    (system.folder / "store").rename(system.folder / "away")
+    system.helio("send a.jpg --to records")
+    lasts(system, "ArchiverHeldUp", lambda scrape: scrape.sum("archive_held_up"))
+    system.processes["archiver"].kill()
+    lasts(system, "ArchiverDown", lambda scrape: True)
+    timeline = Timeline(system.scrape())
+    timeline.add(system.scrape(), 5)
+    system.archiver_file.unlink()
+    timeline.add(system.scrape(), 10)
     fires(timeline, "ArchiverSilent")
 
 
@@ -307,17 +307,17 @@ STORIES = {
     neglected_inboxes: 1,
     shortages: 1,
     lost_files: 2,
-    troubled_watcher: 1,
-    troubled_archiver: 1,
+    failing_watcher: 1,
+    failing_archiver: 1,
 }
 
 
 def main(program: str, *chosen: str) -> None:
     for story in select(STORIES, chosen):
-        with workspace("scrapes") as site, check(story.__name__, site):
-            with Plant(Path(program).resolve(), site / "plant", STORIES[story]) as plant:
-                plant.open()
-                story(plant)
+        with workspace("scrapes") as scratch, check(story.__name__, scratch):
+            with SystemUnderTest(Path(program).resolve(), scratch / "system", STORIES[story]) as system:
+                system.open()
+                story(system)
     untested = set(re.findall(r"alert: (?:Heliograph)?(\S+)", RULES.read_text())) - FIRED
     assert chosen or not untested, f"no story causes {untested}"
     sys.exit(summary())

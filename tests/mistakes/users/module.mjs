@@ -1,6 +1,6 @@
 // A user's program for the TypeScript module: module.mjs URLS send|receive|work|relay INBOX FOLDER [HANDLER]
 //
-// A handler that runs to its end has saved the picture, or returned it as a result. KEY_FILE names the key, if one is needed.
+// A handler that runs to its end has saved the image, or returned it as a result. KEY_FILE names the key, if one is needed.
 
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";

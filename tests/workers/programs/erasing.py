@@ -10,8 +10,8 @@ from heliograph import Heliograph, HeliographError
 from heliograph.aio import AsyncHeliograph
 
 
-def hit(image, picture):
-    return [image.receiver, image.name, image.state, image.worker, picture.decode()]
+def hit(image, content):
+    return [image.receiver, image.name, image.state, image.worker, content.decode()]
 
 
 def summary(erasure, steps):

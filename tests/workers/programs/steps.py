@@ -55,7 +55,7 @@ def emptied(images, way):
     return [images.pop(-1 if way in ("pop", "keyed") else 0) for _ in range(len(images))]
 
 
-def conclude(tag, image, steps, picture):
+def conclude(tag, image, steps, content):
     attempt = image.attempt
     for step in steps:
         if step == "fail":
@@ -76,7 +76,7 @@ def conclude(tag, image, steps, picture):
     if "label" in steps:
         changes["labels"] = {"score": 0.9, "ok": True, "line": "4"}
     if "told" in steps:
-        changes["labels"] = json.loads(picture)
+        changes["labels"] = json.loads(content)
     if "unlabel" in steps:
         changes["remove_labels"] = ["line", "absent"]
     if "facts" in steps:
@@ -90,4 +90,4 @@ def conclude(tag, image, steps, picture):
         changes["outputs"] = [Output(b"crop %d%s" % (number, ending), labels={"kind": "crop"}) for number in (1, 2)]
     if "pass" in steps:
         return PassOn(**changes)
-    return Result(b"seen " + picture, **changes) if changes else b"seen " + picture
+    return Result(b"seen " + content, **changes) if changes else b"seen " + content

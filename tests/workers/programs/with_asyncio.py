@@ -14,10 +14,10 @@ async def prepare(image):
 
 
 async def handle(image, prepared=None):
-    picture, tag, steps = prepared or await prepare(image)
+    content, tag, steps = prepared or await prepare(image)
     while must_wait(tag, steps):
         await asyncio.sleep(0.2)
-    return conclude(tag, image, steps, picture or await image.read())
+    return conclude(tag, image, steps, content or await image.read())
 
 
 async def handle_batch(images):

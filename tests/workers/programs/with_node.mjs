@@ -6,10 +6,10 @@ import { Heliograph, Output, PassOn, RejectedError, Result } from "heliograph";
 const { env } = process;
 
 async function begin(image) {
-  const picture = image.name.includes(".lazy") ? null : await image.bytes();
+  const content = image.name.includes(".lazy") ? null : await image.bytes();
   const [tag, ...steps] = (image.name + env.ALWAYS).split(".");
   appendFileSync(env.CALLS, `${tag} ${image.attempt} ${process.pid}\n`);
-  return { image, picture, tag, steps };
+  return { image, content, tag, steps };
 }
 
 function factsOf(image) {
@@ -24,7 +24,7 @@ function emptied(images, way) {
   return Array.from({ length: images.length }, () => (way === "pop" ? images.pop() : images.shift()));
 }
 
-async function handleSteps({ image, picture, tag, steps }) {
+async function handleSteps({ image, content, tag, steps }) {
   const changes = {};
   const ending = steps.includes("vary") ? ` of attempt ${image.attempt}` : "";
   const crop = (number) => new Output(Buffer.from(`crop ${number}${ending}`), { labels: { kind: "crop" } });
@@ -41,7 +41,7 @@ async function handleSteps({ image, picture, tag, steps }) {
     if (step === "huge") return new Uint8Array(2 << 20);
     if (step === "number") return 7;
     if (step === "label") changes.labels = { score: 0.9, ok: true, line: "4" };
-    if (step === "told") changes.labels = JSON.parse(Buffer.from(picture));
+    if (step === "told") changes.labels = JSON.parse(Buffer.from(content));
     if (step === "unlabel") changes.removeLabels = ["line", "absent"];
     if (step === "facts") return Buffer.from(JSON.stringify(factsOf(image)));
     if (step === "mislabel") changes.labels = { "no key": "x" };
@@ -49,7 +49,7 @@ async function handleSteps({ image, picture, tag, steps }) {
     if (step === "crops") changes.outputs = [1, 2].map(crop);
   }
   if (steps.includes("pass")) return new PassOn(changes);
-  const data = Buffer.concat([Buffer.from("seen "), picture ?? (await image.bytes())]);
+  const data = Buffer.concat([Buffer.from("seen "), content ?? (await image.bytes())]);
   return Object.keys(changes).length ? new Result(data, changes) : data;
 }
 

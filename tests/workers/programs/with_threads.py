@@ -15,10 +15,10 @@ def prepare(image):
 
 
 def handle(image, prepared=None):
-    picture, tag, steps = prepared or prepare(image)
+    content, tag, steps = prepared or prepare(image)
     while must_wait(tag, steps):
         time.sleep(0.2)
-    return conclude(tag, image, steps, picture or image.read())
+    return conclude(tag, image, steps, content or image.read())
 
 
 def handle_batch(images):

@@ -41,7 +41,7 @@ class Renewer:
                 await self._keep(grant)
         self._returning += [job.lease for job in self._attempts.take_hung()]
         call_time = time.monotonic() - self._leased.wanted_at
-        if self._outages.is_stopped() or self._session.is_hoarding(self._leased.stale(), call_time):
+        if self._outages.is_stopped() or self._session.holds_too_long(self._leased.stale(), call_time):
             self._returning += self._leased.take_ahead()
         if self._returning:
             with contextlib.suppress(HeliographError):

@@ -60,7 +60,7 @@ class WorkerSession:
         """The time until the next lease."""
         return max(self._paused_until - now, 0.0)
 
-    def is_hoarding(self, waiting: int, call_time: float) -> bool:
+    def holds_too_long(self, waiting: int, call_time: float) -> bool:
         """Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones."""
         return call_time >= PREFETCH_HOLD_MAX or waiting > 4 * self.ahead()
 

@@ -1,4 +1,4 @@
-"""A test that takes `ground` or `stage` runs once with the blocking client, and once with that for asyncio."""
+"""A test that takes `context` or `stage` runs once with the blocking client, and once with that for asyncio."""
 
 import contextlib
 import os
@@ -9,9 +9,9 @@ import pytest
 
 pytest.register_assert_rewrite("clients")
 
-from clients.ground import Ground  # noqa: E402
+from clients.context import ScenarioContext  # noqa: E402
 from clients.machines import PORT  # noqa: E402
-from clients.site import running as running_site  # noqa: E402
+from clients.shared_cluster import running as running_cluster  # noqa: E402
 from clients.stage import GATEWAY_PORT, Stage  # noqa: E402
 from clients.stage import running as running_clusters  # noqa: E402
 from harness.checks import ROOT  # noqa: E402
@@ -30,9 +30,9 @@ def pytest_itemcollected(item):
 
 
 @pytest.fixture(scope="session")
-def site(helio, tmp_path_factory):
-    with running_site(helio, tmp_path_factory.mktemp("clients") / "cluster") as site:
-        yield site
+def shared_cluster(helio, tmp_path_factory):
+    with running_cluster(helio, tmp_path_factory.mktemp("clients") / "cluster") as shared_cluster:
+        yield shared_cluster
 
 
 @pytest.fixture(scope="session")
@@ -62,10 +62,10 @@ def python(monkeypatch, tmp_path_factory):
 
 
 @pytest.fixture
-def ground(site, client, python):
+def context(shared_cluster, client, python):
     program = "user.py" if client == "blocking" else "user_asyncio.py"
     with contextlib.ExitStack() as stack:
-        yield Ground(stack, site, [python, PROGRAMS / program])
+        yield ScenarioContext(stack, shared_cluster, [python, PROGRAMS / program])
 
 
 @pytest.fixture

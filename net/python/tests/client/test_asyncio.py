@@ -11,46 +11,46 @@ import threading
 from pathlib import Path
 
 import pytest
-from clients.ground import PATIENCE, User, until
+from clients.context import PATIENCE, User, until
 
 pytestmark = pytest.mark.parametrize("client", ["asyncio"])
 
 
-def test_asyncio_has_the_calls_of_the_blocking_client(ground):
-    User(ground, "compare_calls").result()
+def test_asyncio_has_the_calls_of_the_blocking_client(context):
+    User(context, "compare_calls").result()
 
 
-def test_asyncio_keeps_an_image_after_a_forgotten_await(ground):
-    ground.send()
-    pool = ground.pool()
-    User(ground, "forget_awaits", pool=pool).result()
-    assert ground.waiting() == [1] and [image.attempt for image in ground.helio.waiting(pool)] == [1] * 5
+def test_asyncio_keeps_an_image_after_a_forgotten_await(context):
+    context.send()
+    pool = context.pool()
+    User(context, "forget_awaits", pool=pool).result()
+    assert context.waiting() == [1] and [image.attempt for image in context.helio.waiting(pool)] == [1] * 5
 
 
-def test_asyncio_keeps_disks_and_checksums_off_its_loop(ground):
-    path = ground.picture(9 << 20)
-    user = User(ground, "move_a_large_picture", environment={"TMPDIR": str(ground.folder)}, path=path)
+def test_asyncio_keeps_disks_and_checksums_off_its_loop(context):
+    path = context.image_file(9 << 20)
+    user = User(context, "move_a_large_image", environment={"TMPDIR": str(context.folder)}, path=path)
     assert user.result() == [] and user.files() == [path.read_bytes()] * 4
 
 
-def test_asyncio_needs_no_thread_or_descriptor_for_each_call(ground):
-    assert User(ground, "send_all_at_once", path=ground.picture(100)).result() < 16
+def test_asyncio_needs_no_thread_or_descriptor_for_each_call(context):
+    assert User(context, "send_all_at_once", path=context.image_file(100)).result() < 16
 
 
-def test_asyncio_leaves_nothing_behind_when_it_is_closed(ground):
-    ground.send()
-    pool = ground.pool(b"picture")
-    User(ground, "close_while_working", pool=pool).result()
-    assert ground.waiting() == [1] and [image.attempt for image in ground.helio.waiting(pool)] == [0]
+def test_asyncio_leaves_nothing_behind_when_it_is_closed(context):
+    context.send()
+    pool = context.pool(b"picture")
+    User(context, "close_while_working", pool=pool).result()
+    assert context.waiting() == [1] and [image.attempt for image in context.helio.waiting(pool)] == [0]
 
 
-def start_python(ground, *words):
+def start_python(context, *words):
     # With a handler here, the program hears SIGINT even if a shell has started this one in the background.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    return ground.start([sys.executable, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    return context.start([sys.executable, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
 
-def test_asyncio_ends_on_ctrl_c_while_nobody_answers(ground):
+def test_asyncio_ends_on_ctrl_c_while_nobody_answers(context):
     program = """
 import asyncio, sys
 from heliograph.aio import AsyncHeliograph
@@ -61,18 +61,18 @@ asyncio.run(main())
 """
     asked = []
     over = threading.Event()
-    proxy = ground.proxy(lambda exchange: asked.append(exchange) or over.wait())
-    ground.stack.callback(over.set)
-    process = start_python(ground, "-c", program, proxy.address)
+    proxy = context.proxy(lambda exchange: asked.append(exchange) or over.wait())
+    context.stack.callback(over.set)
+    process = start_python(context, "-c", program, proxy.address)
     until(lambda: len(asked) >= 3)
     process.send_signal(signal.SIGINT)
     errors = process.communicate(timeout=PATIENCE)[1]
     assert process.returncode == -signal.SIGINT and errors.endswith("KeyboardInterrupt\n"), errors
 
 
-def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
-    job = {"addresses": ground.site.addresses, "key_file": ground.site.key_file, "pool": ground.pool(), "to": ground.name}
-    app = start_python(ground, Path(__file__).parent / "programs/web_app.py", json.dumps(job))
+def test_asyncio_works_inside_fastapi_until_ctrl_c(context):
+    job = {"addresses": context.cluster.addresses, "key_file": context.cluster.key_file, "pool": context.pool(), "to": context.name}
+    app = start_python(context, Path(__file__).parent / "programs/web_app.py", json.dumps(job))
     port = app.stdout.readline()
     assert port, app.stderr.read()
 
@@ -89,5 +89,5 @@ def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
     app.send_signal(signal.SIGINT)
     errors = app.communicate(timeout=PATIENCE)[1]
     assert (app.returncode, errors) == (0, ""), errors
-    assert [(image.name, image.read()) for image in ground.helio.waiting(ground.name)] == [("cat.png", data[::-1]), ("image", data[::-1])]
-    assert [image.attempt for image in ground.helio.waiting(job["pool"])] == [0, 0]
+    assert [(image.name, image.read()) for image in context.helio.waiting(context.name)] == [("cat.png", data[::-1]), ("image", data[::-1])]
+    assert [image.attempt for image in context.helio.waiting(job["pool"])] == [0, 0]

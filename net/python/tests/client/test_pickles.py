@@ -32,29 +32,29 @@ def read_in_new_process(image, initializer=None):
 
 
 @pytest.mark.parametrize("client", ["blocking"])
-def test_no_pickle_has_a_token(ground):
-    tokens = [token_of(Path(ground.site.key_file)), ground.site.admin_token]
+def test_no_pickle_has_a_token(context):
+    tokens = [token_of(Path(context.cluster.key_file)), context.cluster.admin_token]
     pickles = []
-    for helio in ground.helio, ground.admin:
-        receipt = helio.send(b"picture", sender="camera", to=ground.name)
+    for helio in context.helio, context.admin:
+        receipt = helio.send(b"picture", sender="camera", to=context.name)
         with pytest.raises(HeliographError) as refusal:
             helio.send(b"picture", sender="camera", to="nobody")
-        [image] = helio.waiting(ground.name)
+        [image] = helio.waiting(context.name)
         used = pickle.loads(pickle.dumps(image))
         assert used.read() == b"picture"
-        pickles.extend(map(pickle.dumps, [receipt, refusal.value, image, used, list(helio.find(ground.name)), helio.where(receipt)]))
+        pickles.extend(map(pickle.dumps, [receipt, refusal.value, image, used, list(helio.find(context.name)), helio.where(receipt)]))
         with contextlib.suppress(TypeError):
             pickles.append(pickle.dumps(helio))
-        helio.receive(ground.name, lambda image: pickles.append(pickle.dumps(image)), forever=False)
-        helio.work(ground.pool(b"picture"), lambda images: pickles.append(pickle.dumps(images)), batch=2, forever=False)
+        helio.receive(context.name, lambda image: pickles.append(pickle.dumps(image)), forever=False)
+        helio.work(context.pool(b"picture"), lambda images: pickles.append(pickle.dumps(images)), batch=2, forever=False)
     assert not [token for token in tokens for data in pickles if token.encode() in data or bytes.fromhex(token) in data]
 
 
 @pytest.mark.parametrize("client", ["blocking"])
-def test_pickled_image_is_read_with_the_key_file(ground):
-    data = ground.send()
-    key_file = Path(shutil.copy(ground.site.key_file, ground.folder))
-    [image] = Heliograph(ground.site.addresses, key_file=key_file).waiting(ground.name)
+def test_pickled_image_is_read_with_the_key_file(context):
+    data = context.send()
+    key_file = Path(shutil.copy(context.cluster.key_file, context.folder))
+    [image] = Heliograph(context.cluster.addresses, key_file=key_file).waiting(context.name)
     assert read_in_new_process(image) == data
     key_file.unlink()
     assert pickle.loads(pickle.dumps(image)).read() == data
@@ -63,21 +63,21 @@ def test_pickled_image_is_read_with_the_key_file(ground):
 
 
 @pytest.mark.parametrize("client", ["blocking"])
-def test_pickled_image_is_read_with_the_token_of_another_client(ground):
-    data = ground.send()
-    [image] = ground.admin.waiting(ground.name)
-    assert read_in_new_process(image, partial(Heliograph, token=ground.site.admin_token)) == data
+def test_pickled_image_is_read_with_the_token_of_another_client(context):
+    data = context.send()
+    [image] = context.admin.waiting(context.name)
+    assert read_in_new_process(image, partial(Heliograph, token=context.cluster.admin_token)) == data
     # Its key file has another token, with other rights.
     with pytest.raises(RuntimeError, match="make a client with the same key"):
         read_in_new_process(image)
 
 
 @pytest.mark.parametrize("client", ["blocking"])
-def test_pickled_image_is_read_during_and_after_its_function(ground):
+def test_pickled_image_is_read_during_and_after_its_function(context):
     def handle(image):
         pickles.append(pickle.dumps(image))
         assert pickle.loads(pickles[-1]).read() == data
 
-    data, pickles = ground.send(), []
-    assert ground.helio.receive(ground.name, handle, forever=False) == ground.helio.work(ground.pool(data), handle, forever=False) == 1
+    data, pickles = context.send(), []
+    assert context.helio.receive(context.name, handle, forever=False) == context.helio.work(context.pool(data), handle, forever=False) == 1
     assert [pickle.loads(copy).read() for copy in pickles] == [data] * 2

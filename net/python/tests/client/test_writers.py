@@ -9,13 +9,13 @@ from heliograph.aio import AsyncHeliograph
 
 
 @pytest.mark.parametrize("client", ["blocking"])
-def test_file_is_sent_only_once_its_writer_has_closed_it(ground, tmp_path):
+def test_file_is_sent_only_once_its_writer_has_closed_it(context, tmp_path):
     path = tmp_path / "slow.jpg"
-    address = {"sender": "camera", "to": ground.name}
-    helio = ground.helio
+    address = {"sender": "camera", "to": context.name}
+    helio = context.helio
 
     async def send_async():
-        async with AsyncHeliograph(ground.site.addresses, key_file=ground.site.key_file) as other:
+        async with AsyncHeliograph(context.cluster.addresses, key_file=context.cluster.key_file) as other:
             await other.send(path, **address)
 
     with open(path, "w+b") as writer, open(path, "rb") as reader:

@@ -42,8 +42,8 @@ def test_data_connections_are_only_with_the_camera(server):
         with pytest.raises(BlockingIOError):
             third.accept()
     address = camera.makepasv()
-    with socket.create_connection(address, source_address=(server.host, 0)) as stranger:
-        assert camera.sendcmd("STOR a").startswith("150") and stranger.recv(1) == b""
+    with socket.create_connection(address, source_address=(server.host, 0)) as other_host:
+        assert camera.sendcmd("STOR a").startswith("150") and other_host.recv(1) == b""
     with socket.create_connection(address) as data:
         data.sendall(b"own")
     assert camera.getresp().startswith("226") and server.arrived() == [("a", b"own")]

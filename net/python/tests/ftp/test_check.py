@@ -1,4 +1,4 @@
-"""The check tells whole pictures from truncated ones, wherever they are cut."""
+"""The check tells whole images from truncated ones, wherever they are cut."""
 
 import io
 import os
@@ -12,7 +12,7 @@ import zlib
 import pytest
 from harness.checks import ROOT
 from heliograph.ftp import _reader, _structure, check
-from pictures import bmp_with_runs, box, pages, riff, shot, tiff, video
+from images import bmp_with_runs, box, pages, riff, shot, tiff, video
 
 THUMBNAIL = shot(9, size=(8, 8))
 WHOLE = {
@@ -43,7 +43,7 @@ def flaw_of(data):
 
 
 @pytest.mark.parametrize("name", WHOLE)
-def test_whole_picture_passes_and_no_cut_does(name):
+def test_whole_image_passes_and_no_cut_does(name):
     whole = WHOLE[name]
     assert flaw_of(whole) is None
     assert flaw_of(whole + bytes(100)) is None
@@ -115,7 +115,7 @@ def test_pngs_and_other_files_never_reach_the_decoder(monkeypatch):
         assert flaw_of(data) is None
 
 
-def test_picture_whose_editor_has_left_an_index_passes():
+def test_image_whose_editor_has_left_an_index_passes():
     views = pages("MPO")
     first = views[: views.index(b"\xff\xd9") + 2]
     assert flaw_of(first[:2] + b"\xff\xfe\0\x08edited" + first[2:]) is None

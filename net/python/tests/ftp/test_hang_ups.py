@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.checks import TIMEOUT, until
-from pictures import shot, video
+from images import shot, video
 from server import ask, put, reset
 
 BMP = shot(1, "BMP")
@@ -39,8 +39,8 @@ def test_whole_file_arrives_and_any_other_is_kept(server, has_tls):
 def test_uploads_without_a_listener_outlast_an_outage_once_and_in_order(server, outage):
     server.start(timeout="1s")
     server.lines[0].state = outage
-    pictures = [shot(number // 2) for number in range(6)]
-    for count, data in enumerate(pictures, 1):
+    images = [shot(number // 2) for number in range(6)]
+    for count, data in enumerate(images, 1):
         camera = server.login()
         with camera.transfercmd("STOR current.jpg") as connection:
             connection.sendall(data)
@@ -52,7 +52,7 @@ def test_uploads_without_a_listener_outlast_an_outage_once_and_in_order(server, 
     server.lines[0].mend()
     assert put(server.login(), "last.bmp", BMP) in (226, 451)
     until("an empty spool", lambda: not server.files("gate/spool/waiting/*"))
-    assert [data for path, data in server.arrived() if path == "current.jpg"] == pictures
+    assert [data for path, data in server.arrived() if path == "current.jpg"] == images
 
 
 def test_camera_that_repeats_an_unheard_upload_makes_no_duplicate(server):
@@ -101,7 +101,7 @@ def test_whole_upload_that_no_spool_takes_is_kept(server):
     assert server.files("gate/unfinished/*") == [BMP]
 
 
-def test_whole_picture_arrives_after_a_reset_or_an_abort(server):
+def test_whole_image_arrives_after_a_reset_or_an_abort(server):
     camera = server.start().login()
     for end in reset, lambda _: camera.putcmd("ABOR"):
         with camera.transfercmd("STOR a.bmp") as data:

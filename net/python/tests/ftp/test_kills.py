@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness.checks import TIMEOUT, until
 from harness.cluster import Cluster
-from pictures import shot
+from images import shot
 from server import PASSWORD, Server, put
 from shape import chosen
 
@@ -59,25 +59,25 @@ CLIENTS = {"curl": with_curl, "lftp": with_lftp, "ftplib": with_ftplib}
 
 
 def film(server, camera, stop, confirmed):
-    """Repeats each whole picture until it is confirmed. Returns how often the answer for each was lost."""
+    """Repeats each whole image until it is confirmed. Returns how often the answer for each was lost."""
     draws = random.Random(camera)
     lost = collections.Counter()
     file = server.folder / f"{camera}.upload"
     for number in itertools.count():
         if stop.is_set():
             return lost
-        picture = shot(f"{camera}{number}", draws.choice(["BMP", "JPEG", "TIFF", "PNG"]), (400, 300))
+        image = shot(f"{camera}{number}", draws.choice(["BMP", "JPEG", "TIFF", "PNG"]), (400, 300))
         mode = (draws.random() < 0.5, draws.random() < 0.3)
         if number % 5 == 4:
-            file.write_bytes(picture[: draws.randrange(1, len(picture))])
+            file.write_bytes(image[: draws.randrange(1, len(image))])
             assert CLIENTS[camera](server, "current", file, *mode) != 226
-        file.write_bytes(picture)
+        file.write_bytes(image)
         deadline = time.monotonic() + TIMEOUT
         while (code := CLIENTS[camera](server, "current", file, *mode)) != 226:
-            lost[picture] += code != 451
+            lost[image] += code != 451
             assert time.monotonic() < deadline, f"{camera} with {mode} gets {code}"
             time.sleep(0.1)
-        confirmed.append(picture)
+        confirmed.append(image)
 
 
 @pytest.mark.slow
@@ -88,7 +88,7 @@ def test_confirmed_uploads_arrive_whole_and_in_order(helio, tmp_path, spool):
     confirmed = {camera: [] for camera in CLIENTS}
 
     def await_progress():
-        before = {camera: len(pictures) for camera, pictures in confirmed.items()}
+        before = {camera: len(images) for camera, images in confirmed.items()}
         until("uploads", lambda: all(len(confirmed[camera]) >= count + 4 for camera, count in before.items()))
 
     with Cluster(helio, tmp_path / "cluster", shape) as cluster, Server(cluster, tmp_path) as server:

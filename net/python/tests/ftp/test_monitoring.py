@@ -5,7 +5,7 @@ import time
 
 import pytest
 from harness.checks import ROOT, until
-from pictures import shot
+from images import shot
 from server import HASH, put
 
 BMP = shot(1, "BMP")

@@ -9,7 +9,7 @@ import threading
 import pytest
 from harness.checks import until
 from heliograph import spool
-from pictures import shot
+from images import shot
 from server import ask, put, reset
 
 BMP = shot(1, "BMP")
@@ -255,13 +255,13 @@ def test_temporary_name_is_sent_at_its_rename_and_takes_its_place_then(server):
 
 def test_temporary_name_without_a_rename_is_sent_once_whatever_follows(server):
     camera = server.start(rename_wait="1h").login()
-    pictures = [shot(number) for number in range(3)]
-    assert put(camera, "a.tmp", pictures[0]) == 226
+    images = [shot(number) for number in range(3)]
+    assert put(camera, "a.tmp", images[0]) == 226
     camera.delete("a.tmp")
-    assert put(camera, "a.tmp", pictures[1]) == 226
+    assert put(camera, "a.tmp", images[1]) == 226
     camera.rename("a.tmp", "a.jpg")
     assert ask(camera, "RNFR a.tmp").startswith("550")
-    assert put(camera, "b.part", pictures[2]) == 226
+    assert put(camera, "b.part", images[2]) == 226
     server.arrived(1)
     server.start(cameras=["dock"])
     assert "add [camera gate]" in server.log()
@@ -269,9 +269,9 @@ def test_temporary_name_without_a_rename_is_sent_once_whatever_follows(server):
     server.restart()
     camera = server.login()
     camera.rename("b.part", "b.jpg")
-    assert put(camera, "last.jpg", pictures[0]) == 226
+    assert put(camera, "last.jpg", images[0]) == 226
     expected = [("a.jpg", 1), ("a.tmp", 0), ("b.part", 2), ("last.jpg", 0)]
-    assert server.arrived() == [(path, pictures[number]) for path, number in expected]
+    assert server.arrived() == [(path, images[number]) for path, number in expected]
 
 
 def test_spool_confirms_during_an_outage_until_it_is_full(server):

@@ -13,7 +13,7 @@ import pytest
 from harness.checks import TIMEOUT, until
 from harness.process import Process
 from heliograph.ftp._passwords import hash_of
-from pictures import riff, shot, video
+from images import riff, shot, video
 from server import ask, reset
 
 pytestmark = pytest.mark.slow

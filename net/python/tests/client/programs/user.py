@@ -135,12 +135,12 @@ def sources():
 
 
 def many():
-    pictures = [os.urandom(1 + 5000 * n) for n in range(job["count"])]
+    contents = [os.urandom(1 + 5000 * n) for n in range(job["count"])]
     with ThreadPoolExecutor(16) as threads:
-        receipts = list(threads.map(sent, pictures))
-        assert [receipt["bytes"] for receipt in receipts] == [len(picture) for picture in pictures]
+        receipts = list(threads.map(sent, contents))
+        assert [receipt["bytes"] for receipt in receipts] == [len(content) for content in contents]
         found = threads.map(lambda image: image.read(), helio.waiting(job["name"]))
-        assert sorted(found) == sorted(pictures)
+        assert sorted(found) == sorted(contents)
 
 
 def handle(image):
@@ -169,9 +169,9 @@ def handle(image):
 
 def drain():
     """As quickly as it can."""
-    pictures = []
-    helio.receive(job["name"], lambda image: pictures.append(image.read().hex()), forever=False)
-    return pictures
+    contents = []
+    helio.receive(job["name"], lambda image: contents.append(image.read().hex()), forever=False)
+    return contents
 
 
 def receive_later():

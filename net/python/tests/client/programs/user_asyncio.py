@@ -235,7 +235,7 @@ async def forget_awaits():
 
 
 @on_loop
-async def move_a_large_picture():
+async def move_a_large_image():
     """Returns what the loop's thread did with files and checksums."""
     found = []
     own_thread = threading.current_thread()
@@ -309,11 +309,11 @@ async def close_while_working():
 @on_loop
 async def drain():
     async def keep(image):
-        pictures.append((await image.read()).hex())
+        contents.append((await image.read()).hex())
 
-    pictures = []
+    contents = []
     await receive_with(keep)
-    return pictures
+    return contents
 
 
 threading.Thread(target=loop.run_forever, daemon=True).start()

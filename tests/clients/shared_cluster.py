@@ -8,7 +8,7 @@ from harness.cluster import Cluster, token_of
 from shape import chosen
 
 
-class Site(NamedTuple):
+class SharedCluster(NamedTuple):
     helio: str
     #: For `--nodes`.
     nodes: str
@@ -33,7 +33,7 @@ def running(helio, folder):
         cluster.run("keys", "client", "user", "--send-to=*", "--send-as=*", "--receive=*")
         cluster.run("keys", "client", "worker", "--receive=*", "--no-manage")
         until("all nodes", lambda: all(map(cluster.is_ready, cluster.numbers)))
-        yield Site(
+        yield SharedCluster(
             helio=str(helio),
             nodes=f"{cluster.hosts[0]}:7400",
             addresses=cluster.urls,

@@ -15,7 +15,7 @@ from harness.process import Process
 from shape import Shape
 from timeline import Scrape
 
-PICTURE = b"\xff\xd8\xff\xda" + bytes(4998) + b"\xff\xd9"
+IMAGE = b"\xff\xd8\xff\xda" + bytes(4998) + b"\xff\xd9"
 
 
 def samples(page: str, labels: str) -> dict[str, float]:
@@ -28,7 +28,7 @@ def samples(page: str, labels: str) -> dict[str, float]:
     return values
 
 
-class Plant(ExitStack):
+class SystemUnderTest(ExitStack):
     def __init__(self, program: Path, folder: Path, nodes: int) -> None:
         super().__init__()
         shape = Shape(cores=2, keys=True, drives=1, history=True, nodes=nodes)
@@ -39,7 +39,7 @@ class Plant(ExitStack):
         self.archiver_file = folder / "helio-archive-records.prom"
 
     def open(self) -> None:
-        (self.folder / "a.jpg").write_bytes(PICTURE)
+        (self.folder / "a.jpg").write_bytes(IMAGE)
         self.enter_context(self.cluster)
         self.cluster.headers = {}  # Each request names its key, or has none.
         self.helio("register archive")
@@ -62,7 +62,7 @@ class Plant(ExitStack):
         self.spawn("watcher", f"send card --watch --to {receiver} {flags}")
 
     def write_file(self) -> None:
-        (self.folder / f"card/{time.time_ns()}.jpg").write_bytes(PICTURE)
+        (self.folder / f"card/{time.time_ns()}.jpg").write_bytes(IMAGE)
 
     def ask(
         self, request: str, key: str = "", body: bytes = b"", headers: dict[str, str] | None = None, node: int = 1, port: int = 7480
@@ -78,7 +78,7 @@ class Plant(ExitStack):
             return 0, ""
 
     def post(self, to: str, key: str = "camera", headers: dict[str, str] | None = None) -> int:
-        return self.ask(f"POST /v1/images?from={key or 'camera'}&to={to}", key, PICTURE, headers)[0]
+        return self.ask(f"POST /v1/images?from={key or 'camera'}&to={to}", key, IMAGE, headers)[0]
 
     def scrape(self) -> Scrape:
         values = {}

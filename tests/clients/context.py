@@ -25,23 +25,23 @@ DETAILS = {
 }
 
 
-class Ground:
+class ScenarioContext:
     """A receiver and a folder for one scenario. Its processes and proxies end with `stack`.
 
     `user_command` starts the client under test. `helio` and `admin` are blocking Python clients, which prepare and inspect.
     """
 
-    def __init__(self, stack, site, user_command):
+    def __init__(self, stack, cluster, user_command):
         self.stack = stack
-        self.site = site
+        self.cluster = cluster
         self.user_command = user_command
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         # No client may find, or change, the keys and notes of whoever runs the tests.
         folders = {"HELIO_KNOWN_FOLDERS": "known", "XDG_CONFIG_HOME": "config", "XDG_STATE_HOME": "state"}
         stack.enter_context(mock.patch.dict(os.environ, {variable: str(self.folder / name) for variable, name in folders.items()}))
         os.environ.pop("HELIO_KEY", None)
-        self.helio = Heliograph(site.addresses, key_file=site.key_file)
-        self.admin = Heliograph(site.addresses, key_file=site.key_file, token=site.admin_token)
+        self.helio = Heliograph(cluster.addresses, key_file=cluster.key_file)
+        self.admin = Heliograph(cluster.addresses, key_file=cluster.key_file, token=cluster.admin_token)
         self.name = self.register()
 
     def register(self):
@@ -49,10 +49,10 @@ class Ground:
         self.helio.register(name)
         return name
 
-    def pool(self, *pictures):
+    def pool(self, *contents):
         name = f"modules-{uuid.uuid4().hex[:12]}"
         self.helio.register_pool(name, attempts=1)
-        for data in pictures:
+        for data in contents:
             self.helio.send(data, sender="camera", to=name)
         return name
 
@@ -62,14 +62,14 @@ class Ground:
         return process
 
     def native(self, *words):
-        return self.start(self.site.command(*words), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        return self.start(self.cluster.command(*words), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
     def run_native(self, *words):
         process = self.native(*words)
         _, errors = process.communicate(timeout=PATIENCE)
         assert process.returncode == 0, errors
 
-    def picture(self, length):
+    def image_file(self, length):
         path = self.folder / f"{uuid.uuid4().hex}.jpg"
         path.write_bytes(os.urandom(length))
         return path
@@ -84,20 +84,20 @@ class Ground:
         return [image.place for image in self.helio.waiting(self.name)]
 
     def proxy(self, *how):
-        return self.stack.enter_context(Proxy(self.site.addresses[0], self.site.key_file, *how))
+        return self.stack.enter_context(Proxy(self.cluster.addresses[0], self.cluster.key_file, *how))
 
 
 class User:
     """A process that does one job with the client under test."""
 
-    def __init__(self, ground, do, through=None, environment=None, prefix=(), **job):
-        self.folder = Path(tempfile.mkdtemp(dir=ground.folder))
-        usual = {"name": ground.name, "patience": PATIENCE, "key_file": ground.site.key_file, "way": "whole", "forever": False}
-        addresses = [through.address] if through else ground.site.addresses
+    def __init__(self, context, do, through=None, environment=None, prefix=(), **job):
+        self.folder = Path(tempfile.mkdtemp(dir=context.folder))
+        usual = {"name": context.name, "patience": PATIENCE, "key_file": context.cluster.key_file, "way": "whole", "forever": False}
+        addresses = [through.address] if through else context.cluster.addresses
         job = {**usual, "do": do, "addresses": addresses, "folder": self.folder, **job}
-        command = [*prefix, *ground.user_command, json.dumps(job, default=str)]
+        command = [*prefix, *context.user_command, json.dumps(job, default=str)]
         environment = {**os.environ, **(environment or {})}
-        self.process = ground.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
+        self.process = context.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
         self.lines, self.images = queue.Queue(), []
         threading.Thread(target=self.listen, daemon=True).start()
 

@@ -1,4 +1,4 @@
-"""Writes pictures as cameras do, and remembers which ones must still exist."""
+"""Writes images as cameras do, and remembers which ones must still exist."""
 
 import itertools
 import math
@@ -10,14 +10,14 @@ from contextlib import suppress
 
 from processes import note
 
-# Few sizes, so that different pictures often agree in name and length.
+# Few sizes, so that different images often agree in name and length.
 SIZES = (3_000, 3_000, 3_000, 20_000, 20_000, 150_000)
 CLOCK_START = 1_600_000_000
 
 
-class Pictures:
+class Images:
     def __init__(self):
-        self.written = {}  # The description of each picture, by its bytes.
+        self.written = {}  # The description of each image, by its bytes.
         self.given_up = set()  # Those that a person deleted, or allowed to be deleted.
         self.undone = set()  # Those that a restore took away. Another restore may bring them back.
         self.threads = ThreadPoolExecutor(32)
@@ -27,10 +27,10 @@ class Pictures:
         number = len(self.written) + 1
         # A watcher takes it for a whole JPEG.
         pixels = random.Random(number).randbytes(size - 8).replace(b"\xff", b"\0")
-        picture = b"\xff\xd8\xff\xda\0\x02" + pixels + b"\xff\xd9"
-        self.written[picture] = f"picture {number} ({place}, {size} bytes)"
-        note(self.written[picture])
-        return picture
+        image = b"\xff\xd8\xff\xda\0\x02" + pixels + b"\xff\xd9"
+        self.written[image] = f"image {number} ({place}, {size} bytes)"
+        note(self.written[image])
+        return image
 
     def create(self, folder):
         """Opens the first free name. So names come back as soon as a sender has removed their files."""
@@ -42,19 +42,19 @@ class Pictures:
         """Writes a new file; one that stalls is finished in the background. A watcher may remove a file that takes `stall_max`."""
         opened = time.monotonic()
         file = self.create(folder)
-        picture = self.new(size, file.name)
+        image = self.new(size, file.name)
         modified = CLOCK_START + (10 * len(self.written) if has_clock else 0)
         if preallocates:
             file.truncate(size)
-        file.write(picture[:size // 3])
+        file.write(image[:size // 3])
 
         def finish():
             time.sleep(stall)
             with file:
-                file.write(picture[size // 3:])
+                file.write(image[size // 3:])
                 os.utime(file.fileno(), (modified, modified))
             if time.monotonic() - opened >= stall_max:
-                self.given_up.add(picture)
+                self.given_up.add(image)
 
         if stall:
             self.writers.append(self.threads.submit(finish))
@@ -66,7 +66,7 @@ class Pictures:
             self.writers.pop().result()
 
     def replace(self, path):
-        """Saves another picture over `path`, with the same length and time."""
+        """Saves another image over `path`, with the same length and time."""
         self.finish_writing()
         with suppress(FileNotFoundError):
             before = path.stat()
@@ -78,7 +78,7 @@ class Pictures:
 
     def missing(self, found):
         excused = self.given_up | self.undone
-        return [picture for picture in self.written if picture not in found and picture not in excused]
+        return [image for image in self.written if image not in found and image not in excused]
 
     def among(self, contents):
         return {content for content in contents if content in self.written}

@@ -1,4 +1,4 @@
-"""Pictures in the formats of cameras. Each number gives another one."""
+"""Images in the formats of cameras. Each number gives another one."""
 
 import io
 import random

@@ -29,7 +29,7 @@ const net = `127.${part()}.${part()}`;
 const env = { ...process.env, XDG_CONFIG_HOME: join(work, "config"), HELIO_NODES: [1, 2, 3].map((node) => `${net}.${node}:7400`).join(), HELIO_KEY: adminKey };
 const browser = await chromium.launch({ executablePath });
 
-export const site = (node = 1) => `http://${net}.${node}:7480`;
+export const baseUrl = (node = 1) => `http://${net}.${node}:7480`;
 
 export async function helio(...words) {
   return (await promisify(execFile)(program, words, { cwd: work, env, maxBuffer: 1 << 28 })).stdout;
@@ -111,14 +111,14 @@ export async function visit(address, options = {}) {
   return page;
 }
 
-export async function signedIn(file, address = site(), options = {}) {
+export async function signedIn(file, address = baseUrl(), options = {}) {
   const page = await visit(address, options);
   await page.setInputFiles("input[name=key]", file);
   await page.waitForSelector("#sign-out");
   return page;
 }
 
-/** Waits until every tile in view has its picture or placeholder, and returns their places. */
+/** Waits until every tile in view has its image or placeholder, and returns their places. */
 export async function inView(page) {
   return until(async () => {
     const tiles = await page.$$eval(".pictures li", (all) => all.flatMap((tile) => {
@@ -144,7 +144,7 @@ export const fact = (page, name) => page.locator(`.viewer dt:text-is("${name}") 
 /** The cells of a route's rules and senders. */
 export const rows = (page, route) => page.$$eval(`.route[aria-label="${route}"] tbody tr`, (all) => all.map((row) => [...row.cells].map((cell) => cell.innerText)));
 
-/** Checks a page with axe and takes its picture, wide and narrow, light and dark. A brief check takes one scheme for each width. */
+/** Checks a page with axe and takes a screenshot, wide and narrow, light and dark. A brief check takes one scheme for each width. */
 export async function inspect(page, name, { isBrief = false } = {}) {
   await page.evaluate(axe.source);
   for (const width of [390, 1280]) {

@@ -1,4 +1,4 @@
-"""What one test has: a MinIO or SeaweedFS with the bucket `plant`, a cluster with the pool `records`, and commands that use both."""
+"""The system under test: a MinIO or SeaweedFS with the bucket `plant`, a cluster with the pool `records`, and commands that use both."""
 
 import json
 import os
@@ -27,7 +27,7 @@ def same(found, expected, fields=FIELDS):
     assert ours == theirs, f"found {len(ours)} images of {len(theirs)}; these differ: {sorted(set(ours) ^ set(theirs))[:4]}"
 
 
-class Plant:
+class SystemUnderTest:
     def __init__(self, helio, server, folder):
         folder.mkdir()
         self.helio = helio
