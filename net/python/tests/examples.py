@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import PIL.Image
-from harness.checks import ROOT
+from harness.checks import ROOT, TIMEOUT
 
 
 def test_photographs_are_sorted_by_what_they_show(cluster, tmp_path):
@@ -29,7 +29,7 @@ def test_photographs_are_sorted_by_what_they_show(cluster, tmp_path):
     }
     script, keys = re.findall(r"```(?:ba)?sh\n(.*?)```", (ROOT / "net/python/examples/README.md").read_text(), re.S)
     script = script.replace("python3", keys + "python3", 1).replace("camera.py", "camera.py notes.txt zeroed.png 12-bits.png")
-    ended = subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=environment, stdout=subprocess.PIPE, timeout=900)
+    ended = subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=environment, stdout=subprocess.PIPE, timeout=10 * TIMEOUT)
     print(ended.stdout.decode())
     assert ended.returncode == 0
 
@@ -44,7 +44,7 @@ def test_photographs_are_sorted_by_what_they_show(cluster, tmp_path):
 
     def complaint(*words, **settings):
         command = [sys.executable, ROOT / "net/python/examples" / words[0], *words[1:]]
-        ended = subprocess.run(command, cwd=tmp_path, env={**environment, **settings}, stderr=subprocess.PIPE, text=True, timeout=300)
+        ended = subprocess.run(command, cwd=tmp_path, env={**environment, **settings}, stderr=subprocess.PIPE, text=True, timeout=4 * TIMEOUT)
         assert ended.returncode != 0 and "Traceback" not in ended.stderr
         return ended.stderr
 

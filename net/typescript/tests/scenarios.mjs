@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
@@ -13,6 +13,7 @@ import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
+const TIMEOUT_MS = 1000 * Number(readFileSync(path("../../../tests/timeout"), "utf8")) * Number(process.env.HELIO_SLOWDOWN || 1);
 // Python starts for each scenario. It compiles each file once, and not into the tree.
 const cache = mkdtempSync(join(tmpdir(), "pycache-"));
 process.on("exit", () => rmSync(cache, { recursive: true, maxRetries: 3 }));
@@ -60,7 +61,7 @@ export function describeScenarios(title, { fixture, slow, concurrency }) {
     });
 
     for (const [, name] of scenarios) {
-      it(name, { timeout: 400_000 }, (test) => succeeds(start(["run", served, name, process.execPath, program], test.signal)));
+      it(name, { timeout: 5 * TIMEOUT_MS }, (test) => succeeds(start(["run", served, name, process.execPath, program], test.signal)));
     }
   });
 }
