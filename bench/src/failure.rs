@@ -8,7 +8,7 @@ type Cause = Box<dyn Error + Send + Sync>;
 
 #[derive(Debug)]
 pub enum BenchError {
-    /// A library or the system has failed. `step` says at what, unless the cause is clear without it.
+    /// A library or the system has failed. `step` names the operation, unless the cause is clear without it.
     Step { step: Option<String>, cause: Cause },
     /// A gateway has answered with neither 200 nor 201.
     Http { request: String, status_line: String, body: String },
@@ -21,7 +21,7 @@ pub enum BenchError {
 }
 
 impl BenchError {
-    /// For an error that says enough by itself.
+    /// Wraps an error that needs no further context.
     pub fn from_cause(cause: impl Into<Cause>) -> BenchError {
         BenchError::Step { step: None, cause: cause.into() }
     }

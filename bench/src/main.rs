@@ -1,6 +1,6 @@
 //! `bench`: measures the physical limits of this machine, and how close the cluster comes to them.
 
-// They panic on a closed pipe; `output` does not.
+// The print macros panic on a closed pipe; `output` does not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
@@ -138,7 +138,7 @@ fn main() -> ExitCode {
     if !matches!(command, Command::Node(_) | Command::Gateway { .. } | Command::Manual { .. }) {
         if !supervisor::enter() {
             let dir = flags.try_get_one::<PathBuf>("dir").ok().flatten();
-            // Their baselines would make it.
+            // The baselines of these commands would create the directory.
             let makes_dir = matches!(command, Command::Disk(_) | Command::Commit(_) | Command::Images(_));
             if let Some(made) = dir.filter(|dir| makes_dir && !dir.exists() && fs::create_dir_all(dir).is_ok()) {
                 output::note(&format!(
@@ -207,7 +207,7 @@ fn arguments() -> ArgMatches {
     })
 }
 
-/// The commands raise these counts, and a user must not take the figures for those of 0.
+/// Warns of counts given as 0. The commands raise them, and a user must not take the results for those of 0.
 fn note_zeros(flags: &ArgMatches) {
     for id in ["in_flight", "kills", "receivers", "rounds", "senders", "turns"] {
         if flags.try_get_raw(id).ok().flatten().is_some_and(|mut values| values.any(|value| value == "0")) {

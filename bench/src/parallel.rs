@@ -1,4 +1,4 @@
-//! Threads that return their errors. A panic counts as one more error.
+//! Scoped threads that return their errors. A panic becomes an error, too.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ pub fn map<I: Send, T: Send>(
     thread::scope(|scope| join_all(items.into_iter().map(|item| scope.spawn(move || work(item))).collect()))
 }
 
-/// Runs `background` until `work` has ended, which the flag tells it.
+/// Runs `background` in a thread during `work`. Its flag is set when `work` has ended.
 pub fn beside<B: Send, T>(
     background: impl FnOnce(&AtomicBool) -> Result<B, BenchError> + Send,
     work: impl FnOnce() -> Result<T, BenchError>,

@@ -21,9 +21,9 @@ use tempfile::TempDir;
 
 use crate::report::output::note;
 
-/// Set for the child: its folder in `--dir`, or nothing if none could be made.
+/// Set for the child: its folder in `--dir`, or empty if none could be made.
 const FOLDER: &str = "HELIO_BENCH_FOLDER";
-/// A process that waits for a dead disk cannot be killed.
+/// The time limit for killing orphans: a process that waits for a dead disk cannot be killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether this is the child. If so, it ends with its parent from now on.
@@ -59,7 +59,7 @@ pub fn end_by(signal: i32) -> ! {
     std::process::exit(128 + signal)
 }
 
-/// Runs this command line again, and ends as that does.
+/// Runs this command line again as a child, and ends as the child does.
 pub fn supervise(dir: Option<&Path>) -> io::Result<ExitCode> {
     let mut signals = ending_signals()?;
     signals.add_signal(SIGCHLD)?;
@@ -98,7 +98,7 @@ fn folder_in(parent: &Path) -> Option<TempDir> {
     tempfile::Builder::new().prefix("helio-bench-").permissions(Permissions::from_mode(0o700)).tempdir_in(parent).ok()
 }
 
-/// Each that ends leaves its own children to this process.
+/// Kills all orphans, repeatedly: each one that ends leaves its own children to this process.
 fn kill_orphans(inherited: &[Pid]) {
     let deadline = Instant::now() + KILL_TIMEOUT;
     while Instant::now() < deadline {
@@ -115,7 +115,7 @@ fn kill_orphans(inherited: &[Pid]) {
     note("some of its processes do not end: check the disk");
 }
 
-/// Zombies, too. Their ids stay theirs until this process collects them.
+/// The children of this process, including zombies. Their ids are not reused until this process reaps them.
 fn children() -> Vec<Pid> {
     let own = std::process::id().to_string();
     let child = |stat: String| {

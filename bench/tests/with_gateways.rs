@@ -6,7 +6,7 @@
 
 use serde_json::Value;
 
-/// What a run prints. It must succeed, and leave no file.
+/// Runs `bench` and returns its output. It must succeed, and leave no file.
 fn printed(words: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut command = cluster::command(env!("CARGO_BIN_EXE_bench"));
@@ -26,7 +26,7 @@ fn check_text(words: &str, expected: &[&str]) {
     assert!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}");
 }
 
-/// The list has so many rows, and each has these figures above zero.
+/// Checks that the list has `rows` rows, and that each has these figures above zero.
 fn check_rows(list: &Value, rows: usize, keys: &[&str]) {
     assert_eq!(list.as_array().unwrap().len(), rows, "{list}");
     for row in list.as_array().unwrap() {

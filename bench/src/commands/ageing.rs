@@ -1,4 +1,4 @@
-//! `bench ageing`: a bounded store that is 85 % full turns over again and again, while its senders never pause.
+//! `bench ageing`: rewrites a bounded store that is 85 % full many times over, while its senders never pause.
 
 mod images;
 mod report;
@@ -25,14 +25,14 @@ use crate::report::numbers::{measured_us, shown};
 use crate::report::{chart, output, progress, shape};
 
 const FULL_PERCENT: u64 = 85;
-/// Of each kind.
+/// The number of native senders, and also that of HTTP senders.
 const SENDERS: usize = 6;
 const STORE_BYTES_MIN: u64 = 768 << 20;
-/// Between two looks at the status.
+/// The time between two status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A fault is over when the cluster has been healthy at so many looks in a row.
+/// A fault is over once this many polls in a row have found the cluster healthy.
 const RECOVERED_POLLS: u32 = 4;
-/// The nodes have made their logs and allocated their reserves by then.
+/// The time that nodes get to create their logs and allocate their reserves.
 const SETTLING: Duration = Duration::from_secs(3);
 
 /// `bench ageing`. Exit code 1 if an image is missing or wrong.
@@ -61,7 +61,7 @@ pub struct AgeingArguments {
     svg: Option<PathBuf>,
 }
 
-/// A run, as the main thread follows it.
+/// The main thread's state during a run.
 struct AgeingRun<'a> {
     store: &'a mut AgeingCluster,
     traffic: &'a AgeingTraffic,
@@ -69,7 +69,7 @@ struct AgeingRun<'a> {
     capacity_bytes: u64,
     /// Counts the polls until the last fault is over.
     recovery_polls: u32,
-    /// Health issues without a fault.
+    /// Health issues that appeared while no fault was injected.
     alarms: Vec<String>,
 }
 
@@ -160,7 +160,7 @@ impl AgeingRun<'_> {
         let gateways = &self.store.testbed.gateways.clone();
         let traffic = self.traffic;
         let is_sent = &AtomicBool::new(false);
-        // Whoever ends first ends the run.
+        // The first thread to finish ends the run.
         let end = |outcome: Result<(), BenchError>| {
             traffic.is_over.store(true, Ordering::Relaxed);
             outcome

@@ -31,12 +31,12 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const WINDOW: usize = 512;
 /// Time between two checks whether a snapshot is being made.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// An inbox that delivers nothing for so long may be empty.
+/// After this long without a delivery, the inbox may be empty.
 const RECEIVE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Requests in flight while commits are measured.
 const IN_FLIGHT: usize = 64;
 const ROUNDS: u64 = 5;
-/// Records that a node misses at most.
+/// The most records that a stopped node misses.
 const MISSED_MAX: u64 = 1_000_000;
 
 /// `bench backlog`. Starts three nodes on loopback.
@@ -133,7 +133,7 @@ fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Re
     Ok(())
 }
 
-/// Sends to the cluster and to a new one in turn. Returns how many images each got.
+/// Sends alternately to the full cluster and to an empty one. Returns how many images each got.
 fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<u64, BenchError> {
     let empty = start(arguments, names)?;
     let images = (arguments.images / 100).max(1);
@@ -148,7 +148,8 @@ fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String
     Ok(ROUNDS * images)
 }
 
-/// Prints how much of the space is back a minute after the images were received. A few files always stay, so little says nothing.
+/// Prints how much of the space is back a minute after the images were received. A few files always stay, so the figure
+/// means nothing for a small backlog.
 fn await_space(testbed: &Testbed, empty_bytes: u64, full_bytes: u64) {
     let taken = full_bytes.saturating_sub(empty_bytes);
     if taken >= 4 << 30 {
@@ -191,7 +192,7 @@ fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), BenchError
     if received != all { Err(BenchError::Check(format!("{received} of {all} images were received"))) } else { Ok(()) }
 }
 
-/// Memory and files of every node. Returns the segments of the longest log.
+/// Prints the memory and files of every node. Returns the number of segments in the longest log.
 fn describe(testbed: &mut Testbed) -> Result<u64, BenchError> {
     let head = ["node", "undelivered", "memory MB", "log segments", "log MB", "snapshots", "snapshots MB"];
     let mut rows = Vec::new();

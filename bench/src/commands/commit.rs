@@ -1,4 +1,4 @@
-//! `bench commit`: how long a small record takes until it is committed and applied, and how many records a second.
+//! `bench commit`: the latency and throughput of committing and applying small records to the Raft log.
 //!
 //! A probe goes the same way as the request to send an image, but without chunks and inbox: to the leader (through a
 //! follower with `--via any`), appended, replicated, synced on a majority, applied, answered. After each load, a
@@ -179,7 +179,7 @@ fn running(arguments: &CommitArguments) -> Result<CommitCluster, BenchError> {
     Ok(CommitCluster { started: None, shape, options, processes: vec![std::process::id()] })
 }
 
-/// Waits out an election.
+/// Gets a node's status, and retries during an election.
 fn status(options: &Options) -> Result<NodeStatus, BenchError> {
     let status = poll(TIMEOUT, Duration::from_millis(100), || incidents::newest_status(options), Option::is_some);
     status.ok_or_else(|| BenchError::Check("the cluster has no leader now; try again".to_owned()))
@@ -207,7 +207,7 @@ fn plans(arguments: &CommitArguments) -> Vec<CommitPlan> {
 }
 
 fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<CommitStep>, BenchError> {
-    // One for all steps: removing its files could stall the disk during the next one.
+    // All steps share one baseline: removing its files could stall the disk during the next step.
     let mut baseline = Baseline::start(&arguments.dir, arguments.size).map_err(failed("the baseline"))?;
     // Otherwise Linux wakes this thread up to 50 µs after a request is due. The running nodes keep their slack.
     _ = rustix::thread::set_current_timer_slack(NonZero::new(1));

@@ -1,4 +1,4 @@
-//! `bench copies`: how fast the images of a lost node get new copies, and what that does to senders.
+//! `bench copies`: how fast the images of a lost node are re-replicated, and how much that slows senders.
 //!
 //! ```text
 //! the disk alone
@@ -34,9 +34,9 @@ use crate::traffic::stream::{self, StreamPlan};
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
 const ABSENT: &str = "absent";
-/// Longer than nodes wait until they take the cluster for idle.
+/// Longer than the time after which nodes consider the cluster idle.
 const QUIET: Duration = Duration::from_millis(3100);
-/// Between two looks at what is copied.
+/// The time between two checks of the copying's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The senders run for at most this part of the time that the copying took without them.
 const LASTING_SHARE: f64 = 0.6;
@@ -80,7 +80,7 @@ pub struct CopiesArguments {
     json: bool,
 }
 
-/// What a sender saw for some seconds. Rates are per second.
+/// A sender's measurements over a few seconds. Rates are per second.
 struct SenderSample {
     images: f64,
     p99_us: f64,
@@ -89,11 +89,11 @@ struct SenderSample {
 }
 
 struct CopiesReport {
-    /// Bytes per second that it writes, and that it copies.
+    /// The disk's own write rate and copy rate, in bytes per second.
     disk: (f64, f64),
     /// Bytes that are copied per second without a load.
     idle_bytes: f64,
-    /// In flight, alone, beside the copying.
+    /// For each number in flight: the sender alone, and during the copying.
     steps: Vec<(usize, SenderSample, SenderSample)>,
 }
 
@@ -165,14 +165,14 @@ impl NodeLoss {
         Ok(NodeLoss { testbed, lost: NodeId(holders[0]), target })
     }
 
-    /// Lets the copying begin, and waits until it has.
+    /// Gives the lost node up so that re-replication begins, and waits until it has.
     fn give_up(&mut self) -> Result<(), BenchError> {
         let before = self.stored()?;
         self.testbed.client()?.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
         self.wait_for_more_than(before)
     }
 
-    /// Bytes a second until all is copied.
+    /// Waits until all is copied, and returns the rate in bytes per second.
     fn copy(&self, arguments: &CopiesArguments) -> Result<f64, BenchError> {
         let before = self.stored()?;
         let begin = Instant::now();
@@ -194,7 +194,7 @@ impl NodeLoss {
     }
 }
 
-/// The contents of the images that wait, in turn, and how many images there are. Each is named by its number.
+/// The contents that the waiting images use in rotation, and the number of images. Each is named by its number.
 fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
     let size = arguments.stored_size.max(1);
     ([1, 2, 3].map(|seed| bytes_of(seed, size)), arguments.stored.div_ceil(size).max(1))

@@ -1,5 +1,5 @@
-//! `bench cores`: what a CPU of its own is worth to a node. One node runs with its defaults, pinned, and pinned and polling, in turns.
-//! Beside a pinned node the load runs on another CPU.
+//! `bench cores`: how much a dedicated CPU lowers a node's latency. One node runs in turn with its defaults, pinned,
+//! and pinned with busy polling. While it is pinned, the load runs on another CPU.
 
 use std::path::PathBuf;
 use std::thread;
@@ -106,7 +106,7 @@ fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut PinningSe
     let mut load = ProbeLoad::connect(options, CoreSelector::Any).map_err(BenchError::from_cause)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
     let images = StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], 1, duration);
-    // Files, connections and caches are ready after this.
+    // A warm-up, which opens files and connections, and fills caches.
     stream::run(options, &StreamPlan { duration: duration / 2, ..images.clone() })?;
     load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(BenchError::from_cause)?;
     let outcome = stream::run(options, &images)?;

@@ -1,4 +1,4 @@
-//! `bench crowd`: many senders and receivers with one image in flight each, beside one sender with many, turn by turn.
+//! `bench crowd`: compares many senders and receivers, each with one image in flight, with one sender that has many.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -54,7 +54,8 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), BenchError> {
     // With keys, the whole crowd shares one.
     layout.setup.settings.push("client_percent = 100".to_owned());
     let testbed = layout.start()?;
-    // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
+    // Each of some thousand threads would fill megabytes of huge pages. The nodes have already started, so they keep
+    // using huge pages.
     rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     testbed.register(&receivers)?;

@@ -25,7 +25,7 @@ const FLUSH_SAMPLES: usize = 3000;
 const BATCHES: [usize; 3] = [1, 64, 256];
 /// Bytes of each record.
 const RECORD_BYTES: usize = 200;
-/// Bytes to compute a checksum of, again and again: once they fit into the cache, once they do not.
+/// Buffer sizes for the checksum benchmark: one fits into the CPU cache, and one does not.
 const CRC_BYTES: [(&str, usize); 2] = [("in cache (1 MiB)", 1 << 20), ("from memory (256 MiB)", 256 << 20)];
 
 #[derive(Args, Debug)]

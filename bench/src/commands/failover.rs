@@ -23,11 +23,11 @@ use crate::traffic::stream::{self, StreamPlan};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
 const BEFORE: Duration = Duration::from_millis(700);
-/// And in all.
+/// How long images flow in total.
 const ALL: Duration = Duration::from_millis(3000);
-/// The same with `--silent`, where the others have to wait for their timeouts.
+/// The total with `--silent`, where the other nodes must wait for their timeouts.
 const ALL_SILENT: Duration = Duration::from_secs(8);
-/// Names among which there is one for each home.
+/// Enough receiver names that each node is the home of at least one.
 const NAMES: u64 = 16;
 
 /// `bench failover`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
@@ -81,7 +81,7 @@ enum Victim {
 
 struct FailoverSeries {
     name: &'static str,
-    /// Ascending.
+    /// The periods without an accepted image, in ascending order.
     gaps: Vec<Duration>,
     goal: Duration,
 }
@@ -127,7 +127,7 @@ fn layout(arguments: &FailoverArguments) -> Result<TestbedLayout, BenchError> {
     Ok(TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
 }
 
-/// Its nodes run `helio`, since those of `bench` have no gateway.
+/// Measures a Python sender. The nodes run `helio`, since those of `bench` have no gateway.
 fn python_series(
     arguments: &FailoverArguments,
     helio: &Path,

@@ -1,4 +1,4 @@
-//! `bench folders`: the commands that users run on folders, each beside what limits it, turn by turn.
+//! `bench folders`: compares each command that moves folders with the rate that limits it, in alternating turns.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -115,7 +115,7 @@ impl FolderTrials {
         self.rate(source, [self.testbed.helio(&self.helio, &["send", "--to", name]).args(flags).arg(&source.path)])
     }
 
-    /// Also compares what arrived, in its order, with the source.
+    /// Receives a folder, and compares its files and their order with the source.
     fn receive(&self, name: &str, source: &SourceFolder) -> Result<f64, BenchError> {
         let out = self.testbed.cluster.folder().join("received");
         let rate =
@@ -155,7 +155,7 @@ impl FolderTrials {
         )
     }
 
-    /// Files a second of these commands, from their start to their end. Earlier writes are on the disk before.
+    /// Runs these commands, and returns files per second from start to exit. Earlier writes are synced first.
     fn rate<const N: usize>(&self, source: &SourceFolder, commands: [&mut Command; N]) -> Result<f64, BenchError> {
         finish(&mut self.sync())?;
         let start = Instant::now();

@@ -46,7 +46,7 @@ pub struct HistoryArguments {
 
 /// The inbox `ARCHIVE`, and the turns that use it.
 struct HistoryBench {
-    /// Asks the leader, where a search disturbs most.
+    /// Connected to the leader, where a search disturbs the most.
     client: Client,
     testbed: Testbed,
     images: u64,
@@ -78,7 +78,7 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), BenchError> {
     history.replays()?;
     progress::stage("sending with and without a history");
     let plain = HistoryBench::start(arguments)?;
-    // Until both have their files, and the history is being trimmed.
+    // Warm up until both have allocated their files, and the history is being trimmed.
     plain.pass(history.batch()).and_then(|_| history.pass(history.batch()))?;
     let [without, with] = medians(|_| Ok([plain.pass(history.batch())?, history.pass(history.batch())?]))?;
     say!(
@@ -102,7 +102,7 @@ impl HistoryBench {
         (self.images / 10).min(30_000)
     }
 
-    /// Sends so many images while they are received. Returns their rate.
+    /// Sends this many images while they are received. Returns their rate.
     fn pass(&self, images: u64) -> Result<f64, BenchError> {
         let mut receiver = InboxReader::open(&self.testbed.options, ARCHIVE)?;
         let started = Instant::now();
@@ -113,9 +113,9 @@ impl HistoryBench {
         Ok(images as f64 / started.elapsed().as_secs_f64())
     }
 
-    /// Searches single seconds all over the history.
+    /// Measures searches for one-second ranges, spread over the history.
     fn ranges(&mut self) -> Result<(), BenchError> {
-        // All of them first, so that no search finds its page as the last one that was read.
+        // Look up all positions first, so that no search finds its page cached from the previous read.
         let places = Vec::from_iter((0..RANGES).map(|number| 1 + self.images * number / RANGES));
         let wanted: Vec<FoundImage> = places.into_iter().map(|place| self.image_at(place)).collect::<Result<_, _>>()?;
         let mut pages = Vec::new();

@@ -1,4 +1,4 @@
-//! `bench http`: each route through HTTP beside what our own client reaches, turn by turn.
+//! `bench http`: compares each use of the HTTP gateway with the native client, in alternating turns.
 //!
 //! Every turn ends with an empty inbox, so that all begin with the same free space. The first round only warms up.
 
@@ -27,7 +27,7 @@ use crate::traffic::sending::Workload;
 
 /// Part of the client's rate that sending by HTTP must reach.
 const GOAL: f64 = 0.5;
-/// Cameras for each image in flight, and the most, unless their number is given.
+/// The default number of cameras: this many per image in flight, and the maximum.
 const CAMERAS: (usize, usize) = (8, 500);
 
 /// `bench http`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
@@ -87,12 +87,12 @@ enum HttpCase {
     Waiting,
 }
 
-/// What a route must reach, compared with its yardstick. Only the JSON has that.
+/// What a route must reach, relative to its baseline. Only the JSON output shows it.
 #[derive(Clone, Copy)]
 enum HttpGoal {
-    /// So much of its images a second.
+    /// This fraction of the baseline's images per second.
     Share(f64),
-    /// At most so many milliseconds more.
+    /// At most this many milliseconds above the baseline.
     Within(f64),
 }
 
@@ -180,7 +180,7 @@ fn measure(
     testbed: &Testbed,
     load: &Workload,
 ) -> Result<HttpResult, BenchError> {
-    // `turns` gives that of the yardstick first.
+    // `turns` returns the baseline's figure first.
     let compare = |what: String, goal, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], BenchError>| {
         let mut audit = DeliveryAudit::default();
         let mut run = |number| {

@@ -134,14 +134,14 @@ pub struct ImagesArguments {
     html: Option<PathBuf>,
 }
 
-/// The physical costs of the same minute: p50 in microseconds.
+/// The physical costs, measured in the same minute as the step: p50 in microseconds.
 struct PhysicalCosts {
     image_write: f64,
     log_write: f64,
     hop: f64,
     /// The mean time of the ceiling, with one in flight.
     model: f64,
-    /// Not a latency: what the disk writes durably.
+    /// Not a latency: the disk's durable write bandwidth.
     disk_mb_per_second: f64,
 }
 
@@ -154,7 +154,7 @@ struct ImagesStep {
     leader: Option<leader::LeaderCost>,
     /// The nodes' system calls for each image.
     system_calls: Option<f64>,
-    /// Images a second.
+    /// The ceiling, in images per second.
     ceiling: f64,
     fresh_ceiling: Option<f64>,
     load: CpuLoad,
@@ -198,7 +198,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), BenchError> {
     names.remove()
 }
 
-/// With ordered inboxes. `processes` are this one and the started nodes.
+/// Measures with ordered inboxes. `processes` are this process and the nodes that it started.
 fn measure(
     arguments: &ImagesArguments,
     options: &Options,
@@ -318,7 +318,7 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), Be
     Ok((Some(testbed), options))
 }
 
-/// Nodes of `program`, or else of this one.
+/// Starts nodes that run `program`, or else this executable.
 fn start(arguments: &ImagesArguments, program: Option<&Path>) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.run_by(program)?;
     layout.setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
@@ -388,7 +388,7 @@ struct ImagesReport<'a> {
 }
 
 impl ImagesReport<'_> {
-    /// One durable write of an image, one of the log, and the hops.
+    /// The lower bound of the latency: one durable write of the image, one of the log, and the hops.
     fn least_us(&self) -> f64 {
         self.costs.image_write + self.costs.log_write + HOPS * self.costs.hop
     }
@@ -402,7 +402,8 @@ impl ImagesReport<'_> {
         COPIES * step.megabytes() / self.costs.disk_mb_per_second.max(1e-9)
     }
 
-    /// Those of `ImagesStep::costs` that were measured. This machine's counters say nothing about a running cluster.
+    /// The figures of `ImagesStep::costs` that were measured. This machine's counters say nothing about a running
+    /// cluster.
     fn measured_costs(&self, step: &ImagesStep) -> [Option<f64>; 5] {
         let KernelCounters { cpu_ticks, client_ticks, writes, packets, .. } = step.spent;
         let is_local = self.arguments.nodes.is_empty();

@@ -1,4 +1,4 @@
-//! `bench links`: images from one cluster to another, beside the same images within one cluster.
+//! `bench links`: images from one cluster to another, compared with the same images within one cluster.
 //!
 //! ```text
 //! senders -> west -> relays -> [delay, half a round trip each way] -> east -> receivers
@@ -20,7 +20,7 @@ use crate::report::{progress, shape};
 use crate::traffic::stream::{self, RemoteCluster, StreamOutcome, StreamPlan};
 
 const RECEIVERS: usize = 4;
-/// Images under way of each sender.
+/// Images that each sender has in flight.
 const IN_FLIGHT: usize = 4;
 /// Part of the local rate that a link must reach, without and with a delay.
 const GOALS: [f64; 2] = [0.45, 0.35];

@@ -1,4 +1,4 @@
-//! `bench pipeline`: the stages that users build, each beside what limits it, turn by turn.
+//! `bench pipeline`: compares each kind of pipeline stage with the rate that limits it, in alternating turns.
 //!
 //! A worker begins with a full pool. Its time lasts until its last result has reached a receiver, and that of a command until it ends.
 

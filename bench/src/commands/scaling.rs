@@ -35,7 +35,7 @@ use crate::report::{chart, output, page, progress};
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
 
-/// Without `--cameras` and `--bandwidth`.
+/// The number of cameras if neither `--cameras` nor `--bandwidth` is given.
 const CAMERAS: u16 = 16;
 
 /// `bench scaling`. Measures every combination of `--nodes`, `--cores`, `--to` and `--from` on a new cluster with keys
@@ -125,7 +125,7 @@ pub fn run(arguments: &ScalingArguments) -> Result<(), BenchError> {
     }
     output::prepare_file(arguments.html.as_deref())?;
     output::prepare_file(arguments.svg.as_deref())?;
-    // If that fails and descriptors run out, a connection says so.
+    // Best effort: if descriptors run out, a connection reports it.
     _ = ::disk::descriptors::raise();
     match arguments.bandwidth {
         Some(bits_per_second) => measure_rates(arguments, bits_per_second, &programs),

@@ -125,7 +125,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), BenchError> {
     }
 }
 
-/// Adds a row with the memory that `grow` takes for so many items.
+/// Adds a row with the memory that `grow` takes for this many items.
 fn measured<T>(
     rows: &mut Vec<Vec<String>>,
     what: &str,

@@ -1,4 +1,4 @@
-//! `bench watch`: a watched folder beside `helio send`, its delay, and the cost of files that stay.
+//! `bench watch`: a watched folder's rate compared with `helio send`, its delay, and the cost of files that stay.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, PipeReader};
@@ -98,7 +98,7 @@ impl WatchTrials {
         self.testbed.cluster.folder().join(name)
     }
 
-    /// Returns when they have settled, and are on the disk.
+    /// Writes files, and returns when they have settled and are synced.
     fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, BenchError> {
         let source = self.path(name);
         for number in numbers {
@@ -182,7 +182,7 @@ impl WatchTrials {
         let count = numbers.end;
         let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
         let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
-        // An inbox holds only so many, and the watcher would wait for space.
+        // An inbox has a limit, and the watcher would wait for space.
         for done in (0..count - numbers.start).step_by(DROP_EVERY) {
             self.drop_upto(first + done)?;
             sending.wait_for((count - numbers.start - done).min(DROP_EVERY as u64))?;
@@ -221,7 +221,7 @@ impl WatchTrials {
 }
 
 impl SendProcess {
-    /// Until so many more files are reported as accepted.
+    /// Waits until `count` more files are reported as accepted.
     fn wait_for(&mut self, count: u64) -> Result<(), BenchError> {
         let lines = self.lines.by_ref().map_while(Result::ok);
         let found = lines.filter(|line| line.contains(": accepted as ")).take(count as usize).count();
@@ -239,7 +239,7 @@ fn number_in(file: &Path, metric: &str) -> Option<f64> {
     text.lines().find(|line| line.starts_with(metric))?.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Whether a subfolder has any.
+/// Whether any subfolder contains a file.
 fn has_files(source: &Path) -> bool {
     let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
     entries(source).any(|folder| entries(&folder.path()).next().is_some())

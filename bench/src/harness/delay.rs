@@ -10,11 +10,12 @@ use cluster::Cluster;
 
 use crate::failure::{BenchError, failed};
 
-/// Pieces of a delayed connection that are on their way.
+/// The most pieces of one connection that are being delayed at a time.
 const PIECES_MAX: usize = 1024;
 const PIECE_BYTES: usize = 256 << 10;
 
-/// An address that leads to `target` until the process ends. Each byte takes `by` longer, in both directions.
+/// Starts a proxy to `target` that runs until the process ends, and returns its address. It delays each byte by `by`,
+/// in both directions.
 pub fn front_of(target: String, by: Duration) -> Result<String, BenchError> {
     let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
     let front = listener.local_addr().map_err(failed("listen"))?;
@@ -46,7 +47,7 @@ pub fn put_before_nodes(cluster: &Cluster, by: Duration) -> Result<(), BenchErro
     Ok(())
 }
 
-/// Passes on what one end says, each byte after `by`. Two threads, until either end closes.
+/// Forwards one direction of a connection, delayed by `by`. Its two threads run until either end closes.
 fn pass(from: &TcpStream, to: &TcpStream, by: Duration) -> std::io::Result<()> {
     from.set_nodelay(true)?;
     let mut from = from.try_clone()?;

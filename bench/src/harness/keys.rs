@@ -1,4 +1,4 @@
-//! Keys for a cluster that this program starts, and the user's for one that runs.
+//! Makes keys for a cluster that this program starts, or finds the user's key for an existing one.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::Write;
@@ -19,7 +19,7 @@ use crate::failure::{BenchError, failed};
 
 const VALID_DAYS: u32 = 365;
 
-/// For a running cluster. It has the key that `HELIO_KEY` names, unless the cluster answers without one.
+/// Client options for an existing cluster, with the key that `HELIO_KEY` names, unless the cluster answers without one.
 pub fn options_for(nodes: &[String]) -> Options {
     let mut options = Options::new(nodes.iter().cloned());
     let is_open = || {

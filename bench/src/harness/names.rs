@@ -1,4 +1,4 @@
-//! The inboxes and routes of `bench images`. In a cluster that others use, they must cost those nothing.
+//! The inboxes and routes of `bench images`. They must not affect the other users of an existing cluster.
 //!
 //! There the names share a random prefix, which proves that they are this run's. They retain nothing, since their
 //! images would evict the default history. They are removed at the end, also after a failure or a signal.
@@ -16,14 +16,14 @@ use crate::failure::{BenchError, failed};
 use crate::report::output::note;
 use crate::supervisor;
 
-/// For each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is away.
+/// The timeout of each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is down.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What an inbox is registered as.
 #[derive(Clone, Copy)]
 pub enum InboxKind<'a> {
     Ordered,
-    /// With this public key.
+    /// Sealed with this public key.
     Sealed(&'a str),
     Pool,
 }
@@ -50,7 +50,8 @@ impl RunNames {
         Ok(RunNames { prefix: "bench".to_owned(), is_temporary: false, made: Arc::new(Mutex::new(made)) })
     }
 
-    /// For a running cluster. A key that may not manage new names gets the fixed ones, if no history is at stake.
+    /// Temporary names for an existing cluster. A key that may not manage new names gets the fixed ones, if no history
+    /// is at stake.
     pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, BenchError> {
         let mut names = RunNames::fixed(options)?;
         let prefix = format!("bench-{:016x}", getrandom::u64().map_err(failed("random numbers"))?);
@@ -122,7 +123,7 @@ impl RunNames {
     }
 }
 
-/// For a run that fails or panics.
+/// Cleans up after a run that fails or panics.
 impl Drop for RunNames {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
@@ -132,7 +133,7 @@ impl Drop for RunNames {
 }
 
 impl CreatedNames {
-    /// Tries once, up to the first failure.
+    /// Tries once to remove all names, and stops at the first failure.
     fn remove(&mut self, prefix: &str) -> Result<(), BenchError> {
         let routes = std::mem::take(&mut self.routes);
         let inboxes = std::mem::take(&mut self.inboxes);
@@ -155,7 +156,8 @@ impl CreatedNames {
     }
 }
 
-/// The process then ends by that signal. Further ones are ignored, since `timeout` sends each twice.
+/// Removes the names when a signal arrives, and then ends the process by that signal. Further signals are ignored,
+/// since `timeout` sends each twice.
 fn remove_at_signal(made: Arc<Mutex<CreatedNames>>, prefix: String) -> io::Result<()> {
     let mut signals = supervisor::ending_signals()?;
     let wait = move || {
@@ -171,7 +173,8 @@ fn remove_at_signal(made: Arc<Mutex<CreatedNames>>, prefix: String) -> io::Resul
     thread::Builder::new().spawn(wait).map(drop)
 }
 
-/// Asks by unregistering what does not exist. A key with `--no-manage` could register a name, and never remove it.
+/// Tests the right to manage by unregistering a name that does not exist. A key with `--no-manage` could register a
+/// name, and never remove it.
 fn may_manage(client: &mut Client, unused_name: &str) -> Result<bool, ClientError> {
     match client.unregister(&status_of(unused_name, InboxId(u64::MAX)), false, |_| {}) {
         Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => Ok(false),

@@ -1,4 +1,4 @@
-//! Runs this program again in a namespace. That ends with its last process, so no mount or network stays.
+//! Re-executes this program in a new namespace. A namespace ends with its last process, so no mount or network stays.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -14,7 +14,7 @@ const INSIDE: &str = "HELIO_BENCH_HAS_NAMESPACE";
 /// Succeeds if the kernel and the programs can do all that a run needs.
 const NEEDS: &str = "nsenter -V && ip link add one type veth peer name other && tc qdisc add dev one root tbf rate 1mbit burst 96k latency 1ms";
 
-/// Runs this program again with mounts of its own. Returns only there, or with an error.
+/// Re-executes this program in a mount namespace. Returns only inside it, or with an error.
 pub fn enter_mounts(flags: &[&str]) -> Result<(), BenchError> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(());
@@ -23,7 +23,7 @@ pub fn enter_mounts(flags: &[&str]) -> Result<(), BenchError> {
     run_again(Command::new("unshare").args(flags).arg("--mount"))
 }
 
-/// Runs this program again with a network of its own. Returns only there, or with an error.
+/// Re-executes this program in a network namespace. Returns only inside it, or with an error.
 pub fn enter_network() -> Result<(), BenchError> {
     let routes = std::fs::read_to_string("/proc/self/net/route").map_err(failed("/proc/self/net/route"))?;
     // The variable alone must not lead to changes in the machine's own network.

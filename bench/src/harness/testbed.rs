@@ -19,7 +19,7 @@ use super::{delay, keys, programs};
 use crate::failure::{BenchError, failed};
 use crate::report::{incidents, shape};
 
-/// Without progress for so long, a measurement fails.
+/// A measurement fails after this long without progress.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The inbox of commands that need only one.
 pub const RECEIVER: &str = "bench";
@@ -37,15 +37,15 @@ pub struct TestbedLayout {
     pub flags: Vec<Vec<String>>,
     /// Added to each direction of the connections at the addresses that the cluster announces.
     pub delay: Duration,
-    /// For each request of its clients, and for `Testbed::wait_ready`.
+    /// The timeout of each client request, and of `Testbed::wait_ready`.
     pub timeout: Duration,
 }
 
-/// Who serves HTTP.
+/// Where the HTTP gateways run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Gateways {
     None,
-    /// Only nodes that run `helio` can.
+    /// Inside the nodes, which must then run `helio`.
     InNodes,
     InThisProcess,
 }
@@ -54,7 +54,7 @@ pub enum Gateways {
 pub struct Testbed {
     _gateway: Option<RunningGateway>,
     pub cluster: Cluster,
-    /// They know all nodes, and have the administrator's key.
+    /// Client options with all nodes and the administrator's key.
     pub options: Options,
     pub shape: Shape,
     pub gateways: Vec<SocketAddr>,
@@ -159,13 +159,13 @@ impl Testbed {
         Ok(self.client()?.inbox(name).map_err(failed(name))?.images)
     }
 
-    /// Makes a key file for each of so many cameras, which may send to `to`.
+    /// Makes a key file for each of `count` cameras, which may send to `to`.
     pub fn camera_keys(&self, count: usize, to: &str) -> Result<Vec<PathBuf>, BenchError> {
         let administrator = self.cluster.key_file("admin.pem").ok_or("the cluster has no keys")?;
         keys::write_camera_files(&administrator, &keys::grant_cameras(&self.options, count, to)?)
     }
 
-    /// Those of the nodes' gateways.
+    /// The URLs of the nodes' gateways.
     pub fn urls(&self) -> Vec<String> {
         let scheme = if self.shape.has_keys { "https" } else { "http" };
         self.gateways.iter().map(|address| format!("{scheme}://{address}")).collect()
@@ -180,7 +180,7 @@ impl Testbed {
         command
     }
 
-    /// Those of the nodes that run.
+    /// The process ids of the running nodes.
     pub fn process_ids(&self) -> Vec<u32> {
         self.cluster.running().into_iter().filter_map(|number| self.cluster.process_id(number)).collect()
     }
@@ -216,7 +216,7 @@ impl Testbed {
 
 /// Runs a gateway in this process, at a free port of loopback.
 pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, BenchError> {
-    // Each client takes several. If that fails, a connection says so.
+    // Each client takes several descriptors. If they run out, a connection reports it.
     _ = ::disk::descriptors::raise();
     let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
     let report = Arc::new(|| json!({}));
@@ -225,7 +225,7 @@ pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, Benc
     gateway::serve(listener, gateway).map_err(failed("serve"))
 }
 
-/// Whether a cluster accepts such images by default.
+/// Fails unless a cluster with default limits accepts images of this size.
 pub fn check_size(bytes: usize) -> Result<(), BenchError> {
     if (1..=64 << 20).contains(&bytes) {
         Ok(())

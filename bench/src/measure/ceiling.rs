@@ -1,4 +1,5 @@
-//! The ceiling: what this machine does for the load of `bench images` with only the unavoidable transfers and durable writes.
+//! The ceiling: the highest rate that this machine can reach for the load of `bench images`, with only the unavoidable
+//! transfers and durable writes.
 //!
 //! ```text
 //! sender --> first holder --> second holder        each writes all that has arrived, in one request
@@ -33,13 +34,13 @@ type Filled<'a> = (&'a mut [u8], usize);
 /// What the holders write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocks {
-    /// The same ones again and again.
+    /// The same blocks are overwritten again and again.
     Written,
-    /// Ones that are allocated, and were never written. The filesystem must note each write.
+    /// Blocks that are allocated but unwritten, so each write also updates the filesystem's metadata.
     Fresh,
 }
 
-/// Images a second. Those larger than a chunk travel as chunks.
+/// Measures the ceiling in images per second. Images larger than a chunk travel as chunks.
 pub fn rate(dir: &Path, blocks: Blocks, image_bytes: usize, in_flight: usize, time: Duration) -> io::Result<f64> {
     let image_bytes = image_bytes.max(1).next_multiple_of(BLOCK_BYTES);
     let piece = image_bytes.min(CHUNK_BYTES_MAX);
@@ -93,12 +94,12 @@ struct CeilingHolder {
     blocks: Blocks,
     memory: Vec<u8>,
     piece: usize,
-    /// Whole pieces.
+    /// A multiple of the piece size.
     buffer_bytes: usize,
 }
 
 impl CeilingHolder {
-    /// Its file has no name.
+    /// Creates a holder, whose file is unlinked.
     fn new(dir: &Path, blocks: Blocks, piece: usize, window: usize) -> io::Result<CeilingHolder> {
         let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
         let file = File::options().write(true).custom_flags(flags).open(tempfile::NamedTempFile::new_in(dir)?)?;
@@ -114,7 +115,8 @@ impl CeilingHolder {
         Ok(CeilingHolder { file, blocks, memory: vec![1; buffers * buffer_bytes + BLOCK_BYTES], piece, buffer_bytes })
     }
 
-    /// The first one sends `onward` to the second, and to the receiver. Returns only the errors of the disk: those of sockets are how a run ends.
+    /// Runs a holder. The first one forwards to `onward`: the second holder and the receiver. Returns only disk errors,
+    /// since socket errors are how a run ends.
     fn run(
         &mut self,
         source: &TcpStream,
@@ -194,7 +196,7 @@ fn store<'a>(
     Ok(())
 }
 
-/// Adds as much as a chunk file has, and gives back what lies `FRESH_BYTES_MAX` before that.
+/// Extends the file by the size of a chunk file, and frees what lies `FRESH_BYTES_MAX` before that.
 fn allocate(file: &File, offset: usize) -> io::Result<()> {
     fallocate(file, FallocateFlags::empty(), offset as u64, FILE_BYTES as u64)?;
     if let Some(old) = offset.checked_sub(FRESH_BYTES_MAX) {

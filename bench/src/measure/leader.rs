@@ -18,15 +18,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What the leader's node does for the images, in the order of the ring.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum LeaderRole {
-    /// It takes them from the sender, stores and delivers them.
+    /// The leader receives the images from the sender, stores them and delivers them.
     Home,
-    /// It stores the second copy.
+    /// The leader stores the second copy.
     Holder,
-    /// It gets none of their bytes.
+    /// The leader gets no image bytes.
     Neither,
 }
 
-/// The names of receivers. With a role, only such for which the leader has it, and that core 0 does not serve.
+/// Chooses receiver names. With a role, only names for which the leader has that role, and that core 0 does not serve.
 pub fn receivers(
     client: &mut Client,
     names: &RunNames,
@@ -56,7 +56,7 @@ pub struct LeaderCounters {
     frames: u64,
 }
 
-/// For each image.
+/// The leader's cost per image.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderCost {
     node: NodeId,
@@ -76,7 +76,7 @@ impl LeaderCounters {
         self.node == before.node
     }
 
-    /// `None` if another node leads by now.
+    /// The cost since `before`; `None` if the leader has changed.
     pub fn since(self, before: LeaderCounters, threads: &ThreadTimes, images: f64) -> Option<LeaderCost> {
         if !self.is_still(before) {
             return None;

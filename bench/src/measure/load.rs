@@ -12,7 +12,7 @@ pub const TICK_US: f64 = 10_000.0;
 /// CPU time used so far, in ticks of the kernel.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CpuSnapshot {
-    // Of all CPUs. Idle time and time spent waiting for the disk are not busy.
+    // The total of all CPUs. Idle time and time spent waiting for the disk are not busy.
     total: u64,
     busy: u64,
     // Of this program and its nodes.
@@ -36,7 +36,7 @@ pub fn figure(process: u32, file: &str, key: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
-/// The memory of a process that no file backs.
+/// The anonymous memory of a process.
 pub fn memory_kib(process: u32) -> u64 {
     figure(process, "status", "RssAnon:")
 }
@@ -46,7 +46,7 @@ pub fn ticks(process: u32) -> Option<u64> {
     process_ticks(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
 }
 
-/// This process, and then these.
+/// The id of this process, followed by `nodes`.
 pub fn own_and(nodes: &[u32]) -> Vec<u32> {
     [&[std::process::id()], nodes].concat()
 }
@@ -89,7 +89,8 @@ fn loadavg() -> f64 {
     text.split_whitespace().next().and_then(|first| first.parse().ok()).unwrap_or(0.0)
 }
 
-/// Total and busy time from the first line: user (with guest) nice system idle iowait irq softirq steal ...
+/// Total and busy time from the first line of /proc/stat: user (with guest) nice system idle iowait irq softirq steal
+/// ...
 fn machine(text: &str) -> Option<(u64, u64)> {
     let fields: Vec<u64> =
         text.lines().next()?.split_whitespace().skip(1).take(8).map_while(|f| f.parse().ok()).collect();

@@ -24,7 +24,7 @@ pub fn medians<const N: usize>(
     Ok(std::array::from_fn(|figure| median(rounds.iter().map(|round| round[figure]))))
 }
 
-/// The order of so many candidates in a round. They take turns at going first.
+/// The order of the candidates in a round. They take turns at going first.
 pub fn order(round: usize, candidates: usize) -> impl Iterator<Item = usize> {
     (round..round + candidates).map(move |turn| turn % candidates)
 }

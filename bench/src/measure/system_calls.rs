@@ -3,7 +3,8 @@
 use std::io::Read;
 use std::process::{Command, Stdio};
 
-/// Their calls during `work`, which it slows down. `None`, without doing that, if `perf` is missing or may not trace.
+/// Counts the system calls of `processes` during `work`, which this slows down. Returns `None` without running `work`
+/// if `perf` is missing or may not trace.
 pub fn during<T>(processes: &[u32], work: impl FnOnce() -> T) -> Option<(u64, T)> {
     let ids = processes.iter().map(u32::to_string).reduce(|all, id| format!("{all},{id}"))?;
     let mut perf = Command::new("perf");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::report::numbers::{print_table, round, shown};
 
-/// Threads with less than one in so many parts of all time share a row of the table.
+/// Threads with less than 1 / `LISTED_PARTS` of the total time share a row of the table.
 const LISTED_PARTS: f64 = 200.0;
 
 /// Nanoseconds that threads have run, by node and thread id.
@@ -18,7 +18,7 @@ pub struct ThreadTimes(BTreeMap<(usize, u32), ThreadTime>);
 
 #[derive(Clone, Debug)]
 struct ThreadTime {
-    /// The kernel keeps 15 bytes, and a thread without a name has that of the one that started it.
+    /// The thread's name. The kernel keeps 15 bytes, and an unnamed thread inherits its parent's name.
     name: String,
     nanoseconds: u64,
 }
@@ -32,7 +32,8 @@ struct ThreadCost<'a> {
 }
 
 impl ThreadTimes {
-    /// Those of these processes, which are the nodes from 1 on. It has none if the kernel does not count their time.
+    /// Reads the thread times of these processes, which are nodes 1, 2 and so on. Empty if the kernel does not count
+    /// them.
     pub fn now(processes: &[u32]) -> ThreadTimes {
         let mut threads = BTreeMap::new();
         for (node, process) in (1..).zip(processes) {
@@ -59,7 +60,7 @@ impl ThreadTimes {
         self
     }
 
-    /// The microseconds of the busiest thread with this name. Its helpers have the same one.
+    /// The microseconds of the busiest thread with this name. Its helper threads share the name.
     pub fn us_of(&self, name: &str) -> Option<f64> {
         self.costs(1.0).iter().find(|cost| cost.name == name).map(|cost| cost.us)
     }
@@ -69,13 +70,13 @@ impl ThreadTimes {
         self.costs(1.0).iter().map(|cost| cost.us).reduce(f64::add)
     }
 
-    /// The same for a node's threads with this name.
+    /// The microseconds of one node's threads with this name.
     pub fn sum_us_of(&self, node: usize, name: &str) -> Option<f64> {
         let costs = self.costs(1.0).into_iter().filter(|cost| cost.node == node && cost.name == name);
         costs.map(|cost| cost.us).reduce(f64::add)
     }
 
-    /// Prints a table for so many images, unless there are no threads.
+    /// Prints a table of the time per image, unless there are no threads.
     pub fn print(&self, title: &str, images: f64) {
         let costs = self.costs(images);
         let Some(busiest) = costs.first() else { return };
@@ -93,13 +94,13 @@ impl ThreadTimes {
         say!("the busiest thread bounds the rate at {:.0} images/s", 1e6 / busiest.us);
     }
 
-    /// All threads, for so many images.
+    /// The time per image of all threads, as JSON.
     pub fn json(&self, images: f64) -> Value {
         let object = |cost: ThreadCost<'_>| json!({ "node": cost.node, "id": cost.id, "name": cost.name, "cpu_us": round(cost.us) });
         self.costs(images).into_iter().map(object).collect()
     }
 
-    /// The busiest first.
+    /// The time per image of each thread, the busiest first.
     fn costs(&self, images: f64) -> Vec<ThreadCost<'_>> {
         let mut threads = Vec::from_iter(&self.0);
         threads.sort_by_key(|(_, thread)| Reverse(thread.nanoseconds));

@@ -9,7 +9,7 @@ const BOTTOM: f64 = 250.0;
 const LEGEND_TOP: usize = 304;
 const LEGEND_ROW: usize = 16;
 const COLORS: [&str; 6] = ["#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b"];
-/// Points of longer lines get no dots.
+/// A line with more points than this gets no dots.
 const DOTS_MAX: usize = 12;
 
 pub struct Chart {

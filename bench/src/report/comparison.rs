@@ -1,4 +1,4 @@
-//! Rates, each beside the rate that limits it.
+//! Compares each measured rate with the rate that limits it.
 
 use serde_json::{Value, json};
 

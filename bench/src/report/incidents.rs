@@ -24,7 +24,7 @@ static RUN: Mutex<IncidentLog> =
     Mutex::new(IncidentLog { clusters: BTreeMap::new(), incidents: Vec::new(), stage: None, plans_faults: false });
 
 struct IncidentLog {
-    /// By their folders. One that was running has none.
+    /// The clusters by their folders. A cluster that this program did not start has none.
     clusters: BTreeMap<Option<PathBuf>, WatchedCluster>,
     incidents: Vec<Incident>,
     stage: Option<String>,
@@ -84,12 +84,12 @@ pub fn watch_running(options: &Options) -> Options {
     run().clusters.entry(None).or_insert(watched).options.clone()
 }
 
-/// For a benchmark that pauses or slows its nodes.
+/// Declares that this benchmark pauses or slows its nodes on purpose.
 pub fn plan_faults() {
     run().plans_faults = true;
 }
 
-/// What has happened so far belongs to the stage before.
+/// Begins a stage. Incidents up to now belong to the previous one.
 pub fn on_stage(stage: &str) {
     let mut run = run();
     run.look();
@@ -101,7 +101,7 @@ pub fn on_refusals(count: u64, reason: &str) {
     run().add(IncidentKind::Refusals, count, reason.to_owned());
 }
 
-/// One line for each, for people.
+/// One line of text for each incident.
 pub fn lines() -> Vec<String> {
     let mut run = run();
     run.look();
@@ -125,7 +125,7 @@ pub fn json() -> Value {
     Value::from_iter([IncidentKind::Elections, IncidentKind::Refusals, IncidentKind::Failures].map(list))
 }
 
-/// What the node with the newest leader says. A leader that was paused does not know its successor at once.
+/// The status of the node that knows the newest leader. A leader that was paused does not know its successor at once.
 pub fn newest_status(options: &Options) -> Option<NodeStatus> {
     ask_all(options).into_iter().flatten().filter(|status| status.leader.0 != 0).max_by_key(|status| status.term)
 }
@@ -141,7 +141,7 @@ impl IncidentLog {
     }
 
     fn add(&mut self, kind: IncidentKind, count: u64, reason: String) {
-        // Planned ones come in every stage.
+        // Planned incidents occur in every stage.
         let stage = if reason == ON_PURPOSE { None } else { self.stage.clone() };
         match self
             .incidents
@@ -166,7 +166,7 @@ impl WatchedCluster {
         watched
     }
 
-    /// What has happened since the last look.
+    /// Returns the incidents since the last poll.
     fn look(&mut self, plans_faults: bool) -> Vec<(IncidentKind, u64, String)> {
         let is_planned = plans_faults || self.is_disturbed;
         let mut found = Vec::new();
@@ -230,7 +230,7 @@ impl IncidentKind {
     }
 }
 
-/// It only grows while a process runs.
+/// A count of the node's work, which only grows while its process runs.
 fn work_of(status: &NodeStatus) -> u64 {
     status.counts.accepted_images + status.counts.delivered_images + status.counts.commit.sum_us
 }

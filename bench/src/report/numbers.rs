@@ -31,7 +31,7 @@ pub fn at_us(histogram: &Histogram<u64>, percentile: f64) -> f64 {
     histogram.value_at_percentile(percentile) as f64 / 1e3
 }
 
-/// The same, or `None` if nothing was recorded.
+/// As `at_us`, but `None` if nothing was recorded.
 pub fn measured_us(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
     if histogram.is_empty() { None } else { Some(at_us(histogram, percentile)) }
 }
@@ -51,20 +51,20 @@ pub fn percentiles_json(histogram: &Histogram<u64>) -> Value {
     percentiles_json_of(histogram.len(), |percentile| at_us(histogram, percentile))
 }
 
-/// The same for so many samples that are kept in another way.
+/// As `percentiles_json`, for `count` samples that are not in a histogram.
 pub fn percentiles_json_of(count: u64, us_at: impl Fn(f64) -> f64) -> Value {
     let figures = PERCENTILES.map(|(name, percentile)| (format!("{name}_us"), json!(round(us_at(percentile)))));
     figures.into_iter().chain([("count".to_owned(), json!(count))]).collect()
 }
 
-/// The middle one of some figures; not a number if there are none.
+/// The median; NaN if there are no figures.
 pub fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     let mut figures = Vec::from_iter(figures);
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// As on the command line.
+/// The name of a value as it is written on the command line.
 pub fn name_of(value: &impl ValueEnum) -> String {
     value.to_possible_value().expect("no variant is skipped").get_name().to_owned()
 }

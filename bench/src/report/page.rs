@@ -1,4 +1,4 @@
-//! The page of `--html`: one file, without scripts, and its charts of latencies.
+//! The self-contained page of `--html`, without scripts, and its latency charts.
 
 use hdrhistogram::Histogram;
 

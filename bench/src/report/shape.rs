@@ -1,15 +1,15 @@
-//! The shape of a measured cluster, which stands beside each result.
+//! The shape of a measured cluster (cores, keys, drives, history, nodes), which is printed with each result.
 
 use cluster::Shape;
 use heliograph::{Client, ClientError, Options};
 use serde_json::{Value, json};
 
-/// Three nodes with so many cores and one drive each, without keys and history.
+/// Three nodes with this many cores and one drive each, without keys and history.
 pub fn plain(cores: u16) -> Shape {
     Shape { cores, has_history: false, ..Shape::PLAIN }
 }
 
-/// That of a running cluster. Cores and drives are those of the node that answers.
+/// The shape of an existing cluster. Cores and drives are those of the node that answers.
 pub fn of_cluster(options: &Options) -> Result<Shape, ClientError> {
     let mut client = Client::new(options.clone())?;
     let status = client.status()?;

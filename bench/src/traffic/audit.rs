@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::failure::BenchError;
 
-/// Every image is compared. All of these must be 0.
+/// Counts of what went wrong with the images. All must be 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryAudit {
     /// Accepted and never received.
@@ -63,7 +63,7 @@ impl std::fmt::Display for DeliveryAudit {
 /// What has arrived.
 #[derive(Default)]
 pub struct ArrivalTally {
-    /// By sender.
+    /// The numbers of the images that arrived, by sender.
     numbers: BTreeMap<usize, BTreeSet<u64>>,
     audit: DeliveryAudit,
 }
@@ -94,7 +94,7 @@ impl ArrivalTally {
         self.numbers.get(&sender).is_some_and(|numbers| numbers.contains(&number))
     }
 
-    /// The result, if each sender had so many images accepted.
+    /// The audit, given how many images of each sender were accepted.
     pub fn judge(&self, counts: &[u64]) -> DeliveryAudit {
         let arrived = |sender, count| self.numbers.get(&sender).map_or(0, |numbers| numbers.range(..count).count());
         let lost = counts.iter().enumerate().map(|(sender, &count)| count - arrived(sender, count) as u64).sum();

@@ -19,14 +19,15 @@ use crate::report::progress::ProgressGuard;
 pub struct BulkFill {
     pub size: usize,
     pub senders: u64,
-    /// A path, and the labels `line` for the sender's number, `serial` for the image's, and `verdict`.
+    /// Whether images have a path, and the labels `line` (the sender's number), `serial` (the image's) and `verdict`.
     pub has_details: bool,
     /// Images that one sender has in flight.
     pub window: usize,
 }
 
 impl BulkFill {
-    /// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
+    /// Sends this many images and waits until they are accepted. Returns their rate, and the p99 of their wait in
+    /// milliseconds.
     pub fn send(self, options: &Options, names: &[String], all: u64) -> Result<(f64, f64), BenchError> {
         let count = Arc::new(AtomicU64::new(0));
         let _progress = ProgressGuard::new("accepted", all, &count);
@@ -36,7 +37,7 @@ impl BulkFill {
             let images = all / senders + u64::from(number < all % senders);
             let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(failed("sending"))?;
             let submit = |image: u64| -> Result<_, BenchError> {
-                // Equal checksums would pack better than real ones.
+                // Equal checksums would compress better than real ones.
                 let mut bytes = vec![number as u8; self.size.max(1)];
                 for (byte, other) in bytes.iter_mut().zip(image.to_le_bytes()) {
                     *byte ^= other;

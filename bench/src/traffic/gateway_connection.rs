@@ -1,4 +1,4 @@
-//! One connection to a gateway, with one request after the other.
+//! A minimal HTTP client for one connection to a gateway.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -33,12 +33,12 @@ impl GatewayConnection {
         Ok(&self.body)
     }
 
-    /// The same with an idempotency key.
+    /// As `request`, with an idempotency key.
     pub fn request_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), BenchError> {
         self.begin(&format!("{request} HTTP/1.1\r\nIdempotency-Key: {key}"), body)
     }
 
-    /// The lines of an answer without an end. HTTP/1.0 has no chunks.
+    /// Streams the lines of an endless response. It asks with HTTP/1.0, which has no chunked encoding.
     pub fn listen(mut self, request: &str) -> Result<impl Iterator<Item = String> + use<>, BenchError> {
         self.begin(&format!("{request} HTTP/1.0"), b"")?;
         Ok(self.stream.lines().map_while(Result::ok))

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use super::sending::SendTotals;
 use crate::failure::{BenchError, failed};
 
-/// Why this program cannot send, if it cannot.
+/// Fails if this interpreter cannot send with the module.
 pub fn check(python: &Path) -> Result<(), BenchError> {
     if command(python, "import heliograph").output().is_ok_and(|output| output.status.success()) {
         return Ok(());
@@ -26,7 +26,7 @@ pub fn command(python: &Path, script: &str) -> Command {
     command
 }
 
-/// Hands an image to a script.
+/// Writes an image to a temporary file, for a script to read.
 pub fn file_with(image: &[u8]) -> Result<NamedTempFile, BenchError> {
     let mut file = NamedTempFile::new().map_err(failed("a file for the image"))?;
     file.write_all(image).map(|()| file).map_err(failed("a file for the image"))

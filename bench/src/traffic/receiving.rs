@@ -33,7 +33,7 @@ impl InboxReader {
         self.inbox.acknowledge(delivery.head.seq).map(|()| Some(found)).map_err(failed(&self.name))
     }
 
-    /// Takes so many images. `is_right` also gets the number of each, from 0.
+    /// Takes this many images. `is_right` also gets the number of each, from 0.
     pub fn take(
         &mut self,
         count: u64,

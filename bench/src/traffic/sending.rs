@@ -17,7 +17,7 @@ use crate::parallel;
 
 /// What the senders of a turn have done.
 pub struct SendTotals {
-    /// The accepted images of each.
+    /// The accepted images of each sender.
     pub counts: Vec<u64>,
     pub seconds: f64,
 }
@@ -37,9 +37,9 @@ impl SendTotals {
 pub struct Workload {
     pub image: Arc<Vec<u8>>,
     pub in_flight: usize,
-    /// Of one turn.
+    /// The duration of one turn.
     pub duration: Duration,
-    /// For senders in Python.
+    /// The interpreter for senders in Python.
     pub python: PathBuf,
 }
 
@@ -92,7 +92,7 @@ pub fn keep_in_flight<P, E: Error + Send + Sync + 'static>(
     Ok(count)
 }
 
-/// Each sender has a name, perhaps a token, and a thread.
+/// Sends by HTTP. Each sender has a name, perhaps a token, and a thread.
 pub fn post_to(
     address: SocketAddr,
     senders: Vec<(String, Option<&str>)>,

@@ -26,7 +26,7 @@ use crate::report::numbers::{histogram, record};
 /// How long receivers wait for what is still missing after the last image was accepted.
 const MISSING_FOR: Duration = Duration::from_secs(20);
 
-/// Once nothing came from another cluster for this long, everything is there.
+/// After this long without an image from another cluster, all are taken to have arrived.
 const LINK_QUIET: Duration = Duration::from_secs(3);
 
 /// How often a sender that is too far ahead looks at the backlog.
@@ -34,7 +34,7 @@ const BACKLOG_PAUSE: Duration = Duration::from_micros(200);
 
 pub type Contents = Arc<Vec<Arc<Vec<u8>>>>;
 
-/// So many different images that cannot be compressed.
+/// Makes `count` different images that cannot be compressed.
 pub fn noise(count: u64, bytes: usize) -> Contents {
     Arc::new((0..count).map(|seed| bytes_of(seed, bytes.max(1))).collect())
 }
@@ -48,7 +48,7 @@ pub struct StreamPlan {
     pub senders: usize,
     /// Registered names; each image goes to one of them, in turn.
     pub receivers: Vec<String>,
-    /// Images under way of each sender.
+    /// Images that each sender has in flight.
     pub in_flight: usize,
     /// Images a second of all senders together. Without it, each sends as fast as images are accepted.
     pub rate: Option<f64>,
@@ -58,8 +58,8 @@ pub struct StreamPlan {
     pub keys: Option<Arc<Keys>>,
     /// The receivers are in another cluster.
     pub remote: Option<RemoteCluster>,
-    /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take space
-    /// from the history of a cluster's users.
+    /// Senders pause while this many images are not received yet, beyond twice those in flight. Waiting images take
+    /// space from the history of a cluster's users.
     pub backlog_max: Option<usize>,
 }
 
@@ -122,11 +122,11 @@ pub struct RemoteCluster {
     pub link: String,
 }
 
-/// What came of it.
+/// The measurements and the audit of one stream.
 pub struct StreamOutcome {
     /// From the moment at which an image was due until it was accepted.
     pub accepted: Histogram<u64>,
-    /// The same, until its receiver had it.
+    /// From the moment at which an image was due until its receiver had it.
     pub delivered: Histogram<u64>,
     /// When images were accepted, since the stream began, ascending.
     pub times: Vec<Duration>,
@@ -155,12 +155,12 @@ struct StreamState<'a> {
     timed: Duration,
 }
 
-/// Which image of a sender it is, who receives it, and when it was due.
+/// An image in flight: its number at its sender, its receiver, when it was due, and its pending outcome.
 type InFlightImage = (u64, usize, Duration, PendingImage);
 
 struct SenderResult {
     latencies: Histogram<u64>,
-    /// The number, the receiver, and when.
+    /// The number, receiver and time of each accepted image.
     accepted: Vec<(u64, usize, Duration)>,
     bytes: u64,
     failed: u64,
@@ -201,7 +201,7 @@ pub fn run_timing(options: &Options, plan: &StreamPlan, timed: Duration) -> Resu
 /// From an image's number, name and receiver, makes its description and the name to which it is sent.
 pub type Addressing<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + Sync);
 
-/// The same, with details or through a route.
+/// As `run`, with image details or through a route.
 pub fn run_addressed(
     options: &Options,
     plan: &StreamPlan,
@@ -316,7 +316,7 @@ impl StreamState<'_> {
         let mut received =
             ReceiverResult { latencies: histogram(), tally: ArrivalTally::default(), last: Duration::ZERO };
         let mut over_since = None;
-        // Hundreds of receivers that look ten times a second would be a load of their own.
+        // Hundreds of receivers that poll ten times a second would be a load of their own.
         let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
         loop {
             let Some(delivery) = inbox.receive(look).map_err(BenchError::from_cause)? else {

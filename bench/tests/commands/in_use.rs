@@ -77,7 +77,7 @@ impl InUse {
         (process, name.unwrap())
     }
 
-    /// Gives `bench` a client's key, and returns the rights that are to be granted.
+    /// Gives `bench` a client's key, and returns the grant for the caller to complete.
     fn use_client_key(&mut self) -> Grant {
         let admin = fs::read_to_string(&self.key).unwrap();
         let authority = &admin[admin.rfind("-----BEGIN").unwrap()..];

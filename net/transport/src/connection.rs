@@ -1,4 +1,4 @@
-//! A connection on its core, read and written at the same time.
+//! A full-duplex connection that belongs to one core.
 
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
@@ -64,7 +64,7 @@ impl Connection {
         FrameReader::new(self.stream.clone(), limits)
     }
 
-    /// Its bytes without regard to frames.
+    /// A handle to the connection's raw bytes, without framing.
     pub fn raw(&self) -> RawStream {
         RawStream { stream: self.stream.clone(), slots: self.slot.as_ref().map(|slot| Arc::clone(&slot.limit)) }
     }
@@ -78,7 +78,7 @@ impl Connection {
         self.stream.is_from_node = true;
     }
 
-    /// Counts it as one of a listener's connections.
+    /// Counts this connection against a listener's limit.
     pub(crate) fn with_slot(self, slot: ConnectionPermit) -> Connection {
         Connection { slot: Some(slot), ..self }
     }

@@ -16,7 +16,7 @@ impl ConnectionLimit {
     }
 }
 
-/// One counted connection. It is dropped together with the connection, on any core.
+/// A permit for one connection, as of a semaphore. It is dropped together with the connection, on any core.
 pub(crate) struct ConnectionPermit {
     pub(crate) limit: Arc<ConnectionLimit>,
 }

@@ -98,7 +98,7 @@ impl CreditMeter {
         self.account.take_grant()
     }
 
-    /// Has `grant` repeat the total.
+    /// Makes `grant` repeat the total, as a keepalive.
     pub fn keepalive(&self) {
         self.account.is_keepalive_due.set(true);
         self.account.changed.notify();

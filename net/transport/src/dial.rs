@@ -44,25 +44,26 @@ pub enum DialError {
     /// Connected, but there was no valid answer to the hello.
     #[error("{address} does not answer like a Heliograph node: {error}")]
     Welcome {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// Why.
+        /// Why no answer could be read.
         error: ReadError,
     },
     /// The other end refused the connection.
     #[error("{address} refused the link ({refusal:?}): {text}")]
     Refused {
-        /// Where.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// Why.
+        /// The reason code.
         refusal: Refusal,
-        /// For people.
+        /// The reason as text.
         text: String,
     },
 }
 
 impl DialError {
-    /// Whether the other machine took the connection, and then nothing came. A handshake has large packets, too.
+    /// Whether the peer accepted the connection and then sent nothing. That may be an MTU black hole, since a handshake
+    /// has large packets, too.
     pub(crate) fn is_stalled(&self) -> bool {
         match self {
             DialError::Connect { error, .. } => error.get_ref().is_some_and(|inner| inner.is::<SilentHandshake>()),
@@ -76,7 +77,7 @@ impl DialError {
 #[error("timed out")]
 struct SilentHandshake;
 
-/// The packets of a connection, in both directions.
+/// The packet size of a connection, in both directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PacketSize {
     /// As large as the two machines allow.
@@ -92,8 +93,8 @@ pub(crate) struct DialedConnection {
     pub(crate) credit: u64,
 }
 
-/// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that
-/// it resolves to gets `timeout` for connecting, and as much again for encrypting.
+/// Connects to `address` ("host:port"). With an `ExpectedPeer`, the connection uses TLS. Each address that it resolves
+/// to gets `timeout` for connecting, and as much again for encrypting.
 ///
 /// A name may stand for a whole cluster. Each call begins at a random address, so a caller that tries again gets past
 /// one that is silent or belongs to another cluster.
@@ -139,7 +140,8 @@ async fn connect_from(
     }))
 }
 
-/// Why a node refuses `hello`, or cannot be asked. `None` if it welcomes it; the connection is closed then.
+/// Tests whether a node accepts `hello`, and returns the error if it refuses or is unreachable. After a welcome, it
+/// closes the connection and returns `None`.
 pub async fn probe_hello(address: &str, hello: &PeerHello, expected: Option<&ExpectedPeer>) -> Option<DialError> {
     open(address, hello, expected, PacketSize::Large).await.err()
 }

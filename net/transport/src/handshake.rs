@@ -1,4 +1,4 @@
-//! Encrypted connections: the keys of a node, and the handshake of a new socket.
+//! TLS for connections: the keys of a node, and the handshake of a new socket.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -19,7 +19,7 @@ pub struct TlsKeys {
     distrusted: Arc<AtomicU64>,
 }
 
-/// The two sides of `TlsKeys`.
+/// The server and client configurations of `TlsKeys`.
 #[derive(Clone, Debug)]
 pub struct TlsConfigs {
     /// For connections that others open.
@@ -29,33 +29,33 @@ pub struct TlsConfigs {
 }
 
 impl TlsKeys {
-    /// Begins with this pair.
+    /// Starts with these configurations.
     pub fn new(configs: TlsConfigs) -> TlsKeys {
         TlsKeys { configs: Arc::new(RwLock::new(configs)), distrusted: Arc::default() }
     }
 
-    /// From now on, new connections use this pair.
+    /// From now on, new connections use these configurations.
     pub fn replace(&self, configs: TlsConfigs) {
         *self.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
     }
 
-    /// The pair no longer trusts an authority that an earlier one did.
+    /// Records that the configurations no longer trust a certificate authority that earlier ones did.
     pub fn on_distrusted(&self) {
         self.distrusted.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// How often that has happened.
+    /// How often `on_distrusted` was called.
     pub fn distrusted(&self) -> u64 {
         self.distrusted.load(Ordering::Acquire)
     }
 
-    /// The pair of now.
+    /// The current configurations.
     pub fn configs(&self) -> TlsConfigs {
         self.configs.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// Who must answer at an address, and how this end shows who it is.
+/// The peer that must answer at an address, and the credentials that this end presents.
 #[derive(Clone, Debug)]
 pub struct ExpectedPeer {
     /// The keys of this end.
@@ -88,7 +88,7 @@ impl HandshakeSocket {
         HandshakeSocket { socket, tls: None }
     }
 
-    /// The other end connected. It encrypts if it likes, and if this end has keys.
+    /// The server side of the handshake. It uses TLS if the client starts it and this end has keys.
     pub(crate) async fn accept_tls(&mut self, keys: Option<&TlsKeys>) -> io::Result<()> {
         let mut first = [0];
         let peeked = loop {
@@ -106,7 +106,7 @@ impl HandshakeSocket {
         }
     }
 
-    /// This end connected.
+    /// The client side of the TLS handshake.
     pub(crate) async fn connect_tls(&mut self, expected: ExpectedPeer) -> io::Result<()> {
         self.handshake(TlsConnection::client(expected.config, expected.name)?).await
     }
@@ -115,7 +115,7 @@ impl HandshakeSocket {
         let mut tls = Box::new(tls);
         loop {
             let awaits = tls.handshake();
-            // Also after an error: the other end is told why.
+            // Send even after an error, so that the other end gets the TLS alert.
             let sent = self.send(&mut tls).await;
             let awaits = awaits?;
             sent?;
@@ -175,7 +175,7 @@ impl HandshakeSocket {
         Ok(())
     }
 
-    /// The socket without its executor, and what decrypts it.
+    /// Splits this into the socket, detached from its executor, and its TLS state.
     pub(crate) fn into_parts(self) -> (TcpStream, Option<Box<TlsConnection>>) {
         (self.socket.into_inner(), self.tls)
     }

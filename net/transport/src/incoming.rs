@@ -32,9 +32,9 @@ pub enum WelcomeError {
     Refused {
         /// Who dialled.
         source_address: CoreAddress,
-        /// Why.
+        /// The reason code.
         refusal: Refusal,
-        /// For people.
+        /// The reason as text.
         text: String,
     },
     /// The connection failed.
@@ -108,7 +108,7 @@ impl IncomingPeer {
         self.number
     }
 
-    /// While bytes queue up on their way here, calls `on_keepalive` and tells the dialler, too: see
+    /// While bytes are slow to arrive, calls `on_keepalive` and sends the dialler a keepalive: see
     /// `FrameReader::with_keepalive`.
     pub fn with_keepalive(self, on_keepalive: impl Fn() + 'static) -> IncomingPeer {
         let meter = self.meter.clone();

@@ -6,8 +6,9 @@
 //! peers:      IncomingPeer::welcome(accepted).run(messages)     Peers::send(to, lane, message, body)
 //! cores:      mesh() -> MeshEndpoint::send, MeshEndpoint::receive
 //! ```
-//! Everything but `BoundPort`, `Accepted` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies are not
-//! copied in user space, in either direction, except for the few bytes that were read ahead with earlier frames.
+//! Everything but `BoundPort`, `AcceptedConnection` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies
+//! are not copied in user space, in either direction, except for the few bytes that were read ahead with earlier
+//! frames.
 
 pub mod connection;
 mod connection_limit;

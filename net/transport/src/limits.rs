@@ -11,16 +11,16 @@ pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// What a reader takes from the socket beyond the frame it is reading, so that many small frames cost one call. Also
 /// the most bytes of a body that may have to be copied.
 pub const READ_AHEAD_BYTES: usize = 64 << 10;
-/// The same after a large body, since the next one is probably large, too: enough for its header and meta, and hardly
-/// any of its body.
+/// The read-ahead after a large body, since the next one is probably large, too: enough for its header and meta, and
+/// hardly any of its body.
 pub const READ_AHEAD_CHUNK_BYTES: usize = 256;
 /// The most bytes that one call receives, sends or computes a checksum of: about 100 µs on one core.
 pub const PIECE_BYTES: usize = 256 << 10;
 /// The most bytes that one call writes. A little more than a piece, so that the head of a frame does not cost a call of
 /// its own.
 pub const CALL_BYTES_MAX: usize = PIECE_BYTES + 4096;
-/// Bytes that are encrypted before they are sent, on a connection that may be slow. Its writer sees progress only after
-/// each piece.
+/// The most bytes that are encrypted before they are sent, on a connection that may be slow. Its writer sees progress
+/// only after each piece.
 pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 /// Send buffer of each end of a socket pair, if the system allows it. Unlike that of TCP, it does not grow by itself.
 pub const PAIR_BUFFER_BYTES: usize = 1 << 20;
@@ -28,21 +28,21 @@ pub const PAIR_BUFFER_BYTES: usize = 1 << 20;
 pub const FAST_AFTER_BYTES: usize = 1 << 20;
 /// A task that has moved this many bytes without waiting lets the executor poll its I/O. More brings no gain.
 pub const YIELD_BYTES_MAX: usize = 2 << 20;
-/// The same once its core has used up `OVERTIME`.
+/// The yield limit once the core has used up `OVERTIME`.
 pub const YIELD_BYTES: usize = 512 << 10;
 /// How long the tasks of a core may go beyond `YIELD_BYTES` between two polls: less than half a tick.
 pub const OVERTIME: Duration = Duration::from_millis(20);
-/// The least for each of many tasks that write at the same time.
+/// The smallest yield limit of a task, when many write at the same time.
 pub const YIELD_BYTES_MIN: usize = 32 << 10;
 /// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a
 /// lost packet.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same while more than a quarter of a listener's connections have said nothing.
+/// The handshake timeout while more than a quarter of a listener's connections have sent nothing.
 pub const HANDSHAKE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_millis(500);
 /// A frame that has begun must get another byte within this time. Between frames a connection may be silent for ever.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// A reader that has been in the middle of frames for this long says so, and again after each such time in which bytes
-/// arrived.
+/// A reader that has been in the middle of frames for this long sends a keepalive, and another after each such interval
+/// in which bytes arrived.
 pub const READER_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 /// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each
 /// byte leave.
@@ -50,17 +50,17 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection between nodes ends when its packets have had no acknowledgement for this long. The kernel's timeout
 /// would also end those whose reader is busy.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time between two checks for that.
+/// The time between two checks for stalled connections.
 pub const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A connection between nodes is alive if bytes were acknowledged within this time.
 pub const ALIVE_TIME: Duration = Duration::from_secs(1);
-/// Both are longer by so many round trips.
+/// `STALL_TIMEOUT` and `ALIVE_TIME` are extended by this many round trips.
 pub const SLACK_ROUND_TRIPS: u32 = 4;
 /// The payload of a small packet. With its headers, it fits the least MTU of IPv6.
 pub const SMALL_SEGMENT_BYTES: u32 = 1200;
 /// An MTU probe of small packets fails after this long.
 pub const MTU_PROBE_SMALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// One of large packets fails after this long, plus four times as long as the small ones took.
+/// An MTU probe of large packets fails after this long, plus four times as long as the small ones took.
 pub const MTU_PROBE_LARGE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Time between two checks of an MTU probe.
 pub const MTU_PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -90,7 +90,7 @@ pub const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// Longest pause between two dials.
 pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A smaller amount of credit is held back until there is more, unless the sender may have too little for a chunk.
+/// The smallest credit grant. Less is held back until there is more, unless the sender may have too little for a chunk.
 pub const GRANT_BYTES_MIN: u64 = 2 << 20;
 
 /// While this many items wait for a core, further ones that may be lost are refused.
@@ -109,11 +109,11 @@ pub struct SendQueueLimits {
 }
 
 impl SendQueueLimits {
-    /// To a client: its credit bounds the deliveries, its requests bound the answers.
+    /// The queue to a client: its credit bounds the deliveries, and its requests bound the answers.
     pub const CLIENT: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 8 << 10 };
-    /// To a peer, without bodies: enough for several of the largest raft messages.
+    /// The queue to a peer, without bodies: enough for several of the largest Raft messages.
     pub const CONTROL: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 32 << 10 };
-    /// To a peer, with bodies: twice what its credit permits.
+    /// The queue to a peer, with bodies: twice what its credit permits.
     pub const CHUNKS: SendQueueLimits = SendQueueLimits { bytes: 32 << 20, frames: 4 << 10 };
 }
 

@@ -1,8 +1,8 @@
 //! Accepts connections on a port that only this process may use, and reads the first frame of each.
 //!
 //! ```text
-//! bind (any thread) --> Bound --adopt (a core)--> Listener --accept--> first frame, read exactly --> Accepted
-//!                                                             Accepted --into_handover--> any core --adopt--> Accepted
+//! bind (any thread) --> BoundPort --adopt (a core)--> Listener --first frame, read exactly--> AcceptedConnection
+//! AcceptedConnection --moved to any core--> into_connection --> Connection
 //! ```
 //! The first frame says to which core the connection belongs. Not a byte after it is read, so the descriptor can move
 //! to another core's executor while everything that follows is still in the kernel.
@@ -47,27 +47,27 @@ pub enum ListenError {
     /// Another process, or another listener of this one, has the port.
     #[error("another process already listens on {address}: stop it (`ss -ltnp 'sport = :{port}'` shows it) or configure another port", port = address.port())]
     PortTaken {
-        /// What was asked for.
+        /// The requested address.
         address: SocketAddr,
     },
     /// The address is not one of this machine.
     #[error("{address} is not an address of this machine: configure one that `ip addr` lists")]
     NotOurs {
-        /// What was asked for.
+        /// The requested address.
         address: SocketAddr,
     },
     /// The process may not use the port: those below 1024 need a privilege.
     #[error("not permitted to listen on {address}: configure a port above 1023, or grant CAP_NET_BIND_SERVICE")]
     NotPermitted {
-        /// What was asked for.
+        /// The requested address.
         address: SocketAddr,
     },
     /// Any other error.
     #[error("cannot listen on {address}: {error}")]
     Io {
-        /// What was asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the system says.
+        /// The system's error.
         error: io::Error,
     },
 }
@@ -92,7 +92,7 @@ impl BoundPort {
         Ok(BoundPort { listener, address })
     }
 
-    /// The same port once more. It stays taken until both are dropped.
+    /// Duplicates the socket. The port stays taken until both are dropped.
     pub fn try_clone(&self) -> Result<BoundPort, ListenError> {
         let address = self.address;
         let listener = self.listener.try_clone().map_err(|error| ListenError::Io { address, error })?;
@@ -224,7 +224,7 @@ impl Listener {
             self.tasks.spawn("connection", async move {
                 let begun = AcceptedConnection::begin(stream, peer, slot, keys, timeout).await;
                 drop(handshake);
-                // One end distrusts the other's key. Probes of the port, and other protocols, fail otherwise.
+                // One end distrusts the other's key. Port probes and other protocols fail with other errors.
                 if matches!(&begun, Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::InvalidData) {
                     counts.borrow_mut().count_refusals(Refusal::NotPermitted, 1);
                 }
@@ -265,7 +265,7 @@ impl Listener {
     }
 }
 
-/// A connection that has not said who it is. Anyone may open many of them and stay silent.
+/// Counts a connection whose first frame has not arrived. Anyone may open many of them and stay silent.
 struct PendingHandshake {
     all: Rc<Cell<usize>>,
 }

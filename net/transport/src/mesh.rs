@@ -20,7 +20,7 @@ use proto::ids::CoreId;
 
 use crate::limits::{MESH_LOSSY_ITEMS_MAX, MESH_RELIABLE_ITEMS_MAX};
 
-/// The item was not taken.
+/// Why an item was not queued. The error returns the item.
 #[derive(PartialEq, Eq, Debug)]
 pub enum MeshError<T> {
     /// Too many items wait already.
@@ -29,7 +29,7 @@ pub enum MeshError<T> {
     Closed(T),
 }
 
-/// One core's place in the mesh. It is `Send`, so that the thread of its core can take it.
+/// One core's endpoint of the mesh. It is `Send`, so that the thread of its core can take it.
 pub struct MeshEndpoint<T> {
     core: CoreId,
     queues: Arc<[MeshQueue<T>]>,
@@ -41,7 +41,7 @@ struct MeshQueue<T> {
 }
 
 struct MeshQueueState<T> {
-    // With the core that sent each.
+    // Each item, with the core that sent it.
     items: VecDeque<(CoreId, T)>,
     waker: Option<Waker>,
     closed: bool,

@@ -35,7 +35,7 @@ async fn probe(address: &str, hello: &PeerHello, expected: Option<&ExpectedPeer>
     }
     let stream = connection.stream();
     stream.reset_on_close();
-    // Every release ignores an answer to a request that it has not made.
+    // The probe is a reply that nobody asked for, which every release ignores.
     let message = PeerMessage::Reply { request: RequestId(1), body: LeaderReply::Noted };
     let length = 2 * stream.state()?.segment_bytes.max(SMALL_SEGMENT_BYTES) as usize;
     let mut encoder = Encoder::new();

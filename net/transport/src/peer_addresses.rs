@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Dials must fail for this long before the operator is told. A restart takes less.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
-/// The addresses at which one node may be. An empty one is not known.
+/// The candidate addresses of one node. An empty string means unknown.
 #[derive(Debug, Default)]
 pub(crate) struct PeerAddresses {
     current: String,      // one of those below
@@ -27,7 +27,7 @@ impl PeerAddresses {
         &self.current
     }
 
-    /// Logic names an address: first that of the configuration, then those of the log.
+    /// Sets an address from `logic`: first that of the configuration, then those of the log.
     pub(crate) fn set(&mut self, address: &str) {
         if address.is_empty() || address == self.recorded {
             return;
@@ -39,8 +39,8 @@ impl PeerAddresses {
         address.clone_into(&mut self.current);
     }
 
-    /// The node says where it is. It is believed at once, unless another address works and the log does not agree with
-    /// it.
+    /// Records the address that the node announces for itself. It is used at once, unless another address works and the
+    /// log disagrees with the announcement.
     pub(crate) fn announce(&mut self, address: &str) {
         address.clone_into(&mut self.announced);
         if self.current.is_empty()

@@ -54,7 +54,7 @@ pub struct PeerIdentity {
 /// What the connections report to their owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// A connection is connected.
+    /// A connection was established.
     Connected {
         /// The other end.
         to: CoreAddress,
@@ -75,16 +75,16 @@ pub enum PeerEvent {
     MtuProbed {
         /// The other end.
         node: NodeId,
-        /// `None` if small ones do not pass either.
+        /// Whether large packets arrive; `None` if small ones do not either.
         large_ones_pass: Option<bool>,
     },
     /// The node answered and refused the connection.
     Refused {
         /// The node that was dialled.
         node: NodeId,
-        /// Why.
+        /// The reason code.
         refusal: Refusal,
-        /// For people.
+        /// The reason as text.
         text: String,
     },
     /// The other end says that it is still receiving what was sent a while ago.
@@ -114,7 +114,7 @@ pub struct PeerStats {
     pub refused_unknown: u64,
     /// Messages dropped from queues when a connection broke or a dial failed.
     pub dropped: u64,
-    /// Connections that were connected.
+    /// Connections that were established.
     pub connected: u64,
     /// Dials that failed.
     pub dials_failed: u64,
@@ -148,7 +148,7 @@ struct OutgoingPeer {
     sending: Cell<SendState>,
 }
 
-/// What the last check has found of a connection's bytes. An idle connection costs no system call.
+/// The state of a connection's sent bytes at the last check. An idle connection costs no system call.
 #[derive(Clone, Copy)]
 enum SendState {
     Idle,
@@ -219,7 +219,7 @@ impl Peers {
         address.clone_into(&mut self.inner.advertised.borrow_mut());
     }
 
-    /// Notes where a node says that it is.
+    /// Records the address that a node announces for itself.
     pub fn learn_address(&self, node: NodeId, address: &str) {
         let mut known = self.inner.addresses.borrow_mut();
         if !address.is_empty() && (known.len() < 2 * NODES_MAX || known.contains_key(&node)) {
@@ -229,8 +229,8 @@ impl Peers {
         }
     }
 
-    /// Opens a connection to the port for peers of `node` that carries no lane, on behalf of `client`. It counts as one
-    /// more connection of the listener that accepted the client. `None` if that is full, or the node cannot be reached.
+    /// Opens a raw connection, without a lane, to the peer port of `node`, on behalf of `client`. It counts as one more
+    /// connection of the listener that accepted the client. `None` if that is full, or the node cannot be reached.
     pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<Connection> {
         let slot = client.take_slot()?;
         let address = self.inner.address_of(node)?;
@@ -324,7 +324,7 @@ impl Peers {
         self.close(|peer| peer.to.node == node);
     }
 
-    /// Tries which packets reach `node`, and reports `PeerEvent::MtuProbed`.
+    /// Probes which packet sizes reach `node`, and reports `PeerEvent::MtuProbed`.
     pub fn probe_mtu(&self, node: NodeId) {
         let hello = self.inner.hello(CoreAddress { node, core: CoreId(0) }, Lane::Store);
         let address = self.inner.address_of(node).unwrap_or_default();
@@ -502,7 +502,7 @@ async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
         let opened = open(&address, &hello, expected.as_ref(), packets).await;
         let Some(inner_now) = inner.upgrade() else { return };
         match opened {
-            // Its successor may be connected by now.
+            // A newer connection may have replaced this one by now.
             _ if peer.send_queue.is_closed() => return,
             Err(error) => {
                 was_connected = false;

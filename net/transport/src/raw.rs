@@ -1,4 +1,4 @@
-//! The bytes of a connection without regard to frames, to pass them on to another one.
+//! The unframed bytes of a connection, for proxying them to another one.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};

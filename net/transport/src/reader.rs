@@ -41,7 +41,7 @@ pub trait BufferSource {
     /// The connection ended in the middle of a body. `buffer` has its beginning.
     fn on_interrupted(&self, _prefix: BodyPrefix, _buffer: Self::Buffer) {}
 
-    /// The buffer of `on_interrupted`, if the other end was told of it.
+    /// Takes back the buffer of `on_interrupted` to resume its body, if the other end was told of that prefix.
     fn take_partial(&self, _prefix: BodyPrefix) -> Option<Self::Buffer> {
         None
     }
@@ -228,7 +228,7 @@ impl FrameReader {
         Ok(None)
     }
 
-    /// The buffer for a body: a new one, or the one that has its beginning.
+    /// The buffer for a body: a new one, or the one that holds its prefix from an interrupted transfer.
     async fn buffer_for<S: BufferSource>(&mut self, header: &FrameHeader, source: &S) -> Result<S::Buffer, ReadError> {
         if let Some(prefix) = header.omitted() {
             return source.take_partial(prefix).ok_or_else(|| header.omission_error().into());

@@ -214,12 +214,13 @@ impl SendQueue {
         Ok(())
     }
 
-    /// The other end has the beginning of a body: it is omitted when that body is taken. Replaces the one before.
+    /// Records that the other end already has this prefix of a body, so it is skipped when that body is queued.
+    /// Replaces any earlier prefix.
     pub fn omit(&self, body_prefix: BodyPrefix) {
         self.inner.body_prefix.set(Some(body_prefix));
     }
 
-    /// What is still to be omitted.
+    /// The prefix that is still to be skipped.
     pub fn body_prefix(&self) -> Option<BodyPrefix> {
         self.inner.body_prefix.get()
     }

@@ -10,20 +10,20 @@ use socket2::SockRef;
 
 use crate::limits::{ACCEPT_BACKLOG, PAIR_BUFFER_BYTES};
 
-/// Makes connections, from any thread.
+/// Opens in-process connections, from any thread.
 pub struct PairDialer {
     queue: SyncSender<UnixStream>,
     wakeup: UnixDatagram,
 }
 
-/// Their other ends, for `Listener::run_pairs`.
+/// Accepts the connections of a `PairDialer`, for `Listener::run_pairs`.
 pub struct PairAcceptor {
     queue: Receiver<UnixStream>,
     wakeup: PollableFd<UnixDatagram>,
 }
 
 impl PairDialer {
-    /// A non-blocking socket. Fails if nobody accepts, or too many wait for that.
+    /// Returns a non-blocking socket. Fails if the acceptor is gone, or its backlog is full.
     pub fn dial(&self) -> io::Result<UnixStream> {
         let (near, far) = UnixStream::pair()?;
         for end in [&near, &far] {
@@ -38,7 +38,7 @@ impl PairDialer {
 }
 
 impl PairAcceptor {
-    /// Call it on the core that accepts.
+    /// Makes an acceptor and its dialer. Call it on the core that accepts.
     pub fn new() -> io::Result<(PairAcceptor, PairDialer)> {
         let (wakeup_sender, wakeup_receiver) = UnixDatagram::pair()?;
         wakeup_sender.set_nonblocking(true)?;

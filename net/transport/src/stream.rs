@@ -32,7 +32,7 @@ pub(crate) struct SharedStream {
     pub(crate) is_from_node: bool,
 }
 
-/// An encrypted connection.
+/// The TLS state of an encrypted connection.
 struct TlsState {
     tls: Box<TlsConnection>,
     taken: usize,     // bytes of the writer that are encrypted and not yet sent whole
@@ -83,7 +83,7 @@ impl SharedStream {
         self.received.get()
     }
 
-    /// After `Pending`: whether bytes have arrived that can only be decrypted together with further ones.
+    /// After `Pending`: whether part of a TLS record has arrived, which cannot be decrypted yet.
     pub(crate) fn is_inside_record(&self) -> bool {
         self.secure.as_ref().is_some_and(|secure| secure.borrow().tls.is_inside_record())
     }
@@ -122,12 +122,13 @@ impl SharedStream {
         poll_fn(|context| self.poll_read(context, into)).await
     }
 
-    /// `None` if it is no TCP connection.
+    /// The kernel's TCP state; `None` for a socket pair.
     pub(crate) fn state(&self) -> Option<TcpState> {
         TcpState::from_socket(&*self.tcp.borrow()).ok()
     }
 
-    /// Has the kernel drop what is unsent at the end. Otherwise it would go on trying, on a network that may be full.
+    /// Makes closing reset the connection and drop unsent bytes. Otherwise the kernel would keep retransmitting, on a
+    /// network that may be congested.
     pub(crate) fn reset_on_close(&self) {
         let _ = tcp_state::reset_on_close(&*self.tcp.borrow());
     }

@@ -31,7 +31,7 @@ pub struct Notify {
 }
 
 impl Notify {
-    /// An event that nobody waits for yet.
+    /// A `Notify` without waiters.
     pub fn new() -> Notify {
         Notify::default()
     }
@@ -120,7 +120,7 @@ thread_local! {
     static WRITERS: Cell<usize> = const { Cell::new(0) };
 }
 
-/// A task of this core that writes to a socket, as long as it has something to write.
+/// Counts a task of this core as a writer, for as long as it has something to write to its socket.
 pub(crate) struct ActiveWriter(());
 
 impl ActiveWriter {
@@ -129,7 +129,7 @@ impl ActiveWriter {
         ActiveWriter(())
     }
 
-    /// How many there are now, including this one.
+    /// The number of active writers on this core, including this one.
     pub(crate) fn writers(&self) -> usize {
         WRITERS.get()
     }

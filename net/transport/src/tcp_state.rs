@@ -25,7 +25,7 @@ pub(crate) enum TcpBacklog {
     None,
     /// The other end has closed its receive window.
     Reader,
-    /// They are on their way, or this machine's own port has refused them.
+    /// The bytes are in flight, or the local network interface has refused them.
     Network { has_timed_out: bool },
 }
 

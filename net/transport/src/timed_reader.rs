@@ -46,7 +46,7 @@ impl TimedReader {
         }
     }
 
-    /// The reader had to wait for something else than bytes. That does not count against the timeout.
+    /// Restarts the timeout after the reader waited for something other than bytes.
     pub(crate) fn restart(&mut self) {
         self.check = None;
     }

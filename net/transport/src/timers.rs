@@ -1,4 +1,4 @@
-//! All deadlines of a core, behind one timer of glommio.
+//! Multiplexes all deadlines of a core onto one glommio timer.
 //!
 //! glommio must never have more than 256 timers. It then changes to a timing wheel for good, which first steps through
 //! every millisecond since the executor began, and fires timers up to a millisecond early.
@@ -18,7 +18,7 @@ thread_local! {
     static THREAD_TIMERS: RefCell<Weak<Timers>> = const { RefCell::new(Weak::new()) };
 }
 
-/// It lives, and so does its task, as long as a deadline waits.
+/// The deadlines of one core. This value and its task live as long as any deadline is pending.
 #[derive(Default)]
 struct Timers {
     executor: usize,
@@ -110,7 +110,7 @@ impl Drop for Deadline {
     }
 }
 
-/// Waits for so long. Use it instead of glommio's timers, of which a core may have only 256.
+/// Sleeps for `time`. Use it instead of glommio's timers, of which a core may have only 256.
 pub async fn sleep(time: Duration) {
     let mut deadline = Deadline::after(time);
     poll_fn(|context| deadline.poll(context)).await;

@@ -5,11 +5,11 @@ use std::cell::Cell;
 /// Bytes since the last `take`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketTraffic {
-    /// On all connections.
+    /// Bytes received on all connections.
     pub received: u64,
-    /// The part of it that came on the connections of other nodes.
+    /// The part of `received` that came from other nodes.
     pub from_nodes: u64,
-    /// On all connections.
+    /// Bytes sent on all connections.
     pub sent: u64,
 }
 
@@ -18,7 +18,7 @@ thread_local! {
 }
 
 impl SocketTraffic {
-    /// Begins the next count.
+    /// Returns the counts and resets them.
     pub fn take() -> SocketTraffic {
         COUNTED.take()
     }

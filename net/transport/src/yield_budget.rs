@@ -22,17 +22,18 @@ pub struct YieldBudget {
 }
 
 impl YieldBudget {
-    /// The task has moved further bytes.
+    /// Counts bytes that the task has moved.
     pub fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
 
-    /// The task has waited.
+    /// Resets the count after the task has waited.
     pub fn reset(&mut self) {
         self.bytes = 0;
     }
 
-    /// Yields if that is due. So many `tasks` share the limits: together they take about as long as a single one.
+    /// Yields if the budget is used up. The limits are divided among `tasks`, so together they take about as long as
+    /// one.
     pub async fn yield_if_due(&mut self, tasks: usize) {
         let share = |bytes: usize| (bytes / tasks).max(YIELD_BYTES_MIN);
         if self.bytes >= share(YIELD_BYTES_MAX) || self.bytes >= share(YIELD_BYTES) && !has_overtime() {

@@ -1,4 +1,4 @@
-//! What nodes and commands have written.
+//! Lists, damages and prints the files that nodes and commands have written.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -18,12 +18,12 @@ pub fn tree(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// The same without the folders.
+/// All files below a folder, sorted.
 pub fn files(folder: &Path) -> Vec<PathBuf> {
     tree(folder).into_iter().filter(|path| !path.is_dir()).collect()
 }
 
-/// The same for one extension.
+/// All files with this extension below a folder, sorted.
 pub fn files_with(folder: &Path, extension: &str) -> Vec<PathBuf> {
     files(folder).into_iter().filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
 }
@@ -44,7 +44,7 @@ pub fn logs_in(folder: &Path) -> Vec<PathBuf> {
     logs
 }
 
-/// Prints the last lines of each of them.
+/// Prints the last lines of each log in a folder.
 pub fn show_logs(folder: &Path, lines: usize) {
     for log in logs_in(folder) {
         println!("--- {}\n    {}", log.display(), tail(&log, lines).join("\n    "));

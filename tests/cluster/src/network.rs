@@ -24,19 +24,19 @@ use crate::{Problem, ensure, problem};
 
 /// Cuts have rules of this preference and above; those of the system are at 0 and 32766.
 const PREFERENCE: u64 = 1_000;
-/// The rules for forgotten connections all have this one.
+/// The preference of the rules that drop forgotten connections.
 const FORGOTTEN_PREFERENCE: &str = "999";
-/// The rule that keeps the router from sending ICMP has this one.
+/// The preference of the rule that keeps the router from sending ICMP.
 const ICMP_PREFERENCE: &str = "998";
-/// Nodes of one network: each has a rule for each other one.
+/// The most nodes of one network: each has a rule for each other one.
 pub const NODES_MAX: u64 = 50;
 
 /// The networks of all nodes. Dropping it removes them; processes that still run there become unreachable.
 #[derive(Debug)]
 pub struct Network {
-    // By node number minus one.
+    // The process that holds each node's namespace, by node number minus one.
     keepers: Vec<Child>,
-    // From, to.
+    // The cut directions, as (from, to).
     cuts: BTreeSet<(u64, u64)>,
     // How many rules drop forgotten connections.
     forgotten: usize,
@@ -96,7 +96,7 @@ impl Network {
         (1..=self.keepers.len() as u64).try_for_each(|number| self.limit_port(number, bits_per_second))
     }
 
-    /// The same for one node.
+    /// As `limit`, for one node.
     pub fn limit_port(&self, number: u64, bits_per_second: u64) -> Result<(), Problem> {
         // A packet of 64 KiB must fit, and what arrives during a tick of the kernel.
         let burst_bytes = (bits_per_second / 800).max(96 << 10);
@@ -107,7 +107,7 @@ impl Network {
         })
     }
 
-    /// Ends that limit.
+    /// Removes one node's bandwidth limit.
     pub fn unlimit_port(&self, number: u64) -> Result<(), Problem> {
         self.at_both_ends(number, |device| format!("tc qdisc del dev {device} root"))
     }
@@ -190,7 +190,7 @@ impl Network {
         Ok(())
     }
 
-    /// Everything passes again.
+    /// Removes all cuts, so that every packet passes again.
     pub fn heal(&mut self) -> Result<(), Problem> {
         while let Some((from, to)) = self.cuts.pop_first() {
             run("ip", &["rule", "del", "pref", &preference(from, to)])?;

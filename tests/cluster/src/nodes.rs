@@ -27,7 +27,7 @@ use crate::{Problem, Release, Shape, discards, ensure, files, keyring, problem};
 
 /// How long a whole cluster may take until it is ready.
 pub const READY_TIMEOUT: Duration = stretched(readiness::READY_TIMEOUT);
-/// How long a node may take to answer a question about itself.
+/// How long a node may take to answer a status query.
 const STATUS_TIMEOUT: Duration = stretched(readiness::STATUS_TIMEOUT);
 /// How long a node may take to stop cleanly.
 pub const STOP_TIMEOUT: Duration = stretched(Duration::from_secs(20));
@@ -36,7 +36,7 @@ const LOG_TAIL_LINES: usize = 40;
 /// The offset of the minimum version in a node's identity file.
 const IDENTITY_MIN_VERSION_AT: usize = 42;
 
-/// What `Setup::observer` hears.
+/// The events that `Setup::observer` receives.
 #[derive(Clone, Copy, Debug)]
 pub enum ClusterEvent {
     /// `wait_ready` has succeeded.
@@ -47,7 +47,7 @@ pub enum ClusterEvent {
     Ending,
 }
 
-/// Which cluster to make.
+/// The configuration of a test cluster.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The executable whose subcommand `node` runs a node.
@@ -86,7 +86,7 @@ pub struct Setup {
     pub keys: Option<PathBuf>,
     /// Once set, every wait ends with an error.
     pub interrupt: Arc<AtomicBool>,
-    /// Hears what happens to the cluster.
+    /// Called for each `ClusterEvent`.
     pub observer: fn(&Cluster, ClusterEvent),
 }
 
@@ -151,9 +151,9 @@ impl Setup {
 /// Where a node is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Addresses {
-    /// By clients.
+    /// The address for clients.
     pub client: String,
-    /// By peers.
+    /// The address for peers.
     pub peer: String,
 }
 
@@ -164,9 +164,9 @@ pub struct Cluster {
     addresses: Vec<Addresses>,
     // By node number minus one; `None`: not running.
     processes: Vec<Option<NodeProcess>>,
-    // Those that joined the running cluster.
+    // The nodes that joined the running cluster.
     joined: BTreeSet<u64>,
-    // Those that do not run their program of `Setup::others` at their next start.
+    // The nodes that run today's program at their next start, instead of theirs in `Setup::others`.
     upgraded: BTreeSet<u64>,
     // Whether the history is still to be turned off.
     must_stop_retaining: bool,
@@ -314,7 +314,7 @@ impl Cluster {
         command
     }
 
-    /// The oldest version that the directories of all nodes take, by their identity files.
+    /// The oldest version that can open the data directories of all nodes, according to their identity files.
     fn min_version(&self) -> Version {
         let min_versions = (1..=self.setup.nodes + self.setup.spare).filter_map(|number| {
             let identity = fs::read(self.data_path(number).join("identity")).ok()?;

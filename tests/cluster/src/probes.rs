@@ -8,7 +8,7 @@ use proto::client::CoreSelector;
 use crate::{Problem, problem};
 
 /// Commits `count` probes of 1,000 bytes. Refused ones are repeated: a key is rate-limited, and a leader may hand over.
-/// One try may take `timeout`, and all three times that.
+/// One attempt may take `timeout`, and all attempts together three times as long.
 pub fn commit(options: &Options, count: u64, timeout: Duration) -> Result<(), Problem> {
     let mut missing = count;
     let begun = Instant::now();

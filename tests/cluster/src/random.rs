@@ -28,17 +28,17 @@ impl Random {
         from + self.number() % (to - from + 1)
     }
 
-    /// True in `of` percent of cases.
+    /// True in `chance` percent of cases.
     pub fn percent(&mut self, chance: u64) -> bool {
         self.between(0, 99) < chance
     }
 
-    /// One element of `of`.
+    /// A random element of `items`.
     pub fn one<T: Copy>(&mut self, items: &[T]) -> T {
         items[self.between(0, items.len() as u64 - 1) as usize]
     }
 
-    /// Puts `of` into random order.
+    /// Puts `items` into random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for at in (1..items.len()).rev() {
             items.swap(at, self.between(0, at as u64) as usize);

@@ -1,4 +1,4 @@
-//! Which release a program `helio` is.
+//! Identifies the release and protocol version of a `helio` executable.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ pub struct Release {
     pub program: PathBuf,
     /// Such as `0.6.0`.
     pub name: &'static str,
-    /// The newest that it speaks.
+    /// The newest protocol version that it speaks.
     pub protocol: Version,
 }
 
@@ -38,7 +38,7 @@ impl Release {
         Ok(Release { program, name, protocol: Version(protocol) })
     }
 
-    /// Whether it has what this version of the protocol brought.
+    /// Whether it supports this version of the protocol.
     pub fn speaks(&self, version: Version) -> bool {
         self.protocol >= version
     }

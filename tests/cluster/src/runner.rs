@@ -1,4 +1,4 @@
-//! The entry of the test programs that have flags of their own, or find out while they run that a test cannot.
+//! The test harness for programs that have flags of their own, or that decide at run time to skip a test.
 
 use std::process::ExitCode;
 

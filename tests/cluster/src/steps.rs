@@ -20,7 +20,7 @@ impl Cluster {
         self.wait_ready(TIMEOUT).unwrap();
     }
 
-    /// The same for all nodes that do not run.
+    /// As `bring_up`, for all nodes that are not running.
     #[track_caller]
     pub fn bring_up_all(&mut self) {
         self.start_all().unwrap();
@@ -40,7 +40,7 @@ impl Cluster {
         command
     }
 
-    /// Runs that command with arguments that are separated by blanks.
+    /// Runs `helio_command` with arguments that are separated by blanks.
     pub fn helio(&self, words: &str) -> Ran {
         run(self.helio_command(words.split(' ')))
     }
@@ -77,13 +77,13 @@ impl Cluster {
         self.wait_for(what, TIMEOUT, check).unwrap()
     }
 
-    /// Waits for what a node says about itself.
+    /// Waits until a node's status meets the condition.
     #[track_caller]
     pub fn until_status(&mut self, number: u64, what: &str, is_so: impl Fn(&NodeStatus) -> bool) {
         self.until(what, |cluster| cluster.status(number), |status| status.as_ref().is_ok_and(&is_so)).unwrap();
     }
 
-    /// Waits until all running nodes say so.
+    /// Waits until the status of every running node meets the condition.
     #[track_caller]
     pub fn until_all(&mut self, what: &str, is_so: impl Fn(&NodeStatus) -> bool) {
         let look = |cluster: &Cluster| Vec::from_iter(cluster.running().into_iter().map(|at| cluster.status(at)));

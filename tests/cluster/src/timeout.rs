@@ -21,7 +21,7 @@ pub const SHORT_TIMEOUT: Duration = TIMEOUT.checked_div(3).expect("not zero");
 /// For one attempt that is repeated if it fails.
 pub const ATTEMPT_TIMEOUT: Duration = TIMEOUT.checked_div(15).expect("not zero");
 
-/// Applies the factor for slow machines to a timeout that the demo or `bench` has, too.
+/// Applies the factor for slow machines to a timeout that the demo or `bench` shares with the tests.
 pub const fn stretched(timeout: Duration) -> Duration {
     timeout.saturating_mul(SLOWDOWN)
 }

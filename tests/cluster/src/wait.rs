@@ -11,7 +11,7 @@ pub fn soon(is_so: impl FnMut() -> bool) -> bool {
     poll(TIMEOUT, POLL_INTERVAL, is_so, |is_so| *is_so)
 }
 
-/// Panics if it does not.
+/// Waits for the condition, and panics after `TIMEOUT`.
 #[track_caller]
 pub fn until(what: &str, is_so: impl FnMut() -> bool) {
     assert!(soon(is_so), "{what}: not within {TIMEOUT:?}");

@@ -1,4 +1,4 @@
-//! Addresses for the nodes of one cluster on loopback.
+//! Chooses loopback addresses and ports for the nodes of one cluster.
 //!
 //! Linux routes all of 127.0.0.0/8 to loopback. Each cluster takes an address of its own from it. Outgoing connections
 //! leave from 127.0.0.1, so none of them can take a node's port while the node is down. And clusters of tests that run

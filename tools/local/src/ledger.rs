@@ -17,7 +17,7 @@ const EXTRA_WATCH: Duration = Duration::from_millis(250);
 pub struct LedgerEntry {
     /// File name: unique in the ledger.
     pub name: String,
-    /// To whom.
+    /// The names that it was sent to.
     pub receivers: Vec<String>,
     /// The bytes.
     pub bytes: Arc<Vec<u8>>,
@@ -50,7 +50,7 @@ pub struct ArrivedImage {
     pub at: Instant,
 }
 
-/// All that was sent.
+/// The record of all images that were sent.
 #[derive(Debug, Default)]
 pub struct Ledger {
     sent: Vec<LedgerEntry>,
@@ -198,7 +198,7 @@ pub struct LedgerFindings {
     pub gaps: usize,
     /// Never sent to this receiver.
     pub unexpected: usize,
-    /// The first finding, for people.
+    /// The first finding, as text.
     pub first: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Nodes as processes on this machine, and the check that every image arrives exactly once, intact and in order.
 //!
-//! `helio demo` runs a `Cluster`. The tests' fixture can do more, and is made of the same parts.
+//! `helio demo` runs a `LocalCluster`. The tests' fixture can do more, and is made of the same parts.
 
 pub mod address;
 pub mod ledger;

@@ -22,10 +22,10 @@ use crate::readiness::{POLL_INTERVAL, STATUS_TIMEOUT, leader_of_all, leader_of_m
 use crate::wait::wait_for;
 
 const NODES: u64 = 3;
-/// Of a node's log, quoted when it has ended by itself.
+/// The lines of a node's log that are quoted when it has ended by itself.
 const LOG_TAIL_LINES: usize = 3;
 
-/// Which cluster to make.
+/// The configuration of a demo cluster.
 #[derive(Clone, Debug)]
 pub struct LocalSetup {
     /// The executable whose subcommand `node` runs a node.
@@ -44,7 +44,7 @@ pub struct LocalSetup {
 #[derive(Debug)]
 pub struct LocalCluster {
     setup: LocalSetup,
-    /// Of each node, for clients and for peers.
+    /// The addresses of each node, for clients and for peers.
     addresses: Vec<String>,
     processes: BTreeMap<u64, NodeProcess>,
     /// Last, so that the processes are gone before their files.
@@ -65,17 +65,17 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Of all nodes.
+    /// The numbers of all nodes.
     pub fn numbers(&self) -> impl Iterator<Item = u64> + use<> {
         1..=NODES
     }
 
-    /// Of those that were started and not killed.
+    /// The numbers of the nodes that were started and not killed.
     pub fn running(&self) -> Vec<u64> {
         self.processes.keys().copied().collect()
     }
 
-    /// Of a running node.
+    /// The process id of a running node.
     pub fn process_id(&self, number: u64) -> u32 {
         self.processes[&number].id()
     }
@@ -90,7 +90,7 @@ impl LocalCluster {
         self.folder.path()
     }
 
-    /// Keeps that after the cluster is dropped, and returns its path.
+    /// Keeps the folder after the cluster is dropped, and returns its path.
     pub fn keep_folder(&mut self) -> &Path {
         self.folder.disable_cleanup(true);
         self.folder()
@@ -114,7 +114,7 @@ impl LocalCluster {
         self.numbers().try_for_each(|number| self.start_node(number))
     }
 
-    /// The same for one that is not running.
+    /// Starts one node that is not running, and does not wait for it.
     pub fn start_node(&mut self, number: u64) -> Result<(), Problem> {
         let mut command = Command::new(&self.setup.program);
         command.env_remove("RUST_LOG").env_remove("HELIO_NODES").env("HELIO_VOLATILE_DATA", "1");
@@ -134,14 +134,14 @@ impl LocalCluster {
         wait_for_ports(number, || addresses.iter().try_for_each(|address| TcpListener::bind(address).map(drop)))
     }
 
-    /// Waits for `leader_of_all`.
+    /// Waits until all running nodes agree on a leader: see `leader_of_all`.
     pub fn wait_ready(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
         self.wait_for("the nodes are ready", timeout, |cluster| {
             leader_of_all(&cluster.running(), |number| cluster.status(number))
         })
     }
 
-    /// Waits for `leader_of_most`.
+    /// Waits until a majority agrees on a leader: see `leader_of_most`.
     pub fn wait_leader(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
         self.wait_for("a leader is known", timeout, |cluster| {
             let statuses: Vec<_> = cluster.processes.keys().filter_map(|&number| cluster.status(number).ok()).collect();

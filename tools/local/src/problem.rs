@@ -17,7 +17,7 @@ pub fn problem<E: std::fmt::Display>(context: impl std::fmt::Display) -> impl Fn
     move |error| Problem(format!("{context}: {error}"))
 }
 
-/// Checks a fact.
+/// Fails with the text of `otherwise` unless `is_true`.
 pub fn ensure(is_true: bool, otherwise: impl FnOnce() -> String) -> Result<(), Problem> {
     if is_true { Ok(()) } else { Err(Problem(otherwise())) }
 }

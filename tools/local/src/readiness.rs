@@ -36,7 +36,7 @@ pub fn leader_of_all(running: &[u64], status: impl Fn(u64) -> Result<NodeStatus,
     }
 }
 
-/// The node that says that it leads, if a majority of so many `nodes` knows it.
+/// The node that says that it leads, if a majority of `nodes` knows it.
 pub fn leader_of_most(statuses: &[NodeStatus], nodes: u64) -> Result<NodeId, Problem> {
     let found = statuses.iter().find(|status| status.role == RaftRole::Leader).map(|status| status.node);
     let Some(leader) = found else { return Err(Problem("no node says it is the leader".into())) };

@@ -6,7 +6,7 @@ use proto::checksum::crc64;
 
 pub const IMAGE_BYTES_MAX: usize = 25 << 20;
 const IMAGE_BYTES_MIN: usize = 4 << 10;
-/// Images begin at so many different places of the same noise.
+/// Each image is a slice of one random buffer, and starts at one of this many offsets.
 const OFFSETS: usize = 1 << 20;
 
 /// Generates each image of a run from its number, so that a receiver can check it.
@@ -17,7 +17,7 @@ impl ImageGenerator {
         ImageGenerator(cluster::ledger::bytes_of(1, IMAGE_BYTES_MAX + OFFSETS))
     }
 
-    /// Sizes are even on a logarithmic scale: nine in ten up to 1 MiB, and the others up to the largest.
+    /// Sizes are log-uniform: nine in ten are up to 1 MiB, and the others up to the maximum.
     pub fn get(&self, number: u64) -> &[u8] {
         let random = crc64(&number.to_le_bytes()).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let most = if number.is_multiple_of(10) { IMAGE_BYTES_MAX } else { 1 << 20 };

@@ -15,7 +15,7 @@ const FIGURES: [(&str, &str); 6] = [
     ("stored, %", "stored_percent"),
 ];
 
-/// The time in which as many bytes are sent as the store retains.
+/// One turnover of the store: the period in which as many bytes are sent as it retains.
 pub struct Turnover {
     /// `None` for what could not be measured.
     pub figures: [Option<f64>; 6],

@@ -20,7 +20,7 @@ pub const SHAPE: Shape = Shape { nodes: 3, cores: 4, drives: 3, has_keys: true, 
 pub const COPIES: usize = 2;
 /// Tenths of the store on each drive, beginning with the data directory.
 const TENTHS: [u64; 3] = [2, 3, 5];
-/// The same proportion to the largest image as the defaults have.
+/// The reserve has the same ratio to the largest image as in the default configuration.
 const RESERVE_BYTES: u64 = 4 * IMAGE_BYTES_MAX as u64;
 /// What a drive needs beside the images: the reserve, the filesystem's own blocks, and the rest after the last file.
 const OVERHEAD_BYTES: u64 = RESERVE_BYTES + (64 << 20);
@@ -34,11 +34,11 @@ pub struct AgeingCluster {
     folder: TempDir,
 }
 
-/// What the nodes that answer say at one moment.
+/// The status of all reachable nodes at one moment.
 pub struct ClusterSample {
     /// Why the cluster is not healthy.
     pub issue: Option<String>,
-    /// Of each node that is up.
+    /// The capacity of each node that is up.
     pub capacities: Vec<u64>,
     pub stored_bytes: u64,
 }
@@ -93,7 +93,7 @@ impl AgeingCluster {
         self.ended_written + self.figures("io", "write_bytes:").sum::<u64>()
     }
 
-    /// Of the largest node.
+    /// The memory of the node that uses the most.
     pub fn memory_bytes(&self) -> u64 {
         self.figures("status", "VmRSS:").max().unwrap_or(0) << 10
     }

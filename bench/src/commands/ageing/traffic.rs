@@ -19,7 +19,7 @@ use crate::report::numbers::{histogram, record};
 use crate::traffic::gateway_connection::GatewayConnection;
 use crate::traffic::receiving::InboxReader;
 
-/// Each retains half of the store. Once that is full, the first one gets four images of five.
+/// Each inbox retains half of the store. Once that is full, the first inbox gets four in five images.
 pub const INBOXES: [&str; 2] = ["ageing-short", "ageing-long"];
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -30,22 +30,22 @@ pub struct AgeingTraffic {
     turnover_bytes: u64,
     pub is_over: AtomicBool,
     next: AtomicU64,
-    /// Images that were begun and are not received, and their bytes.
+    /// The numbers and total bytes of the images that were submitted and not yet received.
     open: Mutex<(BTreeSet<u64>, u64)>,
-    /// A refused image is repeated while no other one takes the space.
+    /// Held exclusively while a refused image is retried, so that no other image takes the space.
     alone: RwLock<()>,
     counts: Mutex<AcceptedCounts>,
 }
 
-/// Of accepted images, since the start. The latencies are those since they were last taken.
+/// Totals of accepted images since the start, and their latencies since those were last taken.
 #[derive(Clone)]
 pub struct AcceptedCounts {
     pub images: u64,
     pub bytes: u64,
     pub latencies: Histogram<u64>,
-    /// For lack of space.
+    /// Images refused for lack of space.
     pub refused: u64,
-    /// Once more, although the status showed free space.
+    /// Images refused a second time, although the status showed free space.
     pub refused_with_space: u64,
 }
 
@@ -87,7 +87,7 @@ impl AgeingTraffic {
         })
     }
 
-    /// Begins at the gateway `at`, and goes on at the next one after an error.
+    /// Sends through the gateway `at`, and fails over to the next one after an error.
     pub fn send_by_http(&self, gateways: &[SocketAddr], mut at: usize, token: &str) -> Result<(), BenchError> {
         let mut kept = None;
         self.send_all(&mut |number, to| {

@@ -17,7 +17,8 @@ pub fn enter_namespace(in_memory: bool) -> Result<(), BenchError> {
     namespace::enter_mounts(flags).map_err(|problem| BenchError::Check(format!("{problem}: {remedy}")))
 }
 
-/// A tmpfs, or an ext4 in a file beside `point`. That file loses its name, so that no way of ending leaves it behind.
+/// Mounts a tmpfs, or an ext4 in a file beside `point`. The file is unlinked, so that not even a crash leaves it
+/// behind.
 pub fn mount(point: &Path, bytes: u64, in_memory: bool) -> Result<Mounted, BenchError> {
     fs::create_dir(point).map_err(failed("--dir"))?;
     let target = point.to_string_lossy();

@@ -52,7 +52,8 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), BenchError> {
     cluster.wait_ready(TIMEOUT).map(drop).map_err(failed("starting"))
 }
 
-/// Afterwards, what a start reads from the device is of closed chunk files. Returns their bytes.
+/// Loads all other files into the page cache, so that a start reads only closed chunk files from the device. Returns
+/// the size of those.
 fn cache_all_but_closed(path: &Path) -> io::Result<u64> {
     if path.is_dir() {
         return fs::read_dir(path)?.map(|entry| cache_all_but_closed(&entry?.path())).sum();

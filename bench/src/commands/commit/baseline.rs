@@ -1,4 +1,5 @@
-//! The transfers and durable writes of three nodes that commit, by plain threads: no Raft, frames, checksums or TLS.
+//! A lower bound for commits: plain threads do the transfers and durable writes of three nodes, without Raft, frames,
+//! checksums or TLS.
 //!
 //! ```text
 //! client --records--> leader --records--> two followers
@@ -127,7 +128,7 @@ fn serve(log: BaselineLog, mut source: TcpStream, mut followers: Vec<BaselineFol
     })
 }
 
-/// Waits until a follower has so many bytes on disk, unless there are no followers.
+/// Waits until a follower has this many bytes on disk, unless there are no followers.
 fn wait_for_one(followers: &mut [BaselineFollower], bytes: usize) -> io::Result<()> {
     while followers.iter().map(|follower| follower.durable_bytes).max().is_some_and(|most| most < bytes) {
         let mut sockets = Vec::from_iter(followers.iter().map(|follower| PollFd::new(&follower.stream, PollFlags::IN)));

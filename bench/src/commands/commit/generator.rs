@@ -1,4 +1,4 @@
-//! The load of `bench commit`. The cluster and its baseline get it from the same code.
+//! The load generator of `bench commit`, for both the cluster and its baseline.
 //!
 //! In a closed loop, a request is due when the window has room for it. With a rate, request `n` is due at `n / rate`,
 //! whatever became of the others. Its latency counts from then, also if it waits for the window or is refused first.
@@ -13,10 +13,10 @@ use heliograph::limits::{PROBE_ANSWER_MAX, PROBE_REFUSED_WAIT};
 use super::intervals::{Latencies, Recorder};
 use crate::report::numbers::{histogram, record};
 
-/// A run fails if requests wait for so long, and none is committed.
+/// A run fails if requests are pending and none is committed for this long.
 const STALL_MAX: Duration = PROBE_ANSWER_MAX;
 const REFUSED_PAUSE: Duration = PROBE_REFUSED_WAIT;
-/// Overdue requests are still sent for as long again as the run took, and at least for this time.
+/// After its planned end, a run sends overdue requests for up to its own duration again, and at least this long.
 const OVERTIME_MIN: Duration = Duration::from_secs(1);
 
 /// Something that commits records.
@@ -35,7 +35,7 @@ pub trait CommitService {
 
 pub struct CommitReply {
     pub id: u64,
-    /// Why it was refused for now; `None` if it is committed.
+    /// Why the request was temporarily refused; `None` if it is committed.
     pub refusal: Option<String>,
 }
 
@@ -59,7 +59,7 @@ pub struct CommitOutcome {
 }
 
 impl CommitPlan {
-    /// When request `number` is due, if the window has room `now`. `None` if the run sends no more.
+    /// When request `number` is due, given that the window has a free slot `now`. `None` if the run sends no more.
     fn due(&self, number: u64, now: Duration) -> Option<Duration> {
         let due = self.rate.map_or(now, |rate| Duration::from_secs(number) / rate);
         let overtime_end = self.duration + self.duration.max(OVERTIME_MIN);
@@ -115,7 +115,7 @@ pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<Comm
     })
 }
 
-/// All times count from the start of the run.
+/// The state of one run. All times count from its start.
 struct Generator {
     plan: CommitPlan,
     // When requests were due. open.len() + retries.len() <= plan.in_flight
@@ -132,7 +132,7 @@ struct Generator {
 }
 
 impl Generator {
-    /// Returns when to call it again at the latest, or `None` if the run is over.
+    /// Queues the requests that are due. Returns the latest time for the next call, or `None` if the run is over.
     fn queue_due(&mut self, service: &mut dyn CommitService, now: Duration) -> io::Result<Option<Duration>> {
         if self.open.is_empty() && self.retries.is_empty() {
             self.waiting_since = now;
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::report::numbers::at_us;
 
-    /// Takes one request at a time, on a clock of its own.
+    /// A fake service that handles one request at a time, on a simulated clock.
     struct Scripted {
         now: Instant,
         id: u64,

@@ -1,4 +1,4 @@
-//! Latencies by the second in which their answers came, and HdrHistogram's interval log of them.
+//! Latency histograms for each second of a run, and their encoding as an HdrHistogram interval log.
 //!
 //! ```text
 //! line:       Tag=NAME,start in s,length in s,maximum in ms,base64 of compressed
@@ -85,7 +85,7 @@ impl Recorder {
     }
 }
 
-/// The log of runs in the order of time, each with its tag.
+/// Encodes tagged runs as one interval log, in chronological order.
 pub fn log(runs: &[(String, &Latencies)]) -> String {
     let base = runs.first().map_or_else(SystemTime::now, |(_, run)| run.started);
     let seconds = base.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();

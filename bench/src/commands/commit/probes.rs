@@ -15,9 +15,9 @@ use super::generator::{CommitReply, CommitService};
 use crate::failure::BenchError;
 
 pub struct ProbeClient {
-    /// Who answers.
+    /// The node at the other end.
     pub node: NodeId,
-    /// By their reasons, with those of the warm-up.
+    /// Refusals by reason, including those of the warm-up.
     pub refusals: BTreeMap<String, u64>,
     connection: Connection,
     record_bytes: usize,
@@ -56,7 +56,7 @@ impl CommitService for ProbeClient {
                     answers.push(CommitReply { id: request.0, refusal: Some(text) });
                 }
                 ClientReply::Failure { text, .. } => return Err(io::Error::other(text)),
-                // News of the ring, for example.
+                // Other messages, such as ring updates.
                 _ => {}
             }
             if !self.connection.has_buffered() {

@@ -31,7 +31,7 @@ pub struct CommitReport {
     pub via: String,
     pub seconds: f64,
     pub has_started_nodes: bool,
-    /// Before and after the steps.
+    /// The physical costs, measured before and after the steps.
     pub costs: [CommitCosts; 2],
     pub steps: Vec<CommitStep>,
 }
@@ -54,12 +54,12 @@ pub struct CommitStep {
     pub baseline: CommitMeasurement,
 }
 
-/// The way of a step's requests.
+/// The path that a step's requests took.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RequestPath {
-    /// Who got them.
+    /// The node that received the requests.
     pub node: NodeId,
-    /// When the step began.
+    /// The leader when the step began.
     pub leader: NodeId,
     pub elections: u64,
 }
@@ -154,7 +154,7 @@ impl CommitReport {
         self.steps.iter().flat_map(|step| step.sides().map(|(side, measured)| (step.plan, side, measured)))
     }
 
-    /// That of all requests, if they had the same.
+    /// The path of all steps, if they had the same one.
     fn common_route(&self) -> Option<RequestPath> {
         let first = self.steps.first()?.route;
         let is_common = first.elections == 0 && self.steps.iter().all(|step| step.route == first);
@@ -225,7 +225,7 @@ impl CommitReport {
         remarks
     }
 
-    /// They apply to closed loops.
+    /// Checks the goals, which apply only to closed-loop steps.
     fn goals(&self) -> Vec<Value> {
         let steps = || self.steps.iter().filter(|step| step.plan.rate.is_none());
         let mut goals = Vec::new();

@@ -1,4 +1,5 @@
-//! `bench failover --slow`: the latencies of a steady load while one node is slow, beside those of the same cluster before.
+//! `bench failover --slow`: the latencies of a steady load while one node is slow, compared with those of the same
+//! cluster while healthy.
 //!
 //! Every node is the home of one receiver, whose sender is connected to it. So the slow node has clients, too.
 
@@ -46,7 +47,7 @@ pub enum Slowdown {
     Disk,
 }
 
-/// The flags of the same names.
+/// The values of the `bench failover` flags with the same names.
 pub struct SlowArguments {
     pub slow: Vec<Slowdown>,
     pub rate: u32,
@@ -68,7 +69,7 @@ struct SlowPhase {
 struct SlowSeries {
     victim: &'static str,
     slowdown: String,
-    /// The status names the node as slow, and no other.
+    /// Whether the status reports this node as slow, and no other.
     is_marked: bool,
     healthy: SlowPhase,
     slowed: SlowPhase,

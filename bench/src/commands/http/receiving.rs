@@ -23,7 +23,8 @@ use crate::traffic::sending::Workload;
 /// Images a second while latencies are measured.
 const RATE: f64 = 100.0;
 
-/// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
+/// Measures the images per second of a receiver that works as the modules do: it lists, reads each image, and
+/// acknowledges.
 pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchError> {
     let sent = fill(testbed, load)?;
     let mut connection = GatewayConnection::open(testbed.gateways[0], None)?;
@@ -66,13 +67,13 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Tria
         let sending = scope.spawn(|| send().map_err(failed("send")));
         let receiving = scope.spawn(move || receive(load, inbox, count, due, announced).map_err(failed("receive")));
         let mut times = ArrivalTimes::new(due);
-        // A quiet stream has comments, so this ends even if events are missing.
+        // An idle event stream still sends comments, so this ends even if events are missing.
         let events = events.take_while(|_| Instant::now() < due(count) + TIMEOUT);
         let images =
             events.filter_map(|connection| serde_json::from_str::<Value>(connection.strip_prefix("data: ")?).ok());
         for image in images.take(count as usize) {
             times.note(text(&image["name"]), image["checksum"] == checksum);
-            // Fails only if the receiver has, which says why.
+            // This fails only if the receiver has failed, which reports the reason.
             let _ = announce.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
         }
         drop(announce);
@@ -82,7 +83,7 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Tria
     })
 }
 
-/// Acknowledges an image only after its event, since one that is gone has none.
+/// Acknowledges an image only after its event has arrived, since an acknowledged image gets no event.
 fn receive(
     load: &Workload,
     mut inbox: Inbox,

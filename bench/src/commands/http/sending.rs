@@ -13,7 +13,7 @@ use crate::traffic::{python, stream};
 
 pub const PYTHON_THREADS: usize = 16;
 
-/// A figure, and what was wrong with the images.
+/// The measured figure, and the audit of its images.
 pub type TrialResult = (f64, DeliveryAudit);
 
 /// A turn of `bench images`.
@@ -27,18 +27,18 @@ pub fn by_client(testbed: &Testbed, load: &Workload) -> Result<TrialResult, Benc
     received_afterwards(testbed, load, fill(testbed, load)?)
 }
 
-/// The same by HTTP, with one connection for each image in flight.
+/// Sends by HTTP without a receiver, with one connection for each image in flight.
 pub fn by_http(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchError> {
     received_afterwards(testbed, load, post(testbed, load, vec![("bench-http".to_owned(), None); load.in_flight])?)
 }
 
-/// One connection for each token, beside a receiver.
+/// Sends by HTTP with one connection for each token, while a receiver runs.
 pub fn by_cameras(testbed: &Testbed, load: &Workload, tokens: &[String]) -> Result<TrialResult, BenchError> {
     let cameras = tokens.iter().enumerate().map(|(number, token)| (format!("camera-{number}"), Some(token.as_str())));
     received_meanwhile(testbed, load, || post(testbed, load, cameras.collect()))
 }
 
-/// The module for Python, beside a receiver.
+/// Sends with the Python module, while a receiver runs.
 pub fn by_python(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchError> {
     let image = python::file_with(&load.image)?;
     let mut command = python::command(&load.python, include_str!("send.py"));
@@ -68,7 +68,7 @@ fn received_meanwhile(
     beside_receiver(&testbed.options, &load.image, send).map(|(sent, audit)| (sent.rate(), audit))
 }
 
-/// Lets it receive what was sent.
+/// Receives what was sent, with the native client.
 fn received_afterwards(testbed: &Testbed, load: &Workload, sent: SendTotals) -> Result<TrialResult, BenchError> {
     Ok((sent.rate(), beside_receiver(&testbed.options, &load.image, || Ok(sent))?.1))
 }

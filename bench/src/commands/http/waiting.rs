@@ -1,4 +1,4 @@
-//! What receivers and workers cost a gateway while they wait, and how soon all hear of an image.
+//! Measures what idle receivers and workers cost a gateway, and how soon all of them are notified of an image.
 //!
 //! The gateway is a process of its own. Of ten clients, four listen to events and two hold a claim, each for its own inbox, and four
 //! wait for a lease in one pool.
@@ -27,11 +27,11 @@ const STARTS_MAX: u32 = 64;
 /// Each wait is renewed at least once before the gateway is measured.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The gateway while all wait.
+/// The gateway's resource use while all clients wait.
 pub struct WaitingCost {
     clients: u32,
     threads: u64,
-    /// The most so far.
+    /// Its peak memory.
     memory_bytes: u64,
     /// From the first image until each client has heard of one.
     served: Duration,
@@ -51,7 +51,7 @@ impl WaitingCost {
     }
 }
 
-/// Why so many cannot wait on this machine.
+/// Fails if this machine cannot hold this many waiting clients.
 pub fn check(clients: u32) -> Result<(), BenchError> {
     let needed = u64::from(clients) * 3 / 2 + 256;
     cluster::process::allow_files(needed).map_err(|limit| {

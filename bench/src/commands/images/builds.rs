@@ -45,11 +45,11 @@ type TrialFigures = [Option<f64>; FIGURES.len()];
 struct Build {
     program: PathBuf,
     testbed: Testbed,
-    /// For each role of the leader. The last one is the light sender's.
+    /// Receiver names for each role of the leader. The last entry is for the light sender.
     receivers: Vec<Vec<String>>,
 }
 
-/// The turns of each build, with one number in flight.
+/// The trials of each build, for one number of images in flight.
 struct BuildsStep {
     in_flight: usize,
     turns: Vec<Vec<TrialFigures>>,
@@ -189,7 +189,7 @@ impl BuildsStep {
     }
 }
 
-/// One figure over all turns.
+/// The spread of one figure over all turns.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct FigureSpread {
     median: f64,

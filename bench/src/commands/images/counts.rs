@@ -50,7 +50,7 @@ impl KernelCounters {
         }
     }
 
-    /// CPU time of the nodes and of their clients, disk writes, disk flushes and packets, for each of so many images.
+    /// Per image: CPU time of the nodes and of their clients, disk writes, disk flushes and packets.
     pub(super) fn each(self, images: f64) -> [f64; 5] {
         let KernelCounters { cpu_ticks, client_ticks, writes, flushes, packets } = self;
         let us = |ticks: u64| ticks as f64 * TICK_US;

@@ -1,4 +1,4 @@
-//! `bench images --pool`: workers of a pool beside one ordered receiver, turn by turn.
+//! `bench images --pool`: compares the workers of a pool with one ordered receiver, in alternating turns.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
@@ -18,16 +18,16 @@ use crate::report::shape;
 use crate::traffic::receiving::take_until;
 
 const ROUNDS: u64 = 3;
-/// Images between the sender and those who take them.
+/// The most images that are sent and not yet taken by a worker or receiver.
 const IN_FLIGHT: usize = 64;
-/// The pool's share of the ordered rate, and how many times as long an idle worker may wait.
+/// Goals: the pool's fraction of the ordered rate, and the factor by which an idle worker's latency may be higher.
 const GOALS: [f64; 2] = [0.8, 2.0];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two images for idle workers, so that they are.
+/// The pause between two images that keeps the workers idle.
 const PAUSE: Duration = Duration::from_millis(3);
 
-/// The number of an image, and when it was whole; `None` if its bytes are wrong.
+/// The number of an image, and when its last byte arrived; `None` if its bytes are wrong.
 type TakenArrival = Option<(usize, Instant)>;
 
 /// Measures and prints.
@@ -78,17 +78,17 @@ struct PoolTrial<'a> {
     options: &'a Options,
     contents: &'a [Arc<Vec<u8>>],
     name: &'a str,
-    /// 0: an ordered receiver.
+    /// The number of workers, or 0 for an ordered receiver.
     workers: u16,
 }
 
 impl PoolTrial<'_> {
-    /// Milliseconds from sending to having, for each image that was taken within `time` after a warm-up.
+    /// Returns the end-to-end latency in milliseconds of each image that was taken within `time` after a warm-up.
     fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, BenchError> {
         let (teller, taken) = mpsc::channel();
         let take =
             |is_over: &AtomicBool| parallel::map(0..self.workers.max(1), |number| self.take(number, &teller, is_over));
-        // A taker's error explains more than the images that did not come.
+        // A worker's or receiver's error says more than the missing images, so it comes first.
         let (_, times) = parallel::beside(take, || Ok(self.send(in_flight, time, &taken)))?;
         taken.try_recv().map_or(times, |_| Err(BenchError::Check("an image came twice".to_owned())))
     }

@@ -16,7 +16,7 @@ use crate::report::numbers::{median, print_table, round};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, StreamPlan};
 
-/// Each way comes first equally often.
+/// Chosen so that each variant, direct or routed, goes first equally often.
 const ROUNDS: usize = 6;
 /// Names that are tried to find a route with the wanted home.
 const NAMES_TRIED: usize = 10_000;
@@ -48,13 +48,13 @@ pub fn compare(
     Ok(())
 }
 
-/// The medians of one way.
+/// The medians of one variant.
 #[derive(Clone)]
 struct RouteStep {
     in_flight: usize,
     way: &'static str,
     rate: f64,
-    /// Of the direct rate in the same round.
+    /// The rate as a percentage of the direct rate in the same round.
     percent: f64,
 }
 
@@ -88,7 +88,8 @@ fn measure(
     Ok(steps.collect())
 }
 
-/// Only the images of its station match. Most rules have a condition that all images meet, so they fail late.
+/// A rule that matches only the images of `station`. Most rules also have a condition that all images meet, so they
+/// fail late.
 fn rule(station: u16, inbox: &str) -> Result<RouteRule, DetailsError> {
     let mut rule = RouteRule::to([inbox]);
     match station % 3 {

@@ -1,4 +1,4 @@
-//! One turn of each stage. It returns images a second. Every image and result begins with its number.
+//! One trial for each pipeline stage, which returns images per second. Every image and result begins with its number.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -17,7 +17,7 @@ use crate::traffic::receiving::InboxReader;
 use crate::traffic::sending::{Workload, keep_in_flight};
 use crate::traffic::{python, stream};
 
-/// A small result has so many of its image's first bytes.
+/// A small result consists of this many of its image's first bytes.
 pub const RESULT_BYTES: usize = 16;
 const POOLS: [&str; 3] = ["first", "second", "third"];
 
@@ -70,7 +70,7 @@ impl<'a> PipelineTrials<'a> {
         self.count_bytes(&mut self.work_command(helio, &[]))
     }
 
-    /// The pool and the receiver of the results have the default history meanwhile.
+    /// Measures `helio work` with results. During it, the pool and the results' inbox have the default history.
     pub fn command_with_results(&self, helio: &Path) -> Result<f64, BenchError> {
         let mut client = self.testbed.client()?;
         client.retain_by_default(Duration::from_secs(86_400)).map_err(failed("the default history"))?;
@@ -95,7 +95,7 @@ impl<'a> PipelineTrials<'a> {
         command
     }
 
-    /// The files are in the page cache.
+    /// The baseline for `helio work`: `xargs` on files in the page cache.
     pub fn xargs(&self) -> Result<f64, BenchError> {
         let folder = tempfile::tempdir().map_err(failed("a folder"))?;
         let mut names = String::new();
@@ -127,7 +127,7 @@ impl<'a> PipelineTrials<'a> {
         Ok(rate)
     }
 
-    /// It says when it is ready, and begins after a line of input.
+    /// Runs a Python script, which reports when it is ready and starts after a line of input.
     fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, BenchError> {
         let mut command = python::command(&self.load.python, script);
         command.args(arguments).env_remove("HELIO_KEY");

@@ -13,13 +13,13 @@ use crate::traffic::sending::{SendTotals, Workload};
 
 pub struct Cameras {
     pub count: usize,
-    /// Of each.
+    /// The workload of each camera.
     pub load: Workload,
 }
 
 /// Each camera sends at least one image, and stops at the first of the two limits.
 pub struct CameraPlan<'a> {
-    /// A file for each camera.
+    /// A key file for each camera.
     pub keys: &'a [PathBuf],
     pub to: &'a str,
     pub duration: Duration,

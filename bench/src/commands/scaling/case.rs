@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use crate::report::numbers::name_of;
 
-/// They sort as the plot groups them: by chart, line, and point.
+/// One combination of parameters. Cases sort as the plot groups them: by chart, line, and point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScalingCase {
     pub to: Destination,
@@ -45,7 +45,7 @@ impl ScalingCase {
         format!("{} to {}", name_of(&self.from), name_of(&self.to))
     }
 
-    /// The default of a machine that has so many cores by default.
+    /// The default number of HTTP threads on a machine whose node would choose this many cores.
     pub fn http_threads(self) -> u16 {
         self.cores.max(2)
     }

@@ -1,4 +1,4 @@
-//! What an image cost the threads of a cluster in one run, and the bound that follows.
+//! The CPU time per image of each thread in one run, and the bound on the rate that follows from it.
 
 use proto::ring::first_serving_core;
 
@@ -13,7 +13,7 @@ pub struct ThreadCosts {
     pub images: u64,
     pub seconds: f64,
     pub threads: ThreadTimes,
-    /// Of the whole processes. It includes threads that have ended, but is counted in coarse ticks.
+    /// The CPU time of the whole processes. It includes threads that have ended, but is counted in coarse ticks.
     pub processes_us: f64,
     /// `None` if the leader changed.
     pub leader: Option<leader::LeaderCost>,

@@ -37,7 +37,7 @@ pub struct ScalingReport {
 }
 
 impl CostPoint {
-    /// Of the other build's figure.
+    /// This build's figure as a percentage of the other build's.
     fn percent(&self, figure: &Figure) -> Option<f64> {
         Some(100.0 * self.median(0, figure.value)? / self.median(1, figure.value)?)
     }
@@ -108,7 +108,7 @@ impl Results for ScalingReport {
         json!({ "cameras": self.trial.cameras.count, "points": Value::from_iter(self.points.iter().map(CostPoint::json)) })
     }
 
-    /// One for each load, all on the same scale, with a line for each number of nodes and each build.
+    /// One chart for each load, all on the same scale, with a line for each number of nodes and each build.
     fn charts(&self) -> Vec<Chart> {
         let bounds = self.points.iter().flat_map(|point| [0, 1].map(|build| point.median(build, ThreadCosts::bound)));
         let bound_max = bounds.flatten().fold(1.0, f64::max);

@@ -1,4 +1,4 @@
-//! What both kinds of report are made of.
+//! The parts that both reports of `bench scaling` share, with and without `--bandwidth`.
 
 use cluster::Shape;
 use serde_json::{Value, json};
@@ -14,12 +14,12 @@ pub const BUILDS: [&str; 2] = ["this", "other"];
 /// The runs of one combination.
 pub struct Point<Run> {
     pub case: ScalingCase,
-    /// Of each program.
+    /// The runs of each build.
     pub builds: Vec<Vec<Run>>,
 }
 
 impl<Run> Point<Run> {
-    /// Over the runs of one build that have this figure.
+    /// The median over those runs of one build that have this figure.
     pub fn median(&self, build: usize, of: impl Fn(&Run) -> Option<f64>) -> Option<f64> {
         let values = Vec::from_iter(self.builds.get(build)?.iter().filter_map(of));
         if values.is_empty() { None } else { Some(median(values)) }
@@ -41,14 +41,14 @@ impl<Run> Point<Run> {
 /// What differs between the two kinds of report.
 pub trait Results {
     fn title(&self) -> String;
-    /// Without the columns of the case and the build.
+    /// The table's headings, without the columns of the case and the build.
     fn head(&self) -> Vec<&'static str>;
     fn rows(&self) -> Vec<Vec<String>>;
     /// How to read the table.
     fn legend(&self) -> &'static [&'static str];
     /// What disturbed some runs.
     fn warnings(&self) -> Vec<String>;
-    /// Without the arguments that both kinds have.
+    /// The JSON result, without the arguments that both reports share.
     fn json(&self) -> Value;
     fn charts(&self) -> Vec<Chart>;
 }

@@ -59,7 +59,8 @@ impl ScalingTrial {
         Ok(costs)
     }
 
-    /// For each camera. With a quarter more for the warm-up, the images take half of the free space.
+    /// The most images that each camera may send. With a quarter more for the warm-up, they take half of the free
+    /// space.
     fn images_max(&self, case: ScalingCase) -> Result<u64, BenchError> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed("--dir"))?;
         // Each target of a route may add a holder.
@@ -83,7 +84,7 @@ impl ScalingTrial {
         Ok(ThreadCosts { case, images, seconds: sent.seconds, threads, processes_us, leader })
     }
 
-    /// With a receiver, it returns when that has every image.
+    /// Sends the load. If there is a receiver, returns only when it has every image.
     fn send(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<SendTotals, BenchError> {
         let send = || match case.from {
             Language::Rust => self.cameras.send_from_rust(&testbed.options, plan),

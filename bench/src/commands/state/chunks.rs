@@ -1,4 +1,4 @@
-//! A core that stores many images: it gets the lists of their files as from a start, and then their claims.
+//! Builds a core that stores many images: it gets their file lists, as at startup, and then their claims.
 
 use logic::image::store::layout::FILE_BLOCKS;
 use logic::image::store::slot::{Slot, blocks_for};

@@ -1,4 +1,4 @@
-//! Writes and loads the snapshots of a state as a node does, without its pace.
+//! Writes and loads the snapshots of a state as a node does, but without throttling.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ impl SnapshotFolder {
         Ok(SnapshotFolder { folder: tempfile::tempdir_in(parent)?, catalog: Arc::default(), newest: None })
     }
 
-    /// Returns the bytes that were written, and the longest time for which the state was held up.
+    /// Writes a snapshot. Returns its bytes, and the longest time for which the state was blocked.
     pub fn make(&mut self, state: &mut State) -> io::Result<(u64, Duration)> {
         let folder = PageFolder::list(self.folder.path())?;
         let mark = SnapshotId { index: state.applied(), term: Term(1) };

@@ -1,5 +1,5 @@
-//! Tests `link` against itself and against clients that break the protocol, with real connections on loopback and ports
-//! chosen by the kernel.
+//! Tests `transport` against itself and against clients that break the protocol, with real connections on loopback and
+//! ports chosen by the kernel.
 #![allow(clippy::unwrap_used)]
 
 mod bodies;

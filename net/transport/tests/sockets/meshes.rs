@@ -44,7 +44,7 @@ fn items_of_each_pair_of_cores_arrive_in_order() {
         })
         .map(|handle| handle.unwrap())
         .collect();
-    // All seats live until every core has ended, so that no core sends to one that is gone.
+    // All endpoints live until every core has ended, so that no core sends to one that is gone.
     let seats: Vec<_> = handles.into_iter().map(|handle| handle.join().unwrap()).collect();
     assert_eq!(seats.len(), usize::from(CORES));
 }

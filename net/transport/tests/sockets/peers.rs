@@ -1,4 +1,4 @@
-//! Links between two nodes: messages, credit, lost connections and new ones.
+//! Connections between two nodes: messages, credit, and reconnecting.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
     }
 }
 
-/// A node that accepts links and keeps the messages that arrive.
+/// A node that accepts peer connections and keeps the messages that arrive.
 struct Taker {
     listener: Rc<Listener>,
     tasks: TaskSet,
@@ -97,7 +97,7 @@ impl Taker {
     }
 }
 
-/// Links to `THERE`, and the events that they report.
+/// Connections to `THERE`, and the events that they report.
 fn peers(at: SocketAddr) -> (Peers, Rc<RefCell<Vec<PeerEvent>>>) {
     let events = Rc::new(RefCell::new(Vec::new()));
     let reported = Rc::clone(&events);

@@ -16,7 +16,7 @@ use transport::{YieldBudget, with_timeout, yield_to_io};
 
 use crate::support::run;
 
-/// The task of a connection is woken for its credit and its outbox, too, while its reader breathes.
+/// A connection's task is also woken for its credit and its send queue, while its reader yields.
 #[test]
 fn task_that_is_woken_while_it_yields_still_lets_io_happen() {
     run(async {
@@ -28,7 +28,7 @@ fn task_that_is_woken_while_it_yields_still_lets_io_happen() {
             PollableFd::new(far).unwrap().readable().await.unwrap();
             seen.set(true);
         });
-        // One breath submits the poll, and the next one sees its result at the latest.
+        // One yield submits the poll, and the next one sees its result at the latest.
         for _ in 0..2 {
             let mut wakes = 0..10_000;
             let disturbance = poll_fn(|context| {

@@ -33,7 +33,7 @@ impl Device {
 
 impl Drop for Device {
     fn drop(&mut self) {
-        // Otherwise it goes with its folder.
+        // If this fails, the file is removed with its folder.
         let _ = fs::remove_file(&self.file);
     }
 }

@@ -18,13 +18,13 @@ const XFS_SECTOR_BYTES: u64 = 4096;
 /// Inodes of an ext4: a node makes a few dozen files. The default would take seconds to write.
 const INODES: &str = "4096";
 
-/// The one that this run asks for.
+/// The filesystem that `HELIO_FILESYSTEM` asks for, if any.
 pub fn chosen() -> Option<&'static str> {
     let name = std::env::var("HELIO_FILESYSTEM").ok().filter(|name| !name.is_empty())?;
     Some(["ext4", "xfs"].into_iter().find(|known| *known == name).expect("HELIO_FILESYSTEM is ext4 or xfs"))
 }
 
-/// That of loop devices.
+/// The filesystem to put on loop devices.
 pub fn kind() -> &'static str {
     chosen().unwrap_or("ext4")
 }
@@ -57,7 +57,7 @@ pub fn format(kind: &str, file: &Path, bytes: u64) -> Result<(), Problem> {
     run(&format!("mkfs.{kind}"), &[&["-q"], options, &[&file.to_string_lossy()]].concat())
 }
 
-/// A filesystem whose size can be changed, down to a few MiB: a file without a name takes the rest. Use it in a mount
+/// A filesystem whose size can be changed, down to a few MiB: an unlinked filler file takes the rest. Use it in a mount
 /// namespace that ends with the test.
 #[derive(Debug)]
 pub struct Resizable {
@@ -66,8 +66,8 @@ pub struct Resizable {
 }
 
 impl Resizable {
-    /// Mounts an empty one at `point`, with space for about `bytes_max`. Its own file lies in `TMPDIR`, and has no name
-    /// either.
+    /// Mounts an empty filesystem at `point`, with space for about `bytes_max`. Its backing file is in `TMPDIR`, and is
+    /// unlinked, too.
     pub fn mount(kind: &str, point: &Path, bytes_max: u64) -> Result<Resizable, Problem> {
         let image = tempfile::NamedTempFile::new().map_err(problem("cannot make a file"))?;
         format(kind, image.path(), bytes_max)?;
@@ -78,7 +78,7 @@ impl Resizable {
         Ok(Resizable { filler, capacity: found.f_bavail * found.f_frsize })
     }
 
-    /// Its other files may take `bytes` together.
+    /// Resizes the filler, so that all other files may take `bytes` together.
     pub fn resize(&self, bytes: u64) -> Result<(), Problem> {
         let wanted = self.capacity.checked_sub(bytes).ok_or_else(|| Problem(format!("no room for {bytes} bytes")))?;
         let resized = self.filler.metadata().and_then(|found| match wanted.checked_sub(found.len()) {

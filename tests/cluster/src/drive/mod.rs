@@ -1,4 +1,4 @@
-//! A drive with a volatile cache: what was not flushed can be lost, and a flush can fail.
+//! A simulated drive with a volatile write cache: what was not flushed can be lost, and a flush can fail.
 //!
 //! ```text
 //! node -> ext4 -> loop device -> file of a FUSE filesystem that this process serves -> cache (memory) -> base file
@@ -66,7 +66,7 @@ struct State {
     length: u64,
     // The filesystem on it.
     kind: &'static str,
-    // By sector number; newer than the base file.
+    // The unflushed sectors by number, which are newer than the base file.
     cache: BTreeMap<u64, Sector>,
     power: Power,
     hold: Hold,

@@ -1,4 +1,4 @@
-//! A filesystem on a drive of ours, mounted in this process's mount namespace.
+//! A filesystem on a simulated `Drive`, mounted in this process's mount namespace.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::fd::AsRawFd;
@@ -51,8 +51,8 @@ impl Volume {
         filesystem::format(filesystem::kind(), base, bytes)
     }
 
-    /// Switches the drive over `base` on and mounts its filesystem at `mounted`; `point` is a folder for the drive itself.
-    /// The filesystem replays its journal if the power was cut before.
+    /// Powers up a drive backed by `base`, and mounts its filesystem at `mounted`; `point` is a folder for the drive
+    /// itself. The filesystem replays its journal if the power was cut before.
     pub fn mount(base: &Path, point: &Path, mounted: &Path) -> Result<Volume, Problem> {
         Volume::mount_with_sectors(base, point, mounted, SECTOR_BYTES as u64)
     }

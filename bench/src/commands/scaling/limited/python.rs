@@ -1,4 +1,4 @@
-//! Cameras in Python. One process has a client for each, and sends what it is told to.
+//! Cameras in Python. One process holds a client for each camera, and sends images on request.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -17,10 +17,10 @@ use crate::traffic::sending::Workload;
 /// Waits until an image is accepted.
 pub type Acceptance<'a> = Box<dyn FnOnce() -> Result<(), BenchError> + 'a>;
 
-/// Who waits for the outcome of each image, by its name. `None` once the process has ended.
+/// The waiter for each image's outcome, by image name. `None` once the process has ended.
 type PendingImages = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
 
-/// Dropping it ends the process.
+/// The Python process of all cameras. Dropping it ends the process.
 pub struct PythonCameras {
     child: Child,
     orders: Mutex<ChildStdin>,

@@ -88,7 +88,7 @@ impl Results for BandwidthReport<'_> {
         json!({ "bits_per_second": self.trial.bits_per_second, "restart": self.trial.restarts, "points": points })
     }
 
-    /// One for each load, all on the same scale.
+    /// One chart for each load, all on the same scale.
     fn charts(&self) -> Vec<Chart> {
         let rates = self.points.iter().flat_map(|point| point.builds.iter().flatten().map(BandwidthMeasurement::rate));
         let rate_max = rates.chain(self.points.iter().map(|point| self.trial.allowed(point.case))).fold(1.0, f64::max);

@@ -22,7 +22,7 @@ use crate::traffic::receiving::take_until;
 use crate::traffic::sending::Workload;
 
 const WORKERS_PER_NODE: usize = 2;
-/// How often a thread that waits looks whether the run is over.
+/// How often a waiting thread checks whether the run is over.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const READER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -32,7 +32,7 @@ pub struct BandwidthTraffic<'a> {
     load: &'a Workload,
     options: Options,
     gateways: Vec<String>,
-    /// One for each camera.
+    /// A key file for each camera.
     keys: Vec<PathBuf>,
     queues: Vec<ReaderQueue>,
     accepted: AtomicU64,
@@ -163,7 +163,7 @@ impl<'a> BandwidthTraffic<'a> {
         })
     }
 
-    /// Waits for readers that fall behind, so that the rate is one that can last.
+    /// Sends with backpressure: waits for readers that fall behind, so that the rate is sustainable.
     fn send<'s>(
         &self,
         queue: &ReaderQueue,

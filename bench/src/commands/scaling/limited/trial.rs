@@ -20,7 +20,7 @@ use crate::traffic::sending::Workload;
 pub const CAMERAS_PER_NODE: usize = 4;
 /// The least warm-up once images flow: senders move to their homes, and a busy inbox is spread.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// The bandwidth must allow so many in the measured time.
+/// The bandwidth must allow at least this many images in the measured time.
 const IMAGES_MIN: usize = 50;
 /// After a rolling restart, cameras get this long to return to their nodes.
 const AFTER_RESTART: Duration = Duration::from_secs(20);
@@ -58,7 +58,7 @@ struct TrafficTotals {
 }
 
 impl BandwidthTrial {
-    /// Finds what cannot be measured, before anything starts.
+    /// Rejects cases that cannot be measured, before anything starts.
     pub fn check(&self, cases: &BTreeSet<ScalingCase>) -> Result<(), BenchError> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed(&self.dir.display().to_string()))?;
         for case in cases {
@@ -97,7 +97,8 @@ impl BandwidthTrial {
         Ok(())
     }
 
-    /// Images a second, if each entered as many nodes as it has copies, and nothing else used the network.
+    /// The rate that the bandwidth allows, in images per second: each image enters as many nodes as it has copies, and
+    /// nothing else uses the network.
     pub fn allowed(&self, case: ScalingCase) -> f64 {
         let copies = u64::from(self.copies);
         (case.nodes * self.bits_per_second / 8) as f64 / (copies * self.load.image.len() as u64) as f64
@@ -160,7 +161,7 @@ impl BandwidthTrial {
     }
 }
 
-/// Stops each node in turn, and starts it again when the others have noticed.
+/// A rolling restart: stops each node in turn, and starts it again when the others have noticed.
 fn restart(testbed: &mut Testbed) -> Result<(), BenchError> {
     for number in testbed.cluster.numbers() {
         testbed.cluster.stop(number).map_err(BenchError::from_cause)?;
