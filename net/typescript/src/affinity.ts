@@ -11,7 +11,7 @@ export const CLUSTER_HEADER = "Heliograph-Cluster";
 const LEARN_MS = 10_000;
 
 export class Affinity {
-  /** None before the first success, and until a gateway has told it. */
+  /** None before the first success, and until a gateway has reported it. */
   cluster: string | undefined;
   hasSucceeded = false;
   readonly #foreign = new Reminder();
@@ -39,7 +39,7 @@ export class Affinity {
   }
 }
 
-/** What a gateway has told, if that is an id. */
+/** The cluster id that a gateway has reported, if it is valid. */
 export function clusterId(reported: unknown): string | undefined {
   return typeof reported === "string" && /^[0-9a-f]{32}$/.test(reported) ? reported : undefined;
 }

@@ -17,7 +17,7 @@ export interface Wanted {
   checksum: string;
 }
 
-/** All bytes. */
+/** Downloads all bytes of an image. */
 export async function download(transport: Transport, wanted: Wanted): Promise<Uint8Array> {
   let all: Uint8Array = new Uint8Array();
   await check(transport, wanted, wanted.length, (block) => (all = block));

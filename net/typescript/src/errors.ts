@@ -1,4 +1,4 @@
-// What can go wrong.
+// The module's errors.
 
 export const UPGRADE = "upgrade the cluster to 0.6.0 or newer";
 
@@ -32,13 +32,13 @@ export class UntrustedError extends HeliographError {}
 /** The gateway belongs to another cluster than the client. Callers of a transport never see it. */
 export class ForeignClusterError extends HeliographError {}
 
-/** No connection came about. */
+/** No connection could be established. */
 export class UnconnectedError extends HeliographError {}
 
 /** The server took a request, and did not answer. */
 export class SilenceError extends HeliographError {}
 
-/** Passes on every error that is not ours. */
+/** Rethrows any error that is not this module's. */
 export function ours(error: unknown): HeliographError {
   if (error instanceof HeliographError) return error;
   throw error;

@@ -1,4 +1,4 @@
-// When a client returns to its first gateway.
+// Failback: decides when a client returns to its first gateway after a failover.
 //
 // Clients begin at random addresses, so they load the nodes evenly. Each restart of a node moves its clients to the next one. If they
 // stayed there, a rolling restart would gather them all at one node. The first gateway is probed in the background, so no request waits.

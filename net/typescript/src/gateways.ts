@@ -24,7 +24,7 @@ export class Gateway {
   isPublic = false;
   /** Its answers have had the cluster's id. */
   hasHeader = false;
-  /** The id that it last told. That holds until `checkedUntil`. */
+  /** The cluster id that it last reported. That holds until `checkedUntil`. */
   cluster: string | undefined;
   checkedUntil = -Infinity;
   /** When it last showed its cluster after a refusal that a foreign gateway would give. */

@@ -1,4 +1,4 @@
-// Runs a user's function to its real end. Only what it returns tells whether work is left: a wrapper hides what kind of function it is.
+// Runs a user's function to completion. Only what it returns tells whether work is left: a wrapper hides what kind of function it is.
 
 import type { ChildProcess } from "node:child_process";
 import type { Writable } from "node:stream";

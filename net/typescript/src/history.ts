@@ -6,7 +6,7 @@ import { HeliographError } from "./errors.js";
 import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
 
-/** Of an image that is in an inbox. */
+/** The state of an image in an inbox. */
 export type State = "waiting" | "leased" | "failed" | "received";
 
 /** Which images are wanted. A time as a text is RFC 3339, with its zone. */
@@ -59,7 +59,7 @@ export interface Accepted {
   checksum: string;
 }
 
-/** A text is the `image` of a receipt. */
+/** The image to look for. A string is the `image` of a receipt. */
 export type Sought = string | Accepted | { to: string; place: number; inbox?: string } | { record: number } | { path: string };
 
 /** What became of an image for one receiver. */

@@ -10,10 +10,10 @@ import { proofs } from "./proof.js";
 import { Reads } from "./reads.js";
 import { nextTurn } from "./time.js";
 
-/** What knows whether an image could be read. */
+/** The tracker of each image's failed reads. */
 export const readsOf = new WeakMap<Image, Reads>();
 
-/** Takes the place of that once the image's function has succeeded. */
+/** Replaces `readsOf` once the image's function has succeeded. */
 export const lateReadsOf = new WeakMap<Image, LateReads>();
 
 /** Images whose bytes the program has asked for. */

@@ -6,7 +6,7 @@ import { HeliographError } from "./errors.js";
 import { warn } from "./log.js";
 import { isDamaged } from "./reads.js";
 
-/** Of one call of `receive` or `work`. */
+/** Tracks the late reads of one call of `receive` or `work`. */
 export class LateReads {
   readonly #name: string;
   readonly #unreported: Map<string, HeliographError>;

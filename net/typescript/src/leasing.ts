@@ -16,7 +16,7 @@ const WAIT_MS = 1000;
 /** The same for a worker that ends when the pool is drained. */
 const WAIT_FOR_END_MS = 200;
 
-/** What all parts of one worker know. */
+/** The settings and state that all parts of one worker share. */
 export interface Setup {
   transport: Transport;
   pool: string;

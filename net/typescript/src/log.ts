@@ -6,7 +6,7 @@ export function warn(text: string): void {
   console.warn(`heliograph: ${text}`);
 }
 
-/** With the error's whole stack, and its causes. */
+/** Logs an error with its whole stack, and its causes. */
 export function logError(text: string, error: unknown): void {
   // A file name may contain `%`, so the text must not be the format.
   console.error("heliograph: %s:", text, error);

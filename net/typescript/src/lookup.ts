@@ -6,7 +6,7 @@ import { pause } from "./time.js";
 
 /** A name that is in use is looked up again after this time. The resolver does not tell how long its answer holds. */
 export const FRESH_MS = 10_000;
-/** The same after a failure. */
+/** The time until the next lookup after a failure. */
 export const RETRY_MS = 1000;
 /** How long requests wait for a lookup. */
 const WAIT_MS_MAX = 3000;

@@ -94,7 +94,7 @@ function load<T>(name: string): Promise<T> {
   return import(/* webpackIgnore: true */ /* @vite-ignore */ name);
 }
 
-/** UTF-16 if a byte order mark says so, and otherwise UTF-8. */
+/** Reads a text file: as UTF-16 if a byte order mark says so, and otherwise UTF-8. */
 export async function readText(path: string): Promise<string> {
   if (!isNode) throw new TypeError("a browser cannot open a path: pass the text of the key file as `keyFile`");
   const bytes = await (await load<typeof Files>("node:fs/promises")).readFile(path);

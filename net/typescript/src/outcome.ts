@@ -1,4 +1,4 @@
-// What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
+// Turns the return value of a worker's function into requests. The gateway adds what is inherited from the input.
 
 import { MisuseError } from "./errors.js";
 import { finish, finishOne } from "./handler.js";

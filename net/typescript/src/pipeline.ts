@@ -23,7 +23,7 @@ export interface Stages {
   commits: Commits;
 }
 
-/** Runs once. */
+/** One run of a worker's pipeline. It cannot be restarted. */
 export class Pipeline {
   readonly #setup: Setup;
   readonly #stages: Stages;

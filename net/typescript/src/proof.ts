@@ -3,7 +3,7 @@
 /** The proof of each `Image`, if its gateway gave one. */
 export const proofs = new WeakMap<object, string | undefined>();
 
-/** The end of a query. */
+/** The proof as the last parameters of a query. */
 export function proofQuery(...all: (string | undefined)[]): string {
   const given = all.filter((proof) => proof !== undefined);
   return given.length ? `&proof=${given.join()}` : "";

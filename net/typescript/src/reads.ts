@@ -1,4 +1,4 @@
-// Which images of an inbox the program wanted and did not get. They must not be acknowledged, even if it caught the error.
+// Tracks the images that the program failed to read. They must not be acknowledged, even if it caught the error.
 
 import type { Transport } from "./transport.js";
 import { NotGatewayError, HeliographError } from "./errors.js";

@@ -1,4 +1,4 @@
-// What the cluster is told about an error of a worker's function.
+// Formats an error of a worker's function as the failure reason that the cluster stores.
 
 const REASON_BYTES_MAX = 512;
 /** The rest is for the worker's name, which the cluster appends. */

@@ -22,7 +22,7 @@ export interface Replaying extends Filter {
   signal?: AbortSignal;
 }
 
-/** How far a replay has come. It can be stored as JSON. */
+/** The progress of a replay. It can be stored as JSON. */
 export interface Replay {
   stage: "finding" | "replaying" | "done";
   found: number;

@@ -15,13 +15,13 @@ import { UNKNOWN_HOST, UNKNOWN_KEY, codeOf, isUnknown } from "./refusals.js";
 /** The resolver may keep naming new addresses. */
 const VISITS_MAX = 4096;
 
-/** Call `next` after each visit that has not succeeded. */
+/** The gateways of one attempt. Call `next` after each visit that has not succeeded. */
 export class Round {
   /** The id that a gateway must have. */
   cluster: string | undefined;
   /** The client's cluster, once all gateways have turned out to be foreign. */
   lost: string | undefined;
-  /** The clusters that do not know the key or the receiver. `undefined` stands for any that has told no id. */
+  /** The clusters that do not know the key or the receiver. `undefined` stands for any that has reported no id. */
   readonly refusers = new Set<string | undefined>();
   readonly #gateways: Gateways;
   readonly #visited: Set<Gateway>;

@@ -1,4 +1,4 @@
-// Ways to wait.
+// Timers and wake-ups.
 
 /** A longer timer would fire at once. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;

@@ -49,7 +49,7 @@ interface Call extends Asking {
   path: string;
 }
 
-/** Is told how repeated requests go. */
+/** Is notified about the retries of requests. */
 export interface Observer {
   onProgress(hadFailed: boolean): void;
   /** True: the request is repeated, whatever its status and the patience. */

@@ -113,7 +113,7 @@ export async function uploadOf(image: Source, sending: Sending): Promise<Upload>
   return { payload: await measure(image), query, details, ownKey: key == null ? undefined : String(key) };
 }
 
-/** All but the sender, each with its `&`. */
+/** An upload's query parameters except the sender, each with its `&`. */
 export function parametersOf({ payload, query: { to, name }, details }: Upload): string {
   return `&${new URLSearchParams({ to, name })}${described(payload, details).query}`;
 }

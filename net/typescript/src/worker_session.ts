@@ -20,7 +20,7 @@ export interface Pacing {
   batchWaitMs?: number;
 }
 
-/** Of one worker. */
+/** The decisions of one worker, without I/O. */
 export class WorkerSession {
   readonly prefetch: number;
   /** None if the function takes single images. */
@@ -68,7 +68,7 @@ export class WorkerSession {
     return Math.max(this.#pausedUntil - now, 0);
   }
 
-  /** Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones. */
+  /** Whether to return the images that wait behind a call: it is slow, or they were leased for much quicker calls. */
   holdsTooLong(waiting: number, callTime: number): boolean {
     return callTime >= PREFETCH_HOLD_MAX || waiting > 4 * this.ahead;
   }
@@ -103,12 +103,12 @@ export class WorkerSession {
   }
 }
 
-/** Early enough to find another node if this one is silent. */
+/** The time until a lease is renewed: early enough to find another node if this one is silent. */
 export function renewAfter(leaseTime: number): number {
   return Math.max(leaseTime / 4, RENEWAL_MIN);
 }
 
-/** One request covers leases whose ids follow each other. */
+/** Groups leases into runs of consecutive ids, since one request covers a run. */
 export function runsOf<T>(leases: readonly T[], idOf: (lease: T) => bigint): { first: T; batch: number }[] {
   const runs: { first: T; batch: number }[] = [];
   for (const lease of leases) {

@@ -1,4 +1,4 @@
-"""The calls of both clients about history: retaining, finding, tracing and deleting."""
+"""The history calls of both clients: retaining, finding, tracing and deleting."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from .history import Filter, filter_pairs
 
 @dataclass(frozen=True)
 class Replay:
-    """How far a replay has come."""
+    """The progress of a replay."""
 
     #: "finding", "replaying" or "done".
     stage: str = "finding"

@@ -1,4 +1,4 @@
-"""A file that is still being written. Only its owner can read it, and a killed writer does not leave it for ever.
+"""A temporary file that is still being written. Only its owner can read it, and a killed writer does not leave it for ever.
 
 On most of Linux's filesystems it has no name until it is whole. Its name tells the next writer in that folder whose it is.
 Removing one loses nothing: its image is acknowledged only once the file has its real name.

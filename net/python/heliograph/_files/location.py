@@ -17,7 +17,7 @@ _SYSTEM_MOUNTS = re.compile(r"/|/tmp|/var/tmp|/dev/shm|/run/user/\d+")
 
 
 class Location(NamedTuple):
-    """Of a folder, which need not exist."""
+    """The real location of a folder, which need not exist."""
 
     real: str  # its path without links
     mount: str

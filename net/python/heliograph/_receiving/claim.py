@@ -1,4 +1,4 @@
-"""Makes a receiver the only one of its name, and tells it when images come.
+"""A receiver's exclusive claim on its inbox, which also notifies it of new images.
 
 A thread or task reads the stream of events, so the claim is kept, and renewed at another gateway, however long a handler runs.
 The receiver begins an image only while the gateway has just confirmed the claim.

@@ -1,4 +1,4 @@
-"""What the images of both clients know and do."""
+"""The base class of received images, shared by the blocking and asyncio clients."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from .reads import is_damaged
 
 
 class LateReads:
-    """Of one call of `receive` or `work`. Any thread may read.
+    """Tracks the late reads of one call of `receive` or `work`. Any thread may read.
 
     `unreported` belongs to the client, and has a failure for each inbox. So the next call hears of one that came after this call's end.
     """

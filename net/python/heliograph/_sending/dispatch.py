@@ -37,7 +37,7 @@ class Entry:
 
 
 class Dispatcher:
-    """Of one stream, which has one request under way."""
+    """Sends the images of one stream, with one request in flight."""
 
     def __init__(self, transport: Transport, uploader: Uploader) -> None:
         self._transport = transport

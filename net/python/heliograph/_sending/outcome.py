@@ -1,4 +1,4 @@
-"""What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
+"""Turns the return value of a worker's function into requests. The gateway adds what is inherited from the input.
 
 Outcomes copy all that they are given: the function may use it again for the next output, or the next image of its batch.
 """

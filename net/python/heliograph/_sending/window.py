@@ -1,4 +1,4 @@
-"""Many images under way from one caller: the window, and what the caller hears of each image."""
+"""Pipelined sending: a bounded window of images in flight, and the outcome of each."""
 
 from __future__ import annotations
 

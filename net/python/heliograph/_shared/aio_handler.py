@@ -17,7 +17,7 @@ _CLEANUP_SECONDS = 2.0
 
 @final
 class TaskHandler:
-    """A `Handler`."""
+    """The `Handler` of the asyncio client."""
 
     def __init__(self, handle: Callable[[Any], object], patience: float) -> None:
         self._handle = checked_function(handle)

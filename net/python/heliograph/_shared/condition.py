@@ -1,4 +1,4 @@
-"""Waiting for what another thread or task does."""
+"""A condition variable for both threads and tasks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What can go wrong."""
+"""The module's exceptions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A function that drops a coroutine has not done its work, and must not cost its image."""
+"""Detects a forgotten `await`. Such a function has not done its work, so its image must not count as done."""
 
 from __future__ import annotations
 

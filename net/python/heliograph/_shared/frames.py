@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol, Union
 
 
 class Array(Protocol):
-    """Of NumPy."""
+    """A NumPy array."""
 
     @property
     def __array_interface__(self) -> Any: ...

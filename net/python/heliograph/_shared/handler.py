@@ -1,4 +1,4 @@
-"""Runs a user's function to its real end.
+"""Runs a user's function to completion, including any work that it leaves pending.
 
 Only what it returns tells whether work is left: a decorator, a lambda or `partial` hides what kind of function it is.
 """

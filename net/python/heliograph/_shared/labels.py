@@ -26,7 +26,7 @@ def label_pairs(labels: Labels | None, fallback: Fallback = format) -> list[tupl
 
 
 def removal_pairs(keys: Iterable[str]) -> list[tuple[str, str]]:
-    """The same for inherited labels that a result leaves out."""
+    """The inherited labels that a result leaves out, as parameters of a query."""
     return [("label", f"@remove={key}") for key in keys]
 
 

@@ -22,7 +22,7 @@ LIGHT_BYTES_MAX = 64 << 10
 #: How often a request that waits for its gateway calls `check_silence`.
 TICK_SECONDS = 0.1
 
-#: Told when a stream's connection stands. It gets a function that wakes a thread which reads the stream.
+#: Called once a stream is connected. It gets a function that wakes a thread which reads the stream.
 OnStream = Callable[[Callable[[], None]], None]
 
 
@@ -31,7 +31,7 @@ class SilentError(OSError):
 
 
 class Body(NamedTuple):
-    """Of a request."""
+    """The body of a request."""
 
     length: int
     pieces: Callable[[], Iterable[bytes]]  # called anew for each connection that may carry them
@@ -57,7 +57,7 @@ class Request(NamedTuple):
     body: Body | None
     silence_seconds: float
     on_stream: OnStream | None
-    on_quiet: Callable[[float], None] | None = None  # told since when no byte has moved; may raise `SilentError`
+    on_quiet: Callable[[float], None] | None = None  # called with the time when a byte last moved; may raise `SilentError`
 
     def check_silence(self, since: float, seconds_max: float) -> None:
         """Raises if a wait, in which no byte has moved since then, should end."""
@@ -68,7 +68,7 @@ class Request(NamedTuple):
 
 
 class Response(Protocol):
-    """Its head has arrived."""
+    """A response whose status and headers have arrived."""
 
     status: int
     headers: Message

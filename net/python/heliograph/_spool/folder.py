@@ -29,12 +29,12 @@ from .lock import SpoolLock
 #: Each waiting frame takes some memory.
 _FRAMES_MAX = 1_000_000
 _BLOCK_BYTES = 4096
-#: Sending renames files, which needs room in their directory.
+#: Sending renames files, which needs free space in their directory.
 _FREE_BYTES_MIN = 1 << 20
 
 
 class Frame:
-    """One that waits."""
+    """A frame that waits in the spool."""
 
     __slots__ = ("has_left", "is_in_doubt", "name", "size")
 
@@ -47,7 +47,7 @@ class Frame:
 
 
 class SpoolFolder:
-    """Any thread may add frames. One sends them, and one calls `tend`."""
+    """A spool's queue on disk. Any thread may add frames. One sends them, and one calls `tend`."""
 
     def __init__(self, path: Path, bytes_max: int) -> None:
         self.path = path

@@ -73,7 +73,7 @@ def read_frame(path: Path) -> tuple[Head, bytes]:
 
 
 def read_head(path: Path) -> Head | None:
-    """Without reading the image, and so unchecked."""
+    """Reads a frame's head without its image, and so without checking it."""
     try:
         with open(path, "rb") as file:
             file.readline()

@@ -20,7 +20,7 @@ class Affinity:
     """Threads share it without a lock: a race costs at most a needless request or warning."""
 
     def __init__(self, cluster: str | None = None, has_succeeded: bool = False) -> None:
-        #: None before the first success, and until a gateway has told it.
+        #: None before the first success, and until a gateway has reported it.
         self.cluster = cluster
         self.has_succeeded = has_succeeded
         self._learn_at = -math.inf

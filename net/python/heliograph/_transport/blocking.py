@@ -28,7 +28,7 @@ def run(job: Coroutine[Any, Any, T]) -> T:
 
 
 class Blocking:
-    """A `Runtime`."""
+    """The `Runtime` of the blocking client."""
 
     def __init__(self) -> None:
         self._connections = Connections()

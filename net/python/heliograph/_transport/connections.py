@@ -37,7 +37,7 @@ _PLAIN_HEAD = re.compile(rb"HTTP/1\.1 (20[01]) ([ -~]*)\r\n((?:[!-9;-~]+: [ -~]*
 
 
 class Connections:
-    """Threads share them: `append` and `pop` of a list are atomic."""
+    """A connection pool. Threads share it: `append` and `pop` of a list are atomic."""
 
     def __init__(self) -> None:
         self._idle: dict[Origin, list[tuple[int, socket.socket]]] = {}  # each with the process that opened it

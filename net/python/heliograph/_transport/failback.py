@@ -1,4 +1,4 @@
-"""When a client returns to its first gateway.
+"""Failback: decides when a client returns to its first gateway after a failover.
 
 Clients begin at random addresses, so they load the nodes evenly. Each restart of a node moves its clients to the next one. If they
 stayed there, a rolling restart would gather them all at one node. The first gateway is probed in the background, so no request waits.
@@ -20,7 +20,7 @@ _WAIT_SECONDS_MAX = 30.0
 
 
 class Failback:
-    """Threads share it without a lock: a race costs at most a needless probe."""
+    """The failback state of one client. Threads share it without a lock: a race costs at most a needless probe."""
 
     def __init__(self) -> None:
         self._wait_seconds = _WAIT_SECONDS_MIN

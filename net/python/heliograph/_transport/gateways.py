@@ -34,7 +34,7 @@ class Gateway:
         #: Its last certificate was not from the cluster's authorities.
         self.is_public = False
         self.liveness = Liveness()
-        #: The id that it last told. That holds until `checked_until`.
+        #: The cluster id that it last reported. That holds until `checked_until`.
         self.cluster: str | None = None
         self.checked_until = -math.inf
         #: When it last showed its cluster after a refusal that a foreign gateway would give.

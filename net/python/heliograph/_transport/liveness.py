@@ -1,4 +1,4 @@
-"""Tells a silent gateway from a busy one, and from a slow network.
+"""Failure detection: distinguishes an unresponsive gateway from a busy one, and from a slow network.
 
 When a request hears nothing, its gateway is probed over another connection. A busy gateway answers that. A slow network delays
 the probes of other gateways, too. So a gateway is silent only if another one answers, and it takes far longer itself.

@@ -22,7 +22,7 @@ _POLL_SECONDS_MIN = 0.001
 
 
 class Lookup:
-    """Threads share it without a lock: a race costs at most a needless lookup."""
+    """Caches the addresses of one name. Threads share it without a lock: a race costs at most a needless lookup."""
 
     def __init__(self, name: str, addresses: tuple[str, ...] = ()) -> None:
         #: From the last lookup that found any, in the resolver's order.

@@ -24,7 +24,7 @@ class Stop(Protocol):
 
 
 class Outages:
-    """Of one call of `work` or `receive`. `who` begins its log lines."""
+    """Tracks the outages during one call of `work` or `receive`. `who` begins its log lines."""
 
     def __init__(self, transport: Transport, who: str, forever: bool, stop: Stop | None) -> None:
         if stop is not None and not hasattr(stop, "is_set"):

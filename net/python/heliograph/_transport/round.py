@@ -23,14 +23,14 @@ _VISITS_MAX = 4096
 
 
 class Round:
-    """Call `next` after each visit that has not succeeded."""
+    """The gateways of one attempt. Call `next` after each visit that has not succeeded."""
 
     def __init__(self, gateways: Gateways, start: Gateway) -> None:
         #: The id that a gateway must have.
         self.cluster = gateways.affinity.cluster if gateways.has_choice else None
         #: The client's cluster, once all gateways have turned out to be foreign.
         self.lost: str | None = None
-        #: The clusters that do not know the key or the receiver. None stands for any that has told no id.
+        #: The clusters that do not know the key or the receiver. None stands for any that has reported no id.
         self.refusers: set[str | None] = set()
         self._gateways = gateways
         self._start = self._last = start

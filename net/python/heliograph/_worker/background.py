@@ -9,7 +9,7 @@ from .._shared.runtime import Runtime
 
 
 class Background:
-    """The first failure of one of them ends the worker."""
+    """A worker's background threads or tasks. The first failure of any ends the worker."""
 
     def __init__(self, runtime: Runtime) -> None:
         self.changed = Condition(runtime)

@@ -21,7 +21,7 @@ _LINGER_SECONDS = 0.02
 
 
 class Commits:
-    """Of one worker."""
+    """The commit queue of one worker."""
 
     def __init__(self, outages: Outages, background: Background, results: Results, session: WorkerSession) -> None:
         #: How many images it has finished.

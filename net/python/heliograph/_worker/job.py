@@ -16,13 +16,13 @@ from .lease import SINGLED_OUT, Ending, Lease
 
 
 class Job:
-    """It lasts until its lease is closed."""
+    """One attempt with one image, which lasts until its lease is closed."""
 
     def __init__(self, outages: Outages, lease: Lease, new_image: Callable[[], BaseImage]) -> None:
         self.lease = lease
         self.image = new_image()
         self.leased_at = time.monotonic()
-        #: The pool's time for an attempt, once a renewal has told it.
+        #: The pool's time for an attempt, once a renewal has reported it.
         self.attempt_seconds = math.inf
         #: What is to be sent, once the function has succeeded.
         self.parts: list[Part] | None = None

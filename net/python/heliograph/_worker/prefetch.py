@@ -18,7 +18,7 @@ _WAKE_BYTES = 64 << 10
 
 
 class Prefetcher:
-    """Of one worker."""
+    """Prefetches the images of one worker."""
 
     def __init__(self, transport: Transport, background: Background) -> None:
         self._transport = transport

@@ -29,7 +29,7 @@ _OF_RECEIVERS = (400, 403, 404, 409)
 
 
 class Results:
-    """Of one worker. `receivers` is empty if it sends none."""
+    """Sends the results of one worker. `receivers` is empty if it sends none."""
 
     def __init__(self, outages: Outages, pool: str, receivers: str, sender: str | None) -> None:
         self.receivers = receivers

@@ -61,7 +61,7 @@ class WorkerSession:
         return max(self._paused_until - now, 0.0)
 
     def holds_too_long(self, waiting: int, call_time: float) -> bool:
-        """Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones."""
+        """Whether to return the images that wait behind a call: it is slow, or they were leased for much quicker calls."""
         return call_time >= PREFETCH_HOLD_MAX or waiting > 4 * self.ahead()
 
     def on_returned(self, images: int, call_time: float) -> None:
@@ -96,12 +96,12 @@ class WorkerSession:
 
 
 def renew_after(lease_time: float) -> float:
-    """Early enough to find another node if this one is silent."""
+    """The time until a lease is renewed: early enough to find another node if this one is silent."""
     return max(lease_time / 4, _RENEWAL_MIN)
 
 
 def runs_of(leases: Iterable[T], id_of: Callable[[T], int]) -> list[list[T]]:
-    """One request covers leases whose ids follow each other."""
+    """Groups leases into runs of consecutive ids, since one request covers a run."""
     runs: list[list[T]] = []
     for lease in leases:
         if runs and id_of(runs[-1][-1]) + 1 == id_of(lease):

@@ -47,7 +47,7 @@ _ABANDONED_MAX = 8
 
 
 class Options(NamedTuple):
-    """Those of `work`."""
+    """The options of `work`."""
 
     result_to: str | Iterable[str] | None
     sender: str | None

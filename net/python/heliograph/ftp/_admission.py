@@ -1,4 +1,4 @@
-"""Which control connections may stay. At a bound, an idle one makes room, so none that a camera forgot keeps it out."""
+"""Limits control connections. At the limit an idle one is evicted, so a camera's stale connections cannot lock it out."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Slot:
 
 
 class Admission:
-    """Any thread may call it."""
+    """Admits and evicts control connections. Any thread may call it."""
 
     def __init__(self, connections_max: int) -> None:
         self._total_max = connections_max

@@ -1,4 +1,4 @@
-"""What becomes of one camera's uploads, and what it is told. All its connections share this; other cameras nothing."""
+"""Handles one camera's uploads, and chooses the replies. Its connections share this state; cameras share none."""
 
 from __future__ import annotations
 
@@ -135,11 +135,11 @@ class Camera:
 
 
 def _begins_anew(upload: Upload, file: IO[bytes]) -> bool:
-    """Whether the camera has appended another picture to an unfinished one."""
+    """Whether the camera has appended another image to an unfinished one."""
     if not upload.offset:
         return False
     first = format_of(file.read(HEAD_BYTES))
     file.seek(upload.offset)
     appended = file.read(HEAD_BYTES)
-    # A JPEG may be continued just where its thumbnail begins, and its check notices a second picture, as does a PNG's.
+    # A JPEG may be continued just where its thumbnail begins, and its check notices a second image, as does a PNG's.
     return first not in (None, "JPEG", "PNG") and len(appended) == HEAD_BYTES and format_of(appended) == first

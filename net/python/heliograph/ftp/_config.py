@@ -27,7 +27,7 @@ _ENDINGS = (".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".
 
 
 class ConfigError(Exception):
-    """The text says what to change."""
+    """The configuration is invalid. The text says what to change."""
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""A program that decodes every page of the picture on its standard input, and says so if the pixels end too early.
+"""A program that decodes every page of the image on its standard input, and says so if the pixels end too early.
 
 It is a process of its own, because a thread can be neither stopped nor given a limit of memory.
 """

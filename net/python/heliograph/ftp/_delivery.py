@@ -59,7 +59,7 @@ class _Retries(Retries):
 
 
 class Delivery:
-    """One thread at a time may call it."""
+    """Sends one camera's uploads. One thread at a time may call it."""
 
     def __init__(self, transport: Transport, folder: Path, sender: str, to: str) -> None:
         self._transport = transport.with_retries(lambda transport: _Retries(transport, self._deadline, self._waits))

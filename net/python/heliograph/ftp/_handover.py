@@ -35,7 +35,7 @@ _SPOOLED = "226 Stored in the spool."
 
 
 class Handover:
-    """One thread at a time may call `take`."""
+    """Passes complete uploads on. One thread at a time may call `take`."""
 
     def __init__(self, own: CameraConfig, config: Config, transport: Transport, spool: SpoolFolder) -> None:
         folder = spool.path.parent

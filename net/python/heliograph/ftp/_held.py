@@ -40,7 +40,7 @@ class HeldFile:
 
 
 class Held:
-    """Any thread may call it."""
+    """The uploads that wait for their rename. Any thread may call it."""
 
     def __init__(self, folder: Path, config: Config, spool: SpoolFolder, on_spooled: Callable[[], None]) -> None:
         self._folder = folder / "held"

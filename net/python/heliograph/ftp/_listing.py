@@ -28,7 +28,7 @@ class Entry(NamedTuple):
 
 
 class Listing:
-    """By absolute paths. Any thread may call it."""
+    """The virtual files and folders, by absolute path. Any thread may call it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

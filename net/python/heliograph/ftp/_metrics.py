@@ -46,7 +46,7 @@ class Tally:
 
 
 class Figures(NamedTuple):
-    """Of one camera. Each field is a metric."""
+    """The figures of one camera. Each field is a metric."""
 
     uploads_total: int
     last_upload_timestamp_seconds: int

@@ -11,7 +11,7 @@ _SECONDS_MAX = 10.0
 
 
 class TruncatedError(Exception):
-    """The text says what is missing."""
+    """The file is truncated. The text says what is missing."""
 
 
 class UncheckableError(Exception):

@@ -116,7 +116,7 @@ def _tls_context(config: Config) -> Any:
     # TLS 1.3 sends tickets after its handshake. A camera never reads those, so its close would reset the connection,
     # and drop its last bytes. pyOpenSSL cannot turn them off.
     context.set_max_proto_version(SSL.TLS1_2_VERSION)
-    # Many cameras close without TLS's last message. The check of a picture notices a cut.
+    # Many cameras close without TLS's last message. The check of an image notices a cut.
     context.set_options(SSL.OP_NO_COMPRESSION | getattr(SSL, "OP_IGNORE_UNEXPECTED_EOF", 0))
     try:
         context.use_certificate_chain_file(str(config.tls_certificate))

@@ -1,4 +1,4 @@
-"""Follows the structure of a picture or video to its end, in bounded time and memory. It decodes no pixels.
+"""Follows the structure of an image or video to its end, in bounded time and memory. It decodes no pixels.
 
 A decoder cannot do this job: it stops at the last pixel, and fails alike for half a file and for a rare encoding.
 """

@@ -22,7 +22,7 @@ from .._files import folders
 from .._files.names import safe_name
 
 _UNFINISHED_FILES_MAX = 1000
-#: After so long, a camera probably means another picture by the same name.
+#: After so long, a camera probably means another image by the same name.
 _RESUME_SECONDS = 600.0
 
 
@@ -72,7 +72,7 @@ class _Unfinished(NamedTuple):
 
 
 class Uploads:
-    """Any thread may call it."""
+    """One camera's unconfirmed uploads. Any thread may call it."""
 
     def __init__(self, folder: Path, image_bytes_max: int, unfinished_bytes: int, resumes: bool) -> None:
         self._incoming = folder / "incoming"

@@ -56,7 +56,7 @@ def _unescaped(basic: str) -> str:
 
 
 def size(text: str) -> int:
-    """All units are powers of 1024."""
+    """Parses a size. All units are powers of 1024."""
     # Elsewhere 1.000 is a thousand.
     found = re.fullmatch(rf"\+?(?:(\d+) *(?:b|bytes?|)|({_NUMBER}) *([kmgt])i?b?)", _plain(text), re.ASCII)
     count = 0 if not found else int(found[1]) if found[1] else math.ceil(Fraction(found[2]) * 2 ** _SHIFTS[found[3]])
@@ -66,7 +66,7 @@ def size(text: str) -> int:
 
 
 def seconds(text: str) -> float:
-    """A number without a unit counts seconds."""
+    """Parses a duration. A number without a unit counts seconds."""
     plain = _plain(text).removeprefix("+")
     parts = [(plain, "s")] if re.fullmatch(_NUMBER, plain, re.ASCII) else re.findall(f"({_NUMBER}) *([a-z]+)", plain, re.ASCII)
     is_whole = "".join(map("".join, parts)) in (plain.replace(" ", ""), f"{plain}s") and all(unit in _SECONDS for _, unit in parts)
