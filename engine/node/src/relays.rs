@@ -80,14 +80,13 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
     while !mailbox.is_stopped.get() {
         let now = relay.core.clock.mono();
         relay.report(now);
-        let session_due = Timestamp::from_micros(relay.session.wake_at());
-        let wake_at = session_due.min(relay.report_at.unwrap_or(Timestamp::MAX));
+        let wake_at = relay.session.wake_at().min(relay.report_at.unwrap_or(Timestamp::MAX));
         let wait = (wake_at - now).clamp(RELAY_WAIT_MIN, RELAY_WAIT_MAX);
         let message = with_timeout(wait, mailbox.messages.next()).await;
         match message {
             None => relay.step(RelayInput::Tick, None),
             Some(RelayMessage::Home(conn, reply, body)) if relay.home == Some(conn) => {
-                relay.step(RelayInput::HomeConnection(reply), body);
+                relay.step(RelayInput::HomeReply(reply), body);
             }
             Some(RelayMessage::HomeClosed(conn)) if relay.home == Some(conn) => {
                 relay.home = None;
@@ -109,7 +108,7 @@ impl RunningRelay {
     fn step(&mut self, input: RelayInput, body: Option<OutBody>) {
         let now = self.core.clock.mono();
         let mut actions = Vec::new();
-        self.session.step(now.as_micros(), input, &mut actions);
+        self.session.step(now, input, &mut actions);
         self.report_at.get_or_insert(now + RELAY_REPORT_INTERVAL);
         for action in actions {
             match action {

@@ -1,6 +1,6 @@
 //! Working on a pool. `session` decides without I/O, and `worker` or the simulator drives it.
 //!
-//! The session's time is a `Duration` since any fixed moment. See `docs/design/pools.md#the-workers-session`.
+//! See `docs/design/pools.md#the-workers-session`.
 //!
 //! | file | has |
 //! |---|---|

@@ -40,7 +40,7 @@ use proto::links::{RelayTask, session_sender};
 use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
 use proto::refusal::Refusal;
-use proto::time::{Timestamp, micros};
+use proto::time::Timestamp;
 
 use crate::set_aside::{RefusedImages, SettingAside};
 use heliograph::connecting::actions::{
@@ -58,7 +58,7 @@ pub enum RelayInput {
     /// Time passes.
     Tick,
     /// Its own node says something on the connection that `RelayEvent::Open` asked for.
-    HomeConnection(ClientReply),
+    HomeReply(ClientReply),
     /// That connection is gone, not by `RelayEvent::Close`.
     HomeClosed,
     /// Something about the connection to the other cluster.
@@ -176,7 +176,7 @@ impl RelaySession {
             seed,
             session_key: relay.session_key(),
             is_repeated: false,
-            deadline_us: None,
+            deadline: None,
         };
         let status = RelayStatus { outbox: relay.outbox.clone(), ..RelayStatus::default() };
         RelaySession {
@@ -206,11 +206,10 @@ impl RelaySession {
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
-        let now = Timestamp::from_micros(now_us);
+    pub fn step(&mut self, now: Timestamp, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
         match input {
             RelayInput::Tick => {}
-            RelayInput::HomeConnection(reply) => self.on_home(now, reply, actions),
+            RelayInput::HomeReply(reply) => self.on_home(now, reply, actions),
             RelayInput::HomeClosed => {
                 self.home_failures = self.home_failures.saturating_add(1);
                 self.home = HomeConnection::Closed { open_at: now + self.connector.delay(self.home_failures) };
@@ -237,13 +236,13 @@ impl RelaySession {
     }
 
     /// When `RelayInput::Tick` is due; `u64::MAX` for never.
-    pub fn wake_at(&self) -> u64 {
+    pub fn wake_at(&self) -> Timestamp {
         let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { Timestamp::MAX };
         let is_idle = self.images.is_empty() && self.connector.up().is_none();
         let connector = if is_idle { Timestamp::MAX } else { self.connector.wake_at() };
         let answer =
             if self.awaits_reply() { self.connector.due_at(self.last_activity, REQUEST_RETRY) } else { Timestamp::MAX };
-        home.min(connector).min(answer).as_micros()
+        home.min(connector).min(answer)
     }
 
     /// Whether the other cluster owes an answer. Otherwise the own node owes bytes.
@@ -506,7 +505,7 @@ impl RelaySession {
         self.is_streaming = true;
         self.status.text.clear();
         // The own node sends only a few hundred images ahead, which fill no window if they are small.
-        self.window.on_accepted(length, self.window.size(), micros(took));
+        self.window.on_accepted(length, self.window.size(), took);
         self.skip_rest_of(image);
         self.acknowledge(actions);
     }

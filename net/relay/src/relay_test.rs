@@ -1,6 +1,9 @@
+use std::time::Duration;
+
 use proto::client::{ClientReply, ClientRequest, ImageHead};
 use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::links::{Link, RelayTask};
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::scripted::{CLUSTER, ScriptedConnections, bytes, compare, number, refusal, welcome};
@@ -19,8 +22,10 @@ fn play(script: &str) -> String {
     let connection =
         Link { name: "c".into(), addresses: vec!["a".into()], cluster: CLUSTER, key: 1, ..Link::default() };
     let relay = RelayTask { outbox: "@c/3".to_owned(), link: connection, source: ClusterId(7) };
-    let (mut relay, mut connections, mut now_us, mut said) =
-        (RelaySession::new(relay, 1), ScriptedConnections::default(), 0, String::new());
+    let mut relay = RelaySession::new(relay, 1);
+    let mut connections = ScriptedConnections::default();
+    let mut now = Timestamp::ZERO;
+    let mut said = String::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
         if words == ["status"] {
@@ -37,25 +42,22 @@ fn play(script: &str) -> String {
         };
         let input = match words[..] {
             ["wait", us] => {
-                now_us += number(us);
+                now += Duration::from_micros(number(us));
                 RelayInput::Tick
             }
-            ["welcome"] => RelayInput::HomeConnection(welcome_of_home()),
-            ["opened", upto] => RelayInput::HomeConnection(ClientReply::InboxOpened {
-                inbox: INBOX,
-                acked_upto: InboxSeq(number(upto)),
-            }),
-            ["head", place, length] => {
-                RelayInput::HomeConnection(ClientReply::Head(head(number(place), number(length), false)))
+            ["welcome"] => RelayInput::HomeReply(welcome_of_home()),
+            ["opened", upto] => {
+                RelayInput::HomeReply(ClientReply::InboxOpened { inbox: INBOX, acked_upto: InboxSeq(number(upto)) })
             }
-            ["damaged", place] => RelayInput::HomeConnection(ClientReply::Head(head(number(place), 10, true))),
+            ["head", place, length] => {
+                RelayInput::HomeReply(ClientReply::Head(head(number(place), number(length), false)))
+            }
+            ["damaged", place] => RelayInput::HomeReply(ClientReply::Head(head(number(place), 10, true))),
             ["chunk", place, offset] => {
                 let (seq, offset) = (InboxSeq(number(place)), number(offset));
-                RelayInput::HomeConnection(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
+                RelayInput::HomeReply(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
             }
-            ["acked", upto] => {
-                RelayInput::HomeConnection(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) })
-            }
+            ["acked", upto] => RelayInput::HomeReply(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) }),
             ["closed"] => RelayInput::HomeClosed,
             ["session"] => {
                 let request = proto::ids::RequestId(links_requests(&said));
@@ -81,7 +83,7 @@ fn play(script: &str) -> String {
         };
         said += &format!("{line}\n");
         let mut actions = Vec::new();
-        relay.step(now_us, input, &mut actions);
+        relay.step(now, input, &mut actions);
         for action in actions {
             let text = connections.text(&action).unwrap_or_else(|| match &action {
                 SessionAction::Event(RelayEvent::Forward(_, chunk)) => {

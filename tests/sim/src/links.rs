@@ -579,7 +579,7 @@ impl RelayUser {
             for event in client_events {
                 match event {
                     ClientEvent::Reply(conn, reply, facts) if self.home == Some(*conn) => {
-                        self.step(runs, now, RelayInput::HomeConnection(reply.clone()), *facts, is_cut);
+                        self.step(runs, now, RelayInput::HomeReply(reply.clone()), *facts, is_cut);
                     }
                     ClientEvent::Closed(conn) if self.home == Some(*conn) => {
                         self.home = None;
@@ -596,14 +596,14 @@ impl RelayUser {
                 }
             }
         }
-        if now.as_micros() >= self.session.wake_at() {
+        if now >= self.session.wake_at() {
             self.step(runs, now, RelayInput::Tick, None, is_cut);
         }
     }
 
     fn step(&mut self, runs: &mut [Run], now: Timestamp, input: RelayInput, facts: Option<ChunkFacts>, is_cut: bool) {
         let mut actions = Vec::new();
-        self.session.step(now.as_micros(), input, &mut actions);
+        self.session.step(now, input, &mut actions);
         for action in actions {
             match action {
                 SessionAction::Connect { connection, address, target, cluster } => {

@@ -175,7 +175,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     fn step(&mut self, input: RequestInput) {
-        self.session.step(self.io.now().as_micros(), input, &mut self.actions);
+        self.session.step(self.io.now(), input, &mut self.actions);
         // `Failed` comes last, but the requests that end before it report its reason.
         for action in &self.actions {
             if let SessionAction::Event(RequestEvent::Failed(failure)) = action {

@@ -288,7 +288,7 @@ impl RequestSession {
     pub fn new(options: SessionOptions) -> RequestSession {
         RequestSession {
             connector: NodeConnector::new(&options, false),
-            deadline: options.deadline_us.map(Duration::from_micros),
+            deadline: options.deadline,
             fails_back: false,
             phase: RequestPhase::Idle,
             open: BTreeMap::new(),
@@ -297,8 +297,7 @@ impl RequestSession {
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: RequestInput, actions: &mut Vec<SessionAction<RequestEvent>>) {
-        let now = Timestamp::from_micros(now_us);
+    pub fn step(&mut self, now: Timestamp, input: RequestInput, actions: &mut Vec<SessionAction<RequestEvent>>) {
         match input {
             RequestInput::Start if self.phase == RequestPhase::Idle => self.phase = RequestPhase::Running,
             RequestInput::Start | RequestInput::Tick => {}
@@ -323,7 +322,7 @@ impl RequestSession {
     }
 
     /// When `RequestInput::Tick` is due, if at all.
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Timestamp> {
         if self.phase != RequestPhase::Running {
             return None;
         }
@@ -335,7 +334,7 @@ impl RequestSession {
             // While the connection is down nothing is sent: only the deadline counts.
             (open.since.max(self.connector.moved_at()) + deadline).min(if up { next } else { Timestamp::MAX })
         };
-        Some(self.open.values().map(due).min().unwrap_or(Timestamp::MAX).min(self.connector.wake_at()).as_micros())
+        Some(self.open.values().map(due).min().unwrap_or(Timestamp::MAX).min(self.connector.wake_at()))
     }
 
     /// The cluster; unknown until it has answered.

@@ -5,7 +5,7 @@ use proto::ids::{InboxId, LogIndex, RequestId};
 
 use crate::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc};
 use crate::connecting::actions::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
-use crate::connecting::scripted::{CLUSTER, ScriptedConnections, compare, number, options, refusal};
+use crate::connecting::scripted::{CLUSTER, ScriptedConnections, at_ms, compare, number, options, refusal};
 
 fn check(lines: &str, expected: &str) {
     check_with(RequestSession::new(options(&["a", "b"], Routing::Any)), lines, expected);
@@ -16,7 +16,7 @@ fn check_with(mut session: RequestSession, lines: &str, expected: &str) {
     for line in lines.lines().map(str::trim) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let mut actions = Vec::new();
-        session.step(words[0].parse::<u64>().unwrap() * 1000, input(&connections, &words[1..]), &mut actions);
+        session.step(at_ms(number(words[0])), input(&connections, &words[1..]), &mut actions);
         for action in &actions {
             text.push_str(&connections.text(action).unwrap_or_else(|| event(action)));
             text.push('\n');

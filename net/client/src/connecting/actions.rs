@@ -11,6 +11,8 @@
 //!
 //! A session has at most one connection that is not closed. What comes from an older one is ignored.
 
+use std::time::Duration;
+
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::home_info::HomeInfo;
 use proto::ids::{ClusterId, CoreId, NodeId};
@@ -57,8 +59,8 @@ pub struct SessionOptions {
     /// The key may have been used before, for the one image that is sent now: its first answer counts, unless it was
     /// refused.
     pub is_repeated: bool,
-    /// Microseconds without progress after which an image or a request is given up. `None`: never.
-    pub deadline_us: Option<u64>,
+    /// The time without progress after which an image or a request is given up. `None`: never.
+    pub deadline: Option<Duration>,
 }
 
 /// The facts of `ClientReply::Welcome`.

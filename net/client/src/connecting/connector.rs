@@ -389,7 +389,7 @@ impl NodeConnector {
             seed: micros(self.backoff.delay(1)) ^ now.as_micros(),
             session_key: 0,
             is_repeated: false,
-            deadline_us: None,
+            deadline: None,
         };
         *self =
             NodeConnector { connection_last: self.connection_last, ..NodeConnector::new(&options, self.needs_home) };

@@ -131,8 +131,12 @@ impl<C: Send + 'static> ConnectionDriver<C> {
     }
 
     /// The next message. Waits until `wake_at` (on the clock of `now`) or `until` at most.
-    pub(crate) async fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<DriverInput<C>> {
-        let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(Duration::from_micros(wake_at)));
+    pub(crate) async fn listen(
+        &mut self,
+        wake_at: Option<Timestamp>,
+        until: Option<Instant>,
+    ) -> Option<DriverInput<C>> {
+        let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(wake_at - Timestamp::ZERO));
         let due = [wake_at, until].into_iter().flatten().fold(Instant::now() + LISTEN_MAX, Instant::min);
         loop {
             // A busy connection must let other tasks run.
@@ -427,7 +431,7 @@ mod tests {
         let mut io = ConnectionDriver::new(Runtime::Threads, None);
         let command_sender = io.command_sender().unwrap();
         for _ in 0..2 {
-            assert!(futures_lite::future::block_on(io.listen(Some(0), None)).is_none());
+            assert!(futures_lite::future::block_on(io.listen(Some(Timestamp::ZERO), None)).is_none());
             assert!(command_sender.send(1) && command_sender.send(2));
             let mut rings = [0; 8];
             rustix::io::read(&command_sender.wakeup.as_ref().unwrap().event, &mut rings).unwrap();

@@ -111,7 +111,7 @@ impl Options {
             seed: random_u64(),
             session_key: u128::from(random_u64()) << 64 | u128::from(random_u64()),
             is_repeated: false,
-            deadline_us: self.deadline.map(proto::time::micros),
+            deadline: self.deadline,
         })
     }
 

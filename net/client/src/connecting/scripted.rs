@@ -1,11 +1,14 @@
 //! For tests of the sans-I/O sessions: what the scripts say about connections, and how actions look as text.
 
+use std::time::Duration;
+
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::home_info::HomeInfo;
 use proto::ids::{ClusterId, CoreId, NodeId, RingEpoch};
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::refusal::Refusal;
 use proto::ring::{Member, Ring};
+use proto::time::Timestamp;
 use proto::versions::Version;
 
 use crate::connecting::actions::{
@@ -24,7 +27,7 @@ pub(crate) fn options(nodes: &[&str], routing: Routing) -> SessionOptions {
         seed: 1,
         session_key: 1,
         is_repeated: false,
-        deadline_us: Some(60_000_000),
+        deadline: Some(Duration::from_secs(60)),
     }
 }
 
@@ -174,6 +177,11 @@ impl ScriptedConnections {
 /// Bytes as text: a multiple of chunks as such.
 pub(crate) fn bytes(count: u64) -> String {
     if count > 0 && count.is_multiple_of(CHUNK) { format!("{}M", count / CHUNK) } else { count.to_string() }
+}
+
+/// The instant `ms` milliseconds after the start of a script.
+pub(crate) fn at_ms(ms: u64) -> Timestamp {
+    Timestamp::ZERO + Duration::from_millis(ms)
 }
 
 /// A number; `3M` are three chunks.

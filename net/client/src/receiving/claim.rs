@@ -101,7 +101,7 @@ impl AsyncInboxClaim {
 
     fn step(&mut self, input: InboxInput) -> Result<(), ClientError> {
         let mut actions = Vec::new();
-        self.session.step(self.io.now().as_micros(), input, &mut actions);
+        self.session.step(self.io.now(), input, &mut actions);
         for action in actions {
             if let Some(InboxEvent::Failed(failure)) = self.io.execute(action) {
                 return Err(ClientError::Session(failure));

@@ -1,6 +1,7 @@
 //! Scripts against the inbox session: when it asks for the end of the inbox, and when it is caught up.
 
 use super::script::InboxScript;
+use crate::connecting::scripted::at_ms;
 use crate::connecting::scripted::compare;
 use proto::refusal::Refusal;
 
@@ -92,7 +93,7 @@ fn without_a_leader_the_inbox_stays_open_and_nothing_is_caught_up() {
     check(&mut script, "1 ask", "inbox end q1", false);
     check(&mut script, "2 no-end 1", "", false);
     assert_eq!(script.session.last_errors().cause(), Some(Refusal::NoLeader));
-    assert_eq!(script.session.wake_at(), Some(202_000));
+    assert_eq!(script.session.wake_at(), Some(at_ms(202)));
     check(&mut script, "202 tick", "inbox end q2", false);
     check(&mut script, "203 end 2 0", "", true);
 }

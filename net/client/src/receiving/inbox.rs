@@ -468,7 +468,7 @@ impl AsyncInbox {
         mut target: Option<&mut DeliveryTarget<'_>>,
     ) -> Result<(), ClientError> {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.io.now().as_micros(), input, &mut actions);
+        self.session.step(self.io.now(), input, &mut actions);
         let mut problem = None;
         for action in actions.drain(..) {
             // After a problem the image is given up, so the rest of its events are ignored.

@@ -9,7 +9,7 @@ use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, S
 use proto::refusal::Refusal;
 
 use crate::connecting::actions::{BodyFacts, ConnectionInput, Routing, SessionAction};
-use crate::connecting::scripted::{CHUNK, ScriptedConnections, bytes, client_of, number, options};
+use crate::connecting::scripted::{CHUNK, ScriptedConnections, at_ms, bytes, client_of, number, options};
 use crate::receiving::session::{InboxEvent, InboxInput, InboxSession};
 
 const INBOX: InboxId = InboxId(4);
@@ -64,9 +64,9 @@ impl InboxScript {
                 self.run(&format!("{time} ring {}\n{time} failure NotHome", ring.join(" ")));
                 continue;
             }
-            let now_us = words[0].parse::<u64>().unwrap() * 1000;
+            let now = at_ms(number(words[0]));
             let mut actions = Vec::new();
-            self.session.step(now_us, self.input(&words[1..]), &mut actions);
+            self.session.step(now, self.input(&words[1..]), &mut actions);
             for action in &actions {
                 let line = self.connections.text(action).unwrap_or_else(|| event(action));
                 self.text.push_str(&line.replace(&self.name, "ME"));

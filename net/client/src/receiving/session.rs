@@ -180,8 +180,7 @@ impl InboxSession {
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: InboxInput, actions: &mut Vec<SessionAction<InboxEvent>>) {
-        let now = Timestamp::from_micros(now_us);
+    pub fn step(&mut self, now: Timestamp, input: InboxInput, actions: &mut Vec<SessionAction<InboxEvent>>) {
         match input {
             InboxInput::Start if self.phase == InboxPhase::Idle => self.phase = InboxPhase::Closed,
             InboxInput::Start | InboxInput::Tick => {}
@@ -214,11 +213,7 @@ impl InboxSession {
     }
 
     /// When `InboxInput::Tick` is due, if at all.
-    pub fn wake_at(&self) -> Option<u64> {
-        self.next_tick().map(Timestamp::as_micros)
-    }
-
-    fn next_tick(&self) -> Option<Timestamp> {
+    pub fn wake_at(&self) -> Option<Timestamp> {
         let mut due = self.connector.wake_at();
         if self.phase == InboxPhase::Open {
             due = due.min(self.end.wake_at().unwrap_or(Timestamp::MAX));

@@ -224,7 +224,7 @@ impl SenderDriver {
 
     async fn step(&mut self, input: SenderInput) {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.io.now().as_micros(), input, &mut actions);
+        self.session.step(self.io.now(), input, &mut actions);
         // `Failed` comes last, but the images that end before it report its reason.
         if let Some(SessionAction::Event(SenderEvent::Failed(failure))) = actions.last() {
             self.failure = Some(failure.clone());

@@ -27,7 +27,7 @@ use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::inbox_for;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::refusal::Refusal;
-use proto::time::{Timestamp, micros};
+use proto::time::Timestamp;
 
 use crate::connecting::actions::{
     ConnectionId, RequestKey, Routing, SessionAction, SessionFailure, SessionOptions, Welcome,
@@ -131,7 +131,7 @@ impl SenderSession {
             key: options.session_key,
             is_repeated: options.is_repeated,
             repeated: None,
-            deadline: options.deadline_us.map(Duration::from_micros),
+            deadline: options.deadline,
             phase: SenderPhase::Idle,
             is_strict: false,
             is_halted: false,
@@ -157,8 +157,7 @@ impl SenderSession {
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: SenderInput, actions: &mut Vec<SessionAction<SenderEvent>>) {
-        let now = Timestamp::from_micros(now_us);
+    pub fn step(&mut self, now: Timestamp, input: SenderInput, actions: &mut Vec<SessionAction<SenderEvent>>) {
         match input {
             SenderInput::Start if self.phase == SenderPhase::Idle => {
                 self.phase = SenderPhase::Opening;
@@ -228,10 +227,10 @@ impl SenderSession {
     }
 
     /// When `SenderInput::Tick` is due, if at all.
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn wake_at(&self) -> Option<Timestamp> {
         match self.phase {
             SenderPhase::Idle | SenderPhase::Failed => None,
-            _ => Some(self.tick_at.min(self.connector.wake_at()).as_micros()),
+            _ => Some(self.tick_at.min(self.connector.wake_at())),
         }
     }
 
@@ -446,7 +445,7 @@ impl SenderSession {
                 let used = self.flights.len() as u64;
                 let flight = self.finish(order);
                 if let Some(window) = &mut self.window {
-                    window.on_accepted(1, used, micros(now - flight.sent_at));
+                    window.on_accepted(1, used, now - flight.sent_at);
                 }
                 self.connector.on_success();
                 self.accepted_here += 1;

@@ -3,9 +3,10 @@
 use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
+use proto::time::Timestamp;
 
 use crate::connecting::actions::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
-use crate::connecting::scripted::{ScriptedConnections, bytes, client_of, compare, number, options, refusal};
+use crate::connecting::scripted::{ScriptedConnections, at_ms, bytes, client_of, compare, number, options, refusal};
 use crate::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
 
 const SESSION: SessionId = SessionId(7);
@@ -34,15 +35,15 @@ impl SenderScript {
     fn run(&mut self, lines: &str) {
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let now_us = words[0].parse::<u64>().unwrap() * 1000;
+            let now = at_ms(number(words[0]));
             let input = self.input(&words[1..]);
-            self.step(now_us, input);
+            self.step(now, input);
         }
     }
 
-    fn step(&mut self, now_us: u64, input: SenderInput) {
+    fn step(&mut self, now: Timestamp, input: SenderInput) {
         let mut actions = Vec::new();
-        self.session.step(now_us, input, &mut actions);
+        self.session.step(now, input, &mut actions);
         self.session.check_invariants();
         for action in &actions {
             let line = match self.connections.text(action) {
@@ -307,9 +308,9 @@ fn key_is_asked_for_until_it_is_opened_or_refused_and_the_sender_goes_on() {
 fn sender_whose_images_go_well_is_seldom_woken() {
     let mut script = SenderScript::open(Routing::Any);
     script.run("1000 submit 1 9 gallery");
-    assert!(script.session.wake_at() >= Some(1_200_000));
+    assert!(script.session.wake_at() >= Some(at_ms(1200)));
     script.run("1001 refused 1 Busy");
-    assert!(script.session.wake_at() <= Some(1_011_000));
+    assert!(script.session.wake_at() <= Some(at_ms(1011)));
 }
 
 #[test]
@@ -1000,7 +1001,7 @@ fn replies_on_an_older_connection_are_ignored() {
     let old = script.input(&["accepted", "1"]);
     script.run("2 drop\n 3 up 2");
     script.text.clear();
-    script.step(4000, old);
+    script.step(at_ms(4), old);
     compare(&script.text, "");
     assert_eq!(script.session.unfinished(), 1);
 }

@@ -26,9 +26,8 @@ impl SendWindow {
         self.size
     }
 
-    /// An image of `size` was accepted `took_us` after its last byte was sent. `used` includes it.
-    pub fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
-        let took = Duration::from_micros(took_us);
+    /// An image of `size` was accepted `took` after its last byte was sent. `used` includes it.
+    pub fn on_accepted(&mut self, size: u64, used: u64, took: Duration) {
         let base_latency = self.base_latency.unwrap_or(UNQUEUED_MAX).min(took);
         self.base_latency = Some(base_latency);
         // One image is stored while the next one is sent.
@@ -53,7 +52,7 @@ mod tests {
     fn size_after(acceptances: &[(u64, u64)]) -> u64 {
         let mut window = SendWindow::new(4, 1024);
         for &(images, took_ms) in acceptances {
-            (0..images).for_each(|_| window.on_accepted(1, window.size(), took_ms * 1000));
+            (0..images).for_each(|_| window.on_accepted(1, window.size(), Duration::from_millis(took_ms)));
         }
         window.size()
     }
@@ -76,7 +75,7 @@ mod tests {
     #[test]
     fn window_that_is_not_used_stays() {
         let mut window = SendWindow::new(4, 1024);
-        (0..100).for_each(|_| window.on_accepted(1, 1, 5000));
+        (0..100).for_each(|_| window.on_accepted(1, 1, Duration::from_millis(5)));
         assert_eq!(window.size(), 4);
     }
 }

@@ -9,8 +9,9 @@ use async_lock::Semaphore;
 use event_listener::{Event, EventListener};
 use proto::ids::{Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
+use proto::time::Timestamp;
 
-use super::job_guard::{EPOCH, JobGuard};
+use super::job_guard::{JobGuard, process_time};
 use crate::administering::chunk_reader::read_small;
 use crate::administering::client::AsyncClient;
 use crate::connecting::options::Options;
@@ -61,7 +62,7 @@ impl SharedSession {
     }
 
     /// Calls the session with the time.
-    pub fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Duration) -> T) -> T {
+    pub fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Timestamp) -> T) -> T {
         self.shared.step(step)
     }
 
@@ -96,9 +97,9 @@ impl Drop for SharedSession {
 }
 
 impl WorkerShared {
-    fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Duration) -> T) -> T {
+    fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Timestamp) -> T) -> T {
         let (session, guard) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let outcome = step(session, EPOCH.elapsed());
+        let outcome = step(session, process_time());
         if !session.is_busy() {
             *guard = None;
         }

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use proto::time::Timestamp;
+
 use crate::limits::EXCLUSIVE_WAIT_MAX;
 
 /// All workers of a process share one. A call that returns `Err` is repeated after that time, or after any change.
@@ -10,7 +12,7 @@ use crate::limits::EXCLUSIVE_WAIT_MAX;
 pub struct ExclusiveLock {
     permits: usize,
     /// Set while a permit has a suspect image.
-    closed_until: Option<Duration>,
+    closed_until: Option<Timestamp>,
 }
 
 /// A worker has one from asking for an image until its job has ended.
@@ -18,14 +20,14 @@ pub struct ExclusiveLock {
 pub struct JobPermit {
     has_suspect: bool,
     /// For the other permits to end.
-    waits_until: Option<Duration>,
+    waits_until: Option<Timestamp>,
 }
 
 impl ExclusiveLock {
     pub(crate) const EMPTY: ExclusiveLock = ExclusiveLock { permits: 0, closed_until: None };
 
     /// Waits while another worker has a suspect image.
-    pub fn begin(&mut self, now: Duration) -> Result<JobPermit, Duration> {
+    pub fn begin(&mut self, now: Timestamp) -> Result<JobPermit, Duration> {
         if let Some(left) = self.closed_for(now) {
             return Err(left);
         }
@@ -34,7 +36,7 @@ impl ExclusiveLock {
     }
 
     /// Whether a job may run. A suspect image waits for the other jobs, and is refused beside another suspect one.
-    pub fn admit(&mut self, now: Duration, permit: &mut JobPermit, is_suspect: bool) -> Result<bool, Duration> {
+    pub fn admit(&mut self, now: Timestamp, permit: &mut JobPermit, is_suspect: bool) -> Result<bool, Duration> {
         let until = match permit.waits_until.take() {
             Some(until) => until,
             None if !is_suspect || self.has_suspect() => return Ok(!is_suspect),
@@ -64,7 +66,8 @@ impl ExclusiveLock {
     }
 
     /// How long `begin` would wait at most.
-    pub fn closed_for(&self, now: Duration) -> Option<Duration> {
-        self.closed_until?.checked_sub(now)
+    pub fn closed_for(&self, now: Timestamp) -> Option<Duration> {
+        let until = self.closed_until?;
+        if now <= until { Some(until - now) } else { None }
     }
 }

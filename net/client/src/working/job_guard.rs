@@ -5,14 +5,19 @@ use std::time::{Duration, Instant};
 
 use event_listener::Event;
 use futures_lite::future::block_on;
+use proto::time::Timestamp;
 
 use crate::connecting::runtime::Runtime;
 use crate::working::{ExclusiveLock, JobPermit};
 
 static LOCK: Mutex<ExclusiveLock> = Mutex::new(ExclusiveLock::EMPTY);
 static CHANGED: Event = Event::new();
-/// The workers of a process need the same time.
-pub(crate) static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// Reads the clock that all workers of a process share, as they share the lock.
+pub(crate) fn process_time() -> Timestamp {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Timestamp::ZERO + ORIGIN.elapsed()
+}
 
 /// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at
 /// most one.
@@ -52,7 +57,7 @@ impl JobGuard {
 
     /// Whether `begin` would wait.
     pub(crate) fn must_wait() -> bool {
-        lock().closed_for(EPOCH.elapsed()).is_some()
+        lock().closed_for(process_time()).is_some()
     }
 }
 
@@ -63,11 +68,14 @@ impl Drop for JobGuard {
     }
 }
 
-async fn wait_for<T>(runtime: Runtime, mut step: impl FnMut(&mut ExclusiveLock, Duration) -> Result<T, Duration>) -> T {
+async fn wait_for<T>(
+    runtime: Runtime,
+    mut step: impl FnMut(&mut ExclusiveLock, Timestamp) -> Result<T, Duration>,
+) -> T {
     loop {
         let (changed, left) = {
             let mut lock = lock();
-            match step(&mut lock, EPOCH.elapsed()) {
+            match step(&mut lock, process_time()) {
                 Ok(outcome) => return outcome,
                 Err(left) => (CHANGED.listen(), left),
             }

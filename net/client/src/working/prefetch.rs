@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::lease_batches::LEASE_BATCH_IMAGES_MAX;
+use proto::time::Timestamp;
 
 use crate::limits::{PREFETCH, PREFETCH_HOLD_MAX, PREFETCH_TIME, STORED_BATCH_TIME};
 
@@ -41,7 +42,7 @@ pub(super) struct PrefetchSizer {
     /// A moving mean.
     job_time: Option<Duration>,
     /// When the function got its jobs, and how many.
-    call: Option<(Duration, u32)>,
+    call: Option<(Timestamp, u32)>,
 }
 
 impl Default for PrefetchSizer {
@@ -61,13 +62,13 @@ impl PrefetchSizer {
         self.stored
     }
 
-    pub fn on_called(&mut self, now: Duration, jobs: u32) {
+    pub fn on_called(&mut self, now: Timestamp, jobs: u32) {
         self.call = Some((now, jobs));
     }
 
-    pub fn on_returned(&mut self, now: Duration) {
+    pub fn on_returned(&mut self, now: Timestamp) {
         let Some((began, jobs)) = self.call.take() else { return };
-        let time = now.saturating_sub(began) / jobs;
+        let time = (now - began) / jobs;
         let mean = match self.job_time {
             Some(mean) if time < PREFETCH_TIME => (mean * 7 + time) / 8,
             _ => time,
@@ -79,7 +80,7 @@ impl PrefetchSizer {
         self.images = images.min(self.images + 3 * jobs).min(LEASE_BATCH_IMAGES_MAX);
     }
 
-    pub fn on_stored(&mut self, now: Duration) {
+    pub fn on_stored(&mut self, now: Timestamp) {
         let Some((began, jobs)) = self.call.take() else { return };
         self.stored =
             ((STORED_BATCH_TIME * jobs).div_duration_f64(now - began) as u32).clamp(1, LEASE_BATCH_IMAGES_MAX);

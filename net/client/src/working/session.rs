@@ -18,6 +18,7 @@ use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, LEASE_BATCH_IMAGES_MAX};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{GiveBackKind, InboxAction};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use super::job::{Ending, Job, LeaseGrant, jobs_of, span_of};
 use super::lease_proofs::LeaseProofs;
@@ -63,16 +64,16 @@ pub struct WorkerSession {
     /// The renewer is giving them back, which a process does not wait for.
     returning: Vec<u64>,
     /// No shared lease is older.
-    renewed: Duration,
+    renewed: Timestamp,
     /// How many should be ahead.
     wanted: u32,
     /// None if the pool had fewer images than were asked for.
-    asks_from: Option<Duration>,
+    asks_from: Option<Timestamp>,
     is_asking: bool,
     /// Later after a failure.
-    commits_from: Duration,
+    commits_from: Timestamp,
     /// None while the program waits for images.
-    busy_since: Option<Duration>,
+    busy_since: Option<Timestamp>,
     mutant: Option<WorkerMutant>,
 }
 
@@ -80,9 +81,9 @@ pub struct WorkerSession {
 #[derive(Debug, Default)]
 struct GoalProgress {
     goal: Goal,
-    began: Duration,
+    began: Timestamp,
     jobs: Vec<Job>,
-    gathers_since: Option<Duration>,
+    gathers_since: Option<Timestamp>,
     /// Spent waiting for a batch to fill; none until more was asked for.
     idle: Option<Duration>,
     /// `jobs` came straight from a request.
@@ -102,9 +103,9 @@ struct CurrentAttempt {
     place: InboxSeq,
     number: u32,
     activity: JobActivity,
-    since: Duration,
+    since: Timestamp,
     /// None once the lease is over.
-    renew_at: Option<Duration>,
+    renew_at: Option<Timestamp>,
     knows_rules: bool,
     is_given_up: bool,
 }
@@ -123,7 +124,7 @@ struct DeferredEnd {
     place: InboxSeq,
     result_bytes: Option<u64>,
     /// Without a result, until the cluster knows.
-    done_since: Option<Duration>,
+    done_since: Option<Timestamp>,
 }
 
 impl WorkerSession {
@@ -153,7 +154,7 @@ impl WorkerSession {
     }
 
     /// The program begins to wait.
-    pub fn pursue(&mut self, now: Duration, goal: Goal) {
+    pub fn pursue(&mut self, now: Timestamp, goal: Goal) {
         self.progress = GoalProgress { goal, began: now, ..GoalProgress::default() };
         if let Goal::JobAhead(_) | Goal::Call(_) = goal {
             self.fetched.clear();
@@ -162,7 +163,7 @@ impl WorkerSession {
     }
 
     /// The program's next step.
-    pub fn poll(&mut self, now: Duration, signals: Signals) -> WorkerAction {
+    pub fn poll(&mut self, now: Timestamp, signals: Signals) -> WorkerAction {
         let has_lease = take(&mut self.progress.has_lease);
         let action = match self.progress.goal {
             Goal::Take(..) if has_lease => Some(WorkerAction::Return(take(&mut self.progress.jobs))),
@@ -178,7 +179,7 @@ impl WorkerSession {
     }
 
     /// The prefetcher's next step. Whatever fails there is done again by the program, which meets the error then.
-    pub fn poll_prefetcher(&mut self, now: Duration) -> PrefetchAction {
+    pub fn poll_prefetcher(&mut self, now: Timestamp) -> PrefetchAction {
         let mut done = self.deferred.iter().filter_map(|deferred| deferred.done_since);
         let delay = if 2 * done.clone().count() >= DEFERRED_JOBS_MAX { Duration::ZERO } else { DONE_DELAY };
         let commit_at = done.next().map_or(now + LEASE_WAIT, |since| self.commits_from.max(since + delay));
@@ -199,7 +200,7 @@ impl WorkerSession {
     }
 
     /// What the renewer sends in order, up to a request that fails. It polls again after `RENEWAL_POLL_INTERVAL`.
-    pub fn poll_renewer(&mut self, now: Duration) -> Vec<PoolRequest> {
+    pub fn poll_renewer(&mut self, now: Timestamp) -> Vec<PoolRequest> {
         let mut requests = self.give_up_if_hung(now);
         let is_too_many = self.ahead.len() > 4 * self.wanted as usize;
         let holds_too_long = self.busy_since.is_some_and(|since| is_too_many || now >= since + PREFETCH_HOLD_MAX);
@@ -225,7 +226,7 @@ impl WorkerSession {
     }
 
     /// `None` if the request has failed or was given up.
-    pub fn on_answer(&mut self, now: Duration, request: &PoolRequest, answer: Option<LeaseGrant>) {
+    pub fn on_answer(&mut self, now: Timestamp, request: &PoolRequest, answer: Option<LeaseGrant>) {
         if answer.is_some() {
             self.proofs.forget(&request.worker.proofs);
         }
@@ -244,7 +245,7 @@ impl WorkerSession {
             }
             (RequestPurpose::Renew(lease), answer) => self.on_renewed(now, lease, answer),
             (RequestPurpose::Keep, Some(taken)) => _ = self.note(taken),
-            (RequestPurpose::Keep, None) => self.renewed = Duration::ZERO,
+            (RequestPurpose::Keep, None) => self.renewed = Timestamp::ZERO,
             (RequestPurpose::Commit, None) if self.mutant == Some(WorkerMutant::OutageCommits) => {
                 self.on_committed(request)
             }
@@ -272,7 +273,7 @@ impl WorkerSession {
     }
 
     /// Starts the attempt, or returns the requests that give the jobs back. Shared jobs always start.
-    pub fn on_admission(&mut self, now: Duration, jobs: &[Job], is_admitted: bool) -> Vec<PoolRequest> {
+    pub fn on_admission(&mut self, now: Timestamp, jobs: &[Job], is_admitted: bool) -> Vec<PoolRequest> {
         if jobs[0].is_shared {
             // If several hang, none is charged.
             self.hold(now, &jobs[0], u32::from(jobs.len() > 1));
@@ -286,7 +287,7 @@ impl WorkerSession {
     }
 
     /// `Working` starts the attempt's time anew.
-    pub fn on_activity(&mut self, now: Duration, activity: JobActivity) {
+    pub fn on_activity(&mut self, now: Timestamp, activity: JobActivity) {
         if let Some(attempt) = &mut self.attempt {
             attempt.activity = activity;
             attempt.since = now;
@@ -300,21 +301,21 @@ impl WorkerSession {
     }
 
     /// The time for an attempt, if the job has used it up.
-    pub fn overtime(&self, now: Duration) -> Option<Duration> {
+    pub fn overtime(&self, now: Timestamp) -> Option<Duration> {
         let attempt = self.attempt.as_ref()?;
         let is_timed = attempt.knows_rules && attempt.activity == JobActivity::Working;
         (is_timed && now >= attempt.since + self.attempt_time).then_some(self.attempt_time)
     }
 
     /// The function has returned. True if the job's result may be sent while the next job runs.
-    pub fn on_returned(&mut self, now: Duration, job: &Job) -> bool {
+    pub fn on_returned(&mut self, now: Timestamp, job: &Job) -> bool {
         self.sizer.on_returned(now);
         self.on_activity(now, JobActivity::Ending);
         job.is_shared && job.unread.is_none()
     }
 
     /// The job is done, or its result is under way. `WorkerAction::Confirm` follows, unless the image was leased alone.
-    pub fn defer(&mut self, now: Duration, job: &Job, result_bytes: Option<u64>) {
+    pub fn defer(&mut self, now: Timestamp, job: &Job, result_bytes: Option<u64>) {
         if result_bytes.is_none() {
             self.status.on_finished();
         }
@@ -354,7 +355,7 @@ impl WorkerSession {
     }
 
     /// Returns what the cluster must be told.
-    pub fn on_end(&mut self, now: Duration, job: &Job, end: JobEnd) -> Vec<PoolRequest> {
+    pub fn on_end(&mut self, now: Timestamp, job: &Job, end: JobEnd) -> Vec<PoolRequest> {
         self.on_activity(now, JobActivity::Ending);
         if let JobEnd::Done | JobEnd::Sent = end {
             self.status.on_finished();
@@ -392,7 +393,7 @@ impl WorkerSession {
     }
 
     /// Ends the jobs of `Goal::Take`. Those that are not `done` go back untouched.
-    pub(crate) fn on_batch_end(&mut self, now: Duration, jobs: &[Job], done: Vec<InboxSeq>) -> Vec<PoolRequest> {
+    pub(crate) fn on_batch_end(&mut self, now: Timestamp, jobs: &[Job], done: Vec<InboxSeq>) -> Vec<PoolRequest> {
         self.on_activity(now, JobActivity::Ending);
         self.sizer.on_stored(now);
         let is_all = done.len() == jobs.len();
@@ -410,7 +411,7 @@ impl WorkerSession {
     }
 
     /// Takes jobs that are ahead. Without any, it settles first, since the next image may have to run alone.
-    fn supply(&mut self, now: Duration, batching: Batching, signals: Signals) -> Option<WorkerAction> {
+    fn supply(&mut self, now: Timestamp, batching: Batching, signals: Signals) -> Option<WorkerAction> {
         let timeout = batching.idle.unwrap_or(Duration::MAX);
         let may_take = !signals.is_stopped && self.status.may_take(self.id, now);
         if self.done_alone.is_some() && (!may_take || signals.must_yield) {
@@ -432,7 +433,7 @@ impl WorkerSession {
         }
     }
 
-    fn pause(&mut self, now: Duration, timeout: Duration) -> Option<WorkerAction> {
+    fn pause(&mut self, now: Timestamp, timeout: Duration) -> Option<WorkerAction> {
         if let Goal::Call(_) = self.progress.goal {
             self.progress.began = now; // A worker that slows down is not idle.
         } else if now - self.progress.began >= timeout {
@@ -442,7 +443,7 @@ impl WorkerSession {
     }
 
     /// `None` if no image is ahead or on its way. The first waits for the others of its call for `wait` at most.
-    fn gather(&mut self, now: Duration, wait: Duration) -> Option<WorkerAction> {
+    fn gather(&mut self, now: Timestamp, wait: Duration) -> Option<WorkerAction> {
         let began = *self.progress.gathers_since.get_or_insert(now);
         let mut missing = self.call_size().saturating_sub(self.progress.jobs.len() as u32);
         while let Some(Prefetched { job, bytes, .. }) = self.ahead.pop_front_if(|ahead| missing > 0 && ahead.is_ready) {
@@ -524,7 +525,7 @@ impl WorkerSession {
     }
 
     /// The answer to a wait may be the call to ask again, so the last request does not wait.
-    fn lease(&mut self, now: Duration, batch: u32, timeout: Duration) -> Option<WorkerAction> {
+    fn lease(&mut self, now: Timestamp, batch: u32, timeout: Duration) -> Option<WorkerAction> {
         if self.progress.is_over {
             return None;
         }
@@ -537,7 +538,7 @@ impl WorkerSession {
         Some(WorkerAction::Ask(vec![self.request(RequestPurpose::Lease { is_last: wait_ms == 0 }, action, batch)]))
     }
 
-    fn on_leased(&mut self, now: Duration, taken: LeaseGrant, asked: u32, is_last: bool) {
+    fn on_leased(&mut self, now: Timestamp, taken: LeaseGrant, asked: u32, is_last: bool) {
         self.progress.is_over |= is_last && !taken.is_over;
         if taken.is_over || !taken.images.is_empty() {
             self.next_lease = None;
@@ -569,7 +570,7 @@ impl WorkerSession {
         jobs
     }
 
-    fn hold(&mut self, now: Duration, job: &Job, batch: u32) {
+    fn hold(&mut self, now: Timestamp, job: &Job, batch: u32) {
         self.attempt = Some(CurrentAttempt {
             lease: job.lease,
             batch,
@@ -583,9 +584,9 @@ impl WorkerSession {
         });
     }
 
-    fn on_renewed(&mut self, now: Duration, lease: u64, answer: Option<LeaseGrant>) {
+    fn on_renewed(&mut self, now: Timestamp, lease: u64, answer: Option<LeaseGrant>) {
         if answer.is_none() {
-            self.renewed = Duration::ZERO; // The renewer has skipped the shared leases.
+            self.renewed = Timestamp::ZERO; // The renewer has skipped the shared leases.
         }
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.lease == lease) else { return };
         attempt.knows_rules = true;
@@ -601,8 +602,8 @@ impl WorkerSession {
         }
     }
 
-    fn give_up_if_hung(&mut self, now: Duration) -> Vec<PoolRequest> {
-        let Some(allowed) = self.overtime(now.saturating_sub(HUNG_GRACE)) else { return Vec::new() };
+    fn give_up_if_hung(&mut self, now: Timestamp) -> Vec<PoolRequest> {
+        let Some(allowed) = self.overtime(now - HUNG_GRACE) else { return Vec::new() };
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| !attempt.is_given_up) else { return Vec::new() };
         attempt.is_given_up = true;
         attempt.renew_at = None;
@@ -617,7 +618,7 @@ impl WorkerSession {
         requests
     }
 
-    fn add_ahead(&mut self, now: Duration, jobs: Vec<Job>, asked: u32) {
+    fn add_ahead(&mut self, now: Timestamp, jobs: Vec<Job>, asked: u32) {
         let bytes: u64 = jobs.iter().map(|job| job.head.fingerprint.length).sum();
         let has_more = jobs.len() >= asked as usize || bytes > LEASE_BATCH_BYTES_MAX / 2;
         self.asks_from = has_more.then_some(now);
@@ -631,7 +632,7 @@ impl WorkerSession {
     }
 
     /// When the prefetcher will lease more.
-    fn asks_at(&self) -> Option<Duration> {
+    fn asks_at(&self) -> Option<Timestamp> {
         if 2 * self.ahead.len() < self.wanted as usize { self.asks_from } else { None }
     }
 

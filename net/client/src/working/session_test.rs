@@ -1,5 +1,6 @@
 use proto::inboxes::WaitingImage;
 use proto::lease_batches::LeasedImage;
+use proto::time::Timestamp;
 
 use super::*;
 
@@ -9,7 +10,7 @@ const TRACES: &str = include_str!("../../../../tests/workers/traces");
 #[derive(Default)]
 struct Trace {
     session: WorkerSession,
-    now: Duration,
+    now: Timestamp,
     batch: u32,
     sent: Vec<PoolRequest>,
 }
@@ -103,12 +104,12 @@ impl Trace {
         assert!(matches!(self.session.poll(self.now, Signals::default()), WorkerAction::Admit(_)));
     }
 
-    fn ask(&mut self, now: Duration) -> Option<PoolRequest> {
+    fn ask(&mut self, now: Timestamp) -> Option<PoolRequest> {
         self.session.pursue(now, Goal::Call(Batching::of(self.batch)));
         if let WorkerAction::Ask(mut sent) = self.session.poll(now, Signals::default()) { sent.pop() } else { None }
     }
 
-    fn time_until(&mut self, is_due: fn(&mut Trace, Duration) -> bool) -> Duration {
+    fn time_until(&mut self, is_due: fn(&mut Trace, Timestamp) -> bool) -> Duration {
         (0..60_000).map(Duration::from_millis).find(|time| is_due(self, self.now + *time)).unwrap()
     }
 }
@@ -129,7 +130,7 @@ fn session_follows_the_shared_traces() {
 #[test]
 fn broken_worker_takes_two_images_a_minute_however_many_jobs_it_has() {
     let status = WorkerStatus::default();
-    for now in (0..3600).map(Duration::from_secs) {
+    for now in (0..3600).map(|seconds| Timestamp::ZERO + Duration::from_secs(seconds)) {
         let taken = (0..4).filter(|id| status.may_take(*id, now)).count();
         (0..taken).for_each(|_| status.on_failed(1, now));
     }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use proto::time::Timestamp;
 use proto::workers::WorkerInfo;
 
 use crate::limits::{SLOWDOWN_AFTER_FAILURES, SLOWDOWN_PAUSE_FIRST, SLOWDOWN_PAUSE_MAX};
@@ -21,9 +22,9 @@ struct FailureStreak {
     /// Failures at a first attempt; a later one says more about the image than about the worker.
     images: u32,
     pause: Duration,
-    paused_until: Option<Duration>,
+    paused_until: Option<Timestamp>,
     /// Who tries for all that share this, and since when.
-    prober: Option<(u64, Duration)>,
+    prober: Option<(u64, Timestamp)>,
 }
 
 impl WorkerStatus {
@@ -42,7 +43,7 @@ impl WorkerStatus {
         }
     }
 
-    pub(super) fn on_failed(&self, attempt: u32, now: Duration) {
+    pub(super) fn on_failed(&self, attempt: u32, now: Timestamp) {
         let mut streak = self.streak();
         streak.failures = streak.failures.saturating_add(1);
         streak.images = streak.images.saturating_add(u32::from(attempt == 1));
@@ -65,7 +66,7 @@ impl WorkerStatus {
     }
 
     /// Whether the worker with this id may ask for an image now.
-    pub(super) fn may_take(&self, id: u64, now: Duration) -> bool {
+    pub(super) fn may_take(&self, id: u64, now: Timestamp) -> bool {
         let mut streak = self.streak();
         let Some(until) = streak.paused_until else { return true };
         let may =

@@ -95,7 +95,7 @@ impl InFlightImages {
     }
 
     fn on_accepted(&mut self, (started, _): InFlightId, now: Instant) {
-        self.window.on_accepted(1, self.counted.len() as u64, (now - started).as_micros() as u64);
+        self.window.on_accepted(1, self.counted.len() as u64, now - started);
     }
 }
 

@@ -1,5 +1,7 @@
 //! A simulated client that drives the real `RequestSession`, one request at a time.
 
+use std::time::Duration;
+
 use heliograph::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
 use heliograph::connecting::actions::{RequestKey, Routing, SessionAction, SessionOptions};
 use proto::client::ClientReply;
@@ -30,8 +32,8 @@ impl SimCaller {
     }
 
     /// A query that takes longer is answered with `NoLeader`.
-    pub fn with_deadline(world: &mut World, deadline_us: Option<u64>) -> SimCaller {
-        let session = RequestSession::new(SessionOptions { deadline_us, ..options(world, Routing::Rotate) });
+    pub fn with_deadline(world: &mut World, deadline: Option<Duration>) -> SimCaller {
+        let session = RequestSession::new(SessionOptions { deadline, ..options(world, Routing::Rotate) });
         let mut caller = SimCaller {
             session,
             connections: UserConnections::default(),
@@ -59,14 +61,14 @@ impl SimCaller {
             }
             self.step(world, RequestInput::Connection(input));
         }
-        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now >= at) {
             self.step(world, RequestInput::Tick);
         }
     }
 
     fn step(&mut self, world: &mut World, input: RequestInput) {
         let mut actions = Vec::new();
-        self.session.step(world.now.as_micros(), input, &mut actions);
+        self.session.step(world.now, input, &mut actions);
         for action in actions {
             match action {
                 SessionAction::Connect { connection, address, target, cluster } => {

@@ -126,7 +126,7 @@ pub(crate) fn options(world: &mut World, routing: Routing) -> SessionOptions {
         routing,
         seed: world.random.draw(),
         session_key,
-        deadline_us: None,
+        deadline: None,
         is_repeated: false,
     }
 }
@@ -413,7 +413,7 @@ impl SenderUser {
 
     /// Time passed.
     pub fn tick(&mut self, world: &mut World) {
-        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now >= at) {
             self.step(world, SenderInput::Tick);
         }
     }
@@ -421,7 +421,7 @@ impl SenderUser {
     fn step(&mut self, world: &mut World, input: SenderInput) {
         let mut is_over = false;
         let mut actions = Vec::new();
-        self.session.step(world.now.as_micros(), input, &mut actions);
+        self.session.step(world.now, input, &mut actions);
         for action in actions {
             if let (Some(chain), SessionAction::Event(event)) = (&mut self.chain, &action) {
                 chain.on_event(event);
@@ -618,7 +618,7 @@ impl InboxUser {
 
     /// Time passed.
     pub fn tick(&mut self, world: &mut World) {
-        if self.session.wake_at().is_some_and(|at| world.now.as_micros() >= at) {
+        if self.session.wake_at().is_some_and(|at| world.now >= at) {
             self.step(world, InboxInput::Tick, None);
         }
     }
@@ -655,7 +655,7 @@ impl InboxUser {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
-            self.session.step(world.now.as_micros(), input, &mut actions);
+            self.session.step(world.now, input, &mut actions);
             for mut action in actions {
                 if let SessionAction::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head }) = &mut action
                     && let Some(name) = world.checks.history.check_head(head)

@@ -118,7 +118,7 @@ impl FolderWatcher {
             }
         }
         self.receiver.check(world, &self.attempts);
-        if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now.as_micros() >= at) {
+        if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now >= at) {
             self.step(world, SenderInput::Tick);
         }
         if world.now < self.switch_at || self.receiver.inbox.is_none() {
@@ -142,7 +142,7 @@ impl FolderWatcher {
     fn step(&mut self, world: &mut World, input: SenderInput) {
         let Some(session) = &mut self.process else { return };
         let mut actions = Vec::new();
-        session.step(world.now.as_micros(), input, &mut actions);
+        session.step(world.now, input, &mut actions);
         let mut events = Vec::new();
         for action in actions {
             match action {

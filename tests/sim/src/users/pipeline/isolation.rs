@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use proto::time::Timestamp;
+
 use super::ATTEMPT_MS;
 
 /// After this long, the workers stop waiting for each other.
@@ -14,13 +16,13 @@ pub(super) struct IsolationChecks {
 
 #[derive(Debug)]
 struct FunctionCall {
-    until: Duration,
-    suspect_since: Option<Duration>,
+    until: Timestamp,
+    suspect_since: Option<Timestamp>,
 }
 
 impl IsolationChecks {
     /// A function begins to run for `time`. A suspect image comes with the time at which its worker got it.
-    pub fn on_call(&mut self, now: Duration, time: Duration, suspect_since: Option<Duration>) {
+    pub fn on_call(&mut self, now: Timestamp, time: Duration, suspect_since: Option<Timestamp>) {
         self.calls.retain(|call| call.until > now);
         for other in &self.calls {
             let may_overlap = match (suspect_since, other.suspect_since) {

@@ -13,6 +13,7 @@ use heliograph::{Job, LeaseGrant};
 use proto::ids::InboxSeq;
 use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction};
+use proto::time::Timestamp;
 
 /// Checks a worker's requests against what its function has done.
 #[derive(Default)]
@@ -25,7 +26,7 @@ pub(super) struct WorkerChecks {
 #[derive(Debug)]
 struct ObservedLease {
     place: InboxSeq,
-    renewed: Duration,
+    renewed: Timestamp,
     is_tried: bool,
 }
 
@@ -64,7 +65,7 @@ impl WorkerChecks {
         }
     }
 
-    pub fn on_answer(&mut self, now: Duration, request: &PoolRequest, taken: Option<&LeaseGrant>) {
+    pub fn on_answer(&mut self, now: Timestamp, request: &PoolRequest, taken: Option<&LeaseGrant>) {
         for leased in taken.iter().flat_map(|taken| &taken.images) {
             self.leases.insert(leased.lease, ObservedLease { place: leased.image.seq, renewed: now, is_tried: false });
         }
@@ -81,7 +82,7 @@ impl WorkerChecks {
     }
 
     /// While the keeper sees nothing to do.
-    pub fn check_renewed(&self, now: Duration, lease_time: Duration) {
+    pub fn check_renewed(&self, now: Timestamp, lease_time: Duration) {
         for lease in self.leases.values() {
             assert!(now < lease.renewed + lease_time, "a worker does not renew {lease:?}");
         }

@@ -18,6 +18,7 @@ use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::refusal::Refusal;
+use proto::time::Timestamp;
 
 use super::ledger::WorkerChecks;
 use super::{ATTEMPT_MS, POOLS, PipelineShared};
@@ -49,7 +50,7 @@ pub(super) struct SimWorker {
     pool: usize,
     callers: [SimCaller; 3],
     sender: SenderUser,
-    now: Duration,
+    now: Timestamp,
     process: WorkerProcess,
 }
 
@@ -60,12 +61,12 @@ struct WorkerProcess {
     checks: WorkerChecks,
     batch: u32,
     failing_percent: u64,
-    stops_at: Duration,
-    keeps_at: Duration,
+    stops_at: Timestamp,
+    keeps_at: Timestamp,
     stage: WorkerStage,
     permit: Option<JobPermit>,
     lease: Vec<PoolRequest>, // waits for a permit
-    suspect_since: Option<Duration>,
+    suspect_since: Option<Timestamp>,
     calls: [VecDeque<PendingCall>; 3], // the first of each is under way
     jobs: Vec<Job>,
     deferred: VecDeque<(Job, Option<u64>)>, // with the content of its result
@@ -74,7 +75,7 @@ struct WorkerProcess {
 
 impl WorkerProcess {
     /// False while it must wait for that.
-    fn get_permit(&mut self, common: &mut PipelineShared, now: Duration) -> bool {
+    fn get_permit(&mut self, common: &mut PipelineShared, now: Timestamp) -> bool {
         self.permit = self.permit.take().or_else(|| common.exclusive_lock.begin(now).ok());
         self.permit.is_some()
     }
@@ -94,7 +95,7 @@ pub(super) enum WorkerStage {
     Leasing,
     Admitting,
     Reading,
-    WorkingUntil(Duration),
+    WorkingUntil(Timestamp),
     Sending(u64),
     Confirming,
 }
@@ -106,9 +107,9 @@ enum PendingCall {
 
 impl SimWorker {
     pub fn new(world: &mut World, pool: usize) -> SimWorker {
-        let callers = [(); 3].map(|()| SimCaller::with_deadline(world, Some(DEADLINE.as_micros() as u64)));
+        let callers = [(); 3].map(|()| SimCaller::with_deadline(world, Some(DEADLINE)));
         let sender = SenderUser::new(world, "worker", Routing::Any);
-        SimWorker { pool, callers, sender, now: Duration::ZERO, process: WorkerProcess::default() }
+        SimWorker { pool, callers, sender, now: Timestamp::ZERO, process: WorkerProcess::default() }
     }
 
     pub fn stage(&self) -> WorkerStage {
@@ -116,7 +117,7 @@ impl SimWorker {
     }
 
     pub fn step_with(&mut self, world: &mut World, common: &mut PipelineShared, client_events: &[ClientEvent]) {
-        self.now = Duration::from_micros(world.now.as_micros());
+        self.now = world.now;
         for event in client_events.iter() {
             self.sender.hear(world, event);
         }
@@ -195,8 +196,8 @@ impl SimWorker {
             return;
         }
         let random = &mut common.random;
-        let raft_status = WorkerStatus::named(format!("worker-{}", self.pool));
-        let mut session = WorkerSession::new(POOLS[self.pool], (ClusterId::UNKNOWN, inbox), raft_status, random.draw());
+        let status = WorkerStatus::named(format!("worker-{}", self.pool));
+        let mut session = WorkerSession::new(POOLS[self.pool], (ClusterId::UNKNOWN, inbox), status, random.draw());
         session.plant(PLANTED.get());
         session.limit_prefetch(*random.pick(&[0, 2, 4, 64]));
         session.on_attempt_time(Duration::from_millis(ATTEMPT_MS));
@@ -425,7 +426,7 @@ impl SimWorker {
     }
 }
 
-/// See `Caller::with_deadline`.
+/// See `SimCaller::with_deadline`.
 fn error_of(refusal: Refusal) -> ClientError {
     match refusal {
         Refusal::NoLeader => {
