@@ -161,12 +161,7 @@ impl SenderDriver {
                 let keyed = image.keyed;
                 let input = image.input.take();
                 self.running.insert(job.key, image);
-                self.step(match (keyed, input) {
-                    (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
-                    (None, Some(input)) => SenderInput::SubmitOf(job, details, input),
-                    (None, None) => SenderInput::SubmitWith(job, details),
-                })
-                .await;
+                self.step(SenderInput::Submit { job, details, keyed, input }).await;
             }
             DriverInput::Command(SenderCommand::OpenKey(key, secret, waiter)) => {
                 self.opening.insert(key, waiter);

@@ -29,13 +29,14 @@ pub struct ImageJob {
 /// The image of a pool of which a result or output is made.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PoolInput {
-    pub(crate) place: Box<PoolPlace>,
-    /// The result shares its bytes.
-    pub(crate) is_passed: bool,
+    /// See `Begin::input`.
+    pub place: Box<PoolPlace>,
+    /// The result shares its bytes, so none are sent: see `Begin::passes`.
+    pub is_passed: bool,
     /// See `Begin::output`.
-    pub(crate) output: u32,
+    pub output: u32,
     /// See `Begin::proof`.
-    pub(crate) proof: u64,
+    pub proof: u64,
 }
 
 /// The place of an image in the session of an idempotency key.
@@ -57,9 +58,17 @@ pub enum SenderInput {
     /// About the connection.
     Connection(ConnectionInput),
     /// Send this image.
-    Submit(ImageJob),
-    /// Send this image with details.
-    SubmitWith(ImageJob, Details),
+    Submit {
+        /// The image and its receivers.
+        job: ImageJob,
+        /// Its path, labels and other details.
+        details: Details,
+        /// Set if it belongs to the session of an idempotency key. Such images are accepted in the order of their
+        /// submission.
+        keyed: Option<KeyedId>,
+        /// Set if it is a result or output of a pool's image. Never set together with `keyed`.
+        input: Option<PoolInput>,
+    },
     /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
     OpenKey {
         /// The user's name for this request; no image has it.
@@ -67,16 +76,6 @@ pub enum SenderInput {
         /// See `proto::checksum::session_key`.
         secret: u128,
     },
-    /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
-    SubmitKeyed(ImageJob, Details, KeyedId),
-    /// Send the result of an image of a pool: see `Begin::input`.
-    SubmitResult(ImageJob, Details, Box<PoolPlace>),
-    /// The same without sending bytes: see `Begin::passes`.
-    SubmitPass(ImageJob, Details, Box<PoolPlace>),
-    /// Send a further output: see `Begin::output`.
-    SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
-    /// Any of the last three, with the proof of its input.
-    SubmitOf(ImageJob, Details, PoolInput),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
         /// The key that its submission or request had.

@@ -166,35 +166,8 @@ impl SenderSession {
             }
             SenderInput::Start => {}
             SenderInput::Tick => self.tick_at = now,
-            SenderInput::Submit(job) => self.on_submit(now, job, Details::default(), None, None, actions),
-            SenderInput::SubmitWith(job, details) => self.on_submit(now, job, details, None, None, actions),
-            SenderInput::SubmitOutput(job, details, place, output) => self.on_submit(
-                now,
-                job,
-                details,
-                None,
-                Some(PoolInput { place, is_passed: false, output, proof: 0 }),
-                actions,
-            ),
-            SenderInput::SubmitPass(job, details, place) => self.on_submit(
-                now,
-                job,
-                details,
-                None,
-                Some(PoolInput { place, is_passed: true, output: 0, proof: 0 }),
-                actions,
-            ),
-            SenderInput::SubmitResult(job, details, place) => self.on_submit(
-                now,
-                job,
-                details,
-                None,
-                Some(PoolInput { place, is_passed: false, output: 0, proof: 0 }),
-                actions,
-            ),
-            SenderInput::SubmitOf(job, details, input) => self.on_submit(now, job, details, None, Some(input), actions),
-            SenderInput::SubmitKeyed(job, details, keyed) => {
-                self.on_submit(now, job, details, Some(keyed), None, actions)
+            SenderInput::Submit { job, details, keyed, input } => {
+                self.on_submit(now, job, details, keyed, input, actions)
             }
             SenderInput::OpenKey { key, secret } => match self.submit_refusal() {
                 Some((refusal, text)) => {

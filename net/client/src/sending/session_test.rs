@@ -96,19 +96,22 @@ impl SenderScript {
                 return SenderInput::Withdraw { key: RequestKey(number(key)), unsent: number(unsent) };
             }
             ["submit", key, length, receivers @ ..] => {
-                return SenderInput::Submit(ImageJob {
+                let job = ImageJob {
                     key: RequestKey(number(key)),
                     receivers: receivers.iter().map(|&name| name.to_owned()).collect(),
                     fingerprint: Fingerprint { length: number(length), checksum: 1 },
                     name: "x.jpg".to_owned(),
                     seals: 0,
-                });
+                };
+                return SenderInput::Submit { job, details: Default::default(), keyed: None, input: None };
             }
             ["key", key] => return SenderInput::OpenKey { key: RequestKey(number(key)), secret: 9 },
             [kind @ ("keyed" | "recall"), key, id] => {
-                let SenderInput::Submit(job) = self.input(&["submit", key, "9", "gallery"]) else { unreachable!() };
+                let SenderInput::Submit { job, details, .. } = self.input(&["submit", key, "9", "gallery"]) else {
+                    unreachable!()
+                };
                 let keyed = KeyedId { image: image(id), secret: 9, is_recall: *kind == "recall" };
-                return SenderInput::SubmitKeyed(job, Default::default(), keyed);
+                return SenderInput::Submit { job, details, keyed: Some(keyed), input: None };
             }
             ["opened", next @ ..] => {
                 let next = Sequence(next.first().map_or(1, |next| number(next)));

@@ -29,7 +29,7 @@ impl KeyedImages {
         let (job, details, _) = self.opening.pop_front()?;
         self.submitted.push(job.key);
         let keyed = KeyedId { image, secret: secret_of(job.key), is_recall: false };
-        Some(SenderInput::SubmitKeyed(job, details, keyed))
+        Some(SenderInput::Submit { job, details, keyed: Some(keyed), input: None })
     }
 
     pub fn on_event(&mut self, event: &SenderEvent) {

@@ -8,7 +8,7 @@ use heliograph::connecting::actions::{
     SessionOptions, Welcome,
 };
 use heliograph::receiving::session::{InboxEvent, InboxInput, InboxSession};
-use heliograph::sending::events::{ImageJob, SenderEvent, SenderInput, SenderSession};
+use heliograph::sending::events::{ImageJob, PoolInput, SenderEvent, SenderInput, SenderSession};
 use logic::io::events::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, ImageHead};
 use proto::description::{Description, Details};
@@ -323,11 +323,12 @@ impl SenderUser {
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
         let input = match (&mut self.chain, self.input.take()) {
             (Some(chain), _) => chain.open(job, details),
-            (None, Some(input)) if self.output > 0 => {
-                SenderInput::SubmitOutput(job, details, Box::new(input), std::mem::take(&mut self.output))
+            (None, Some(place)) => {
+                let output = std::mem::take(&mut self.output);
+                let input = PoolInput { place: Box::new(place), is_passed: false, output, proof: 0 };
+                SenderInput::Submit { job, details, keyed: None, input: Some(input) }
             }
-            (None, Some(input)) => SenderInput::SubmitResult(job, details, Box::new(input)),
-            (None, None) => SenderInput::SubmitWith(job, details),
+            (None, None) => SenderInput::Submit { job, details, keyed: None, input: None },
         };
         self.step(world, input);
     }
@@ -350,7 +351,7 @@ impl SenderUser {
             name,
             seals: 0,
         };
-        self.step(world, SenderInput::SubmitWith(job, details));
+        self.step(world, SenderInput::Submit { job, details, keyed: None, input: None });
     }
 
     /// Passes an image of a pool on, with a new label. Every other one leaves its origin to the cluster.
@@ -368,7 +369,9 @@ impl SenderUser {
         self.images.insert(key, image.fingerprint.length);
         let job =
             ImageJob { key, receivers: vec![receiver.to_owned()], fingerprint: image.fingerprint, name, seals: 0 };
-        self.step(world, SenderInput::SubmitPass(job, details.expect("both are valid"), Box::new(input)));
+        let details = details.expect("both are valid");
+        let input = PoolInput { place: Box::new(input), is_passed: true, output: 0, proof: 0 };
+        self.step(world, SenderInput::Submit { job, details, keyed: None, input: Some(input) });
     }
 
     /// Whether no image is under way.

@@ -209,7 +209,7 @@ impl FolderWatcher {
             self.switch_at = world.now + self.random.duration(Duration::ZERO, Duration::from_millis(5));
         }
         let keyed = KeyedId { image, secret: secret(), is_recall: false };
-        self.step(world, SenderInput::SubmitKeyed(job, Details::default(), keyed));
+        self.step(world, SenderInput::Submit { job, details: Details::default(), keyed: Some(keyed), input: None });
     }
 }
 
