@@ -33,6 +33,7 @@ pub mod worker;
 
 pub use self::actions::{Goal, JobActivity, JobEnd, PoolRequest, PrefetchAction, Signals, WorkerAction};
 pub use self::exclusive_lock::{ExclusiveLock, JobPermit};
+pub use self::job::PoolId;
 pub use self::mutant::WorkerMutant;
 pub use self::retry::RetryDecision;
 pub use self::session::WorkerSession;

@@ -9,6 +9,15 @@ use proto::timelines::ImageProof;
 
 use crate::administering::session::RpcReply;
 
+/// Identifies a pool among those of all clusters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PoolId {
+    /// The cluster that has the pool.
+    pub cluster: ClusterId,
+    /// The pool's inbox there.
+    pub inbox: InboxId,
+}
+
 /// A leased image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -24,7 +33,7 @@ pub struct Job {
     pub(crate) proof: ImageProof,
     /// See `LeaseGrant::is_shared`.
     pub(crate) is_shared: bool,
-    pub(crate) pool: (ClusterId, InboxId),
+    pub(crate) pool: PoolId,
     /// What the nodes know, once a sealed image is opened.
     pub(crate) outer: Option<Box<ImageHead>>,
     /// How it ended, if the last attempt to read it failed.
@@ -104,13 +113,14 @@ impl LeaseGrant {
     }
 }
 
-pub(super) fn jobs_of(cluster: ClusterId, inbox: InboxId, grant: LeaseGrant) -> Vec<Job> {
-    grant.images.into_iter().map(|leased| job_of(cluster, inbox, leased, grant.is_shared)).collect()
+pub(super) fn jobs_of(pool: PoolId, grant: LeaseGrant) -> Vec<Job> {
+    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.is_shared)).collect()
 }
 
-fn job_of(cluster: ClusterId, inbox: InboxId, LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
     let proof = ImageProof::from_image(&image);
     let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
+    let inbox = pool.inbox;
     let receivers = Vec::new();
     let index = LogIndex(0);
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
@@ -122,7 +132,7 @@ fn job_of(cluster: ClusterId, inbox: InboxId, LeasedImage { lease, image }: Leas
         lease,
         proof,
         is_shared,
-        pool: (cluster, inbox),
+        pool,
         unread: None,
         outer: None,
     }

@@ -13,14 +13,14 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::ids::{ClusterId, Fingerprint, InboxId, InboxSeq};
+use proto::ids::{Fingerprint, InboxSeq};
 use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, LEASE_BATCH_IMAGES_MAX};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{GiveBackKind, InboxAction};
 use proto::refusal::Refusal;
 use proto::time::Timestamp;
 
-use super::job::{Ending, Job, LeaseGrant, jobs_of, span_of};
+use super::job::{Ending, Job, LeaseGrant, PoolId, jobs_of, span_of};
 use super::lease_proofs::LeaseProofs;
 use super::mutant::WorkerMutant;
 use super::prefetch::{Batching, PrefetchSizer, batch_of};
@@ -43,7 +43,7 @@ pub struct WorkerSession {
     /// Among those that share a status.
     id: u64,
     pool_name: String,
-    pool: (ClusterId, InboxId),
+    pool: PoolId,
     attempt_time: Duration,
     status: Arc<WorkerStatus>,
     sizer: PrefetchSizer,
@@ -129,7 +129,7 @@ struct DeferredEnd {
 
 impl WorkerSession {
     /// `seed` must be random, since the ids of its leases follow from it.
-    pub fn new(pool_name: &str, pool: (ClusterId, InboxId), status: Arc<WorkerStatus>, seed: u64) -> WorkerSession {
+    pub fn new(pool_name: &str, pool: PoolId, status: Arc<WorkerStatus>, seed: u64) -> WorkerSession {
         WorkerSession { id: seed, pool_name: pool_name.to_owned(), pool, status, ..WorkerSession::default() }
     }
 
@@ -564,8 +564,7 @@ impl WorkerSession {
         if taken.lease_ms > 0 || !taken.images.is_empty() {
             self.lease_time = Duration::from_millis(taken.lease_ms);
         }
-        let (cluster, inbox) = self.pool;
-        let jobs = jobs_of(cluster, inbox, taken);
+        let jobs = jobs_of(self.pool, taken);
         self.proofs.note(&jobs);
         jobs
     }

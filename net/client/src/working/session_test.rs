@@ -33,7 +33,7 @@ fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> LeaseGrant {
 
 impl Trace {
     fn on_event(&mut self, event: &str, numbers: &[u64]) {
-        let mut job = jobs_of(self.session.pool.0, self.session.pool.1, taken([1], 0)).remove(0);
+        let mut job = jobs_of(self.session.pool, taken([1], 0)).remove(0);
         match (event, numbers) {
             ("worker", &[prefetch, batch]) => {
                 *self = Trace { batch: batch.max(1) as u32, ..Trace::default() };
@@ -95,11 +95,7 @@ impl Trace {
     /// The function gets the first `images` of these leases.
     fn call(&mut self, images: u64, leases: impl IntoIterator<Item = u64>) {
         self.session.pursue(self.now, Goal::Call(Batching::of(images as u32)));
-        self.session.add_ahead(
-            self.now,
-            jobs_of(self.session.pool.0, self.session.pool.1, taken(leases, 0)),
-            LEASE_BATCH_IMAGES_MAX,
-        );
+        self.session.add_ahead(self.now, jobs_of(self.session.pool, taken(leases, 0)), LEASE_BATCH_IMAGES_MAX);
         self.session.on_fetched(&self.session.unfetched(), BTreeMap::new());
         assert!(matches!(self.session.poll(self.now, Signals::default()), WorkerAction::Admit(_)));
     }

@@ -38,7 +38,7 @@ pub use crate::working::lineage::{
 pub use crate::working::outcome::{Outcome, Output};
 pub use crate::working::prefetch::Batching;
 use crate::working::retry::RetryState;
-use crate::working::{Goal, JobActivity, JobEnd, PoolRequest, RetryDecision, WorkerSession, WorkerStatus};
+use crate::working::{Goal, JobActivity, JobEnd, PoolId, PoolRequest, RetryDecision, WorkerSession, WorkerStatus};
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
@@ -144,7 +144,8 @@ impl AsyncWorker {
         }
         options.cluster = client.cluster();
         let status = WorkerStatus::named(default_name());
-        let mut session = WorkerSession::new(&pool.name, (options.cluster, pool.inbox), status, random_u64());
+        let id = PoolId { cluster: options.cluster, inbox: pool.inbox };
+        let mut session = WorkerSession::new(&pool.name, id, status, random_u64());
         session.on_attempt_time(Duration::from_millis(pool.rules.attempt_ms()));
         Ok(AsyncWorker {
             runtime,
@@ -284,7 +285,7 @@ impl AsyncWorker {
 
     /// In another pool, the job's place is that of another image.
     fn check_own(&self, job: &Job) -> Result<(), ClientError> {
-        if job.pool == self.place() {
+        if job.pool.cluster == self.options.cluster && job.pool.inbox == self.pool.inbox {
             return Ok(());
         }
         let text = format!("this job is not from the pool {:?}: end it with the worker that took it", self.pool.name);

@@ -9,7 +9,7 @@ use heliograph::administering::session::Rpc;
 use heliograph::connecting::actions::Routing;
 use heliograph::limits::RENEWAL_POLL_INTERVAL;
 use heliograph::working::{
-    Goal, JobActivity, JobEnd, JobPermit, PoolRequest, PrefetchAction, RetryDecision, Signals, WorkerAction,
+    Goal, JobActivity, JobEnd, JobPermit, PoolId, PoolRequest, PrefetchAction, RetryDecision, Signals, WorkerAction,
     WorkerMutant, WorkerSession, WorkerStatus,
 };
 use heliograph::{Batching, ClientError, Ending, Job, LeaseGrant, SendError};
@@ -197,7 +197,8 @@ impl SimWorker {
         }
         let random = &mut common.random;
         let status = WorkerStatus::named(format!("worker-{}", self.pool));
-        let mut session = WorkerSession::new(POOLS[self.pool], (ClusterId::UNKNOWN, inbox), status, random.draw());
+        let id = PoolId { cluster: ClusterId::UNKNOWN, inbox };
+        let mut session = WorkerSession::new(POOLS[self.pool], id, status, random.draw());
         session.plant(PLANTED.get());
         session.limit_prefetch(*random.pick(&[0, 2, 4, 64]));
         session.on_attempt_time(Duration::from_millis(ATTEMPT_MS));
