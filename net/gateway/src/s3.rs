@@ -13,7 +13,7 @@ mod copy;
 mod delete;
 mod delete_choice;
 mod encoded_words;
-mod fault;
+mod error;
 mod folder_markers;
 mod folders;
 mod get;
@@ -47,8 +47,8 @@ use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 
-use self::fault::Fault;
-pub use self::fault::problem_to_xml;
+use self::error::S3Error;
+pub use self::error::problem_to_xml;
 use self::operation::Operation;
 use self::request::{S3Request, S3State};
 pub use self::secret::{S3Secret, S3SecretError};
@@ -107,25 +107,25 @@ async fn serve(State(s3): State<Arc<S3State>>, http_request: Request) -> Respons
     }
     match S3Request::authenticate(s3, head) {
         Ok(request) => dispatch(request, body).await.into_response(),
-        Err(fault) => fault.into_response(),
+        Err(error) => error.into_response(),
     }
 }
 
-async fn dispatch(request: S3Request, body: Body) -> Result<Response, Fault> {
+async fn dispatch(request: S3Request, body: Body) -> Result<Response, S3Error> {
     let upload = request.parameter("uploadId").map(str::to_owned);
     if let Some(node) = upload.as_deref().and_then(|id| request.s3.uploads.table.other_node_of(id)) {
         let caller = request.caller.clone();
         let http_request = Request::from_parts(request.head, body);
         return relay::forward_s3(caller, node, http_request)
             .await
-            .map_err(|problem| Fault::unavailable(problem.detail()));
+            .map_err(|problem| S3Error::unavailable(problem.detail()));
     }
     hosts::check(&request).await?;
     let Some(operation) = Operation::from_request(&request)? else {
         if request.head.method != Method::POST || request.parameter("uploads").is_some() {
             payload::expect_none(&request, body).await?;
         }
-        return Err(Fault::not_offered("this request"));
+        return Err(S3Error::not_offered("this request"));
     };
     let body = if operation.takes_body() {
         body

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
 use crate::shared::gateway::{Gateway, GatewayState};
@@ -131,7 +131,7 @@ async fn sign_in(
         return Err(without_keys());
     }
     let too_large = |bytes_max| Problem::bad(format!("a key file has at most {bytes_max} bytes: send admin.pem"));
-    let mut content = Content::open(&headers, body, KEY_FILE_BYTES_MAX, too_large, &notes)?;
+    let mut content = RequestBody::open(&headers, body, KEY_FILE_BYTES_MAX, too_large, &notes)?;
     let mut text = Vec::new();
     while let Some(piece) = content.next().await? {
         text.extend_from_slice(&piece);

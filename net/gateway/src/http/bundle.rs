@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::http::send::Receipt;
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::body_files::BodyFiles;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTES_MAX};
@@ -26,7 +26,7 @@ use crate::shared::spool::{InMemory, Spool, SpooledImage};
 pub struct Bundle {
     /// An image had to go into a file. Leave the others to the next request, or each would take a descriptor.
     pub has_spilled: bool,
-    content: Content,
+    content: RequestBody,
     rest: Bytes,
     body_files: Arc<BodyFiles>,
     /// Kept, so that the items count against the memory for bodies.
@@ -80,7 +80,7 @@ impl Bundle {
         notes: &Notes,
         bytes_of: fn(&T) -> u64,
     ) -> Result<(Vec<T>, Bundle), Problem> {
-        let content = Content::open(headers, body, BUNDLE_BYTES_MAX, too_large, notes)?;
+        let content = RequestBody::open(headers, body, BUNDLE_BYTES_MAX, too_large, notes)?;
         let mut bundle = Bundle {
             has_spilled: false,
             content,

@@ -24,7 +24,7 @@ use utoipa_axum::routes;
 
 use crate::http::receivers;
 use crate::http::rules::InboxSummary;
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::Caller;
 use crate::shared::description::{label_filter, labels_of};
@@ -411,7 +411,7 @@ async fn acknowledged_place(
 ) -> Result<u64, Problem> {
     let too_large =
         |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
-    let mut content = Content::open(headers, body, JSON_BYTES_MAX as u64, too_large, notes)?;
+    let mut content = RequestBody::open(headers, body, JSON_BYTES_MAX as u64, too_large, notes)?;
     let mut text = Vec::new();
     while let Some(piece) = content.next().await? {
         text.extend_from_slice(&piece);

@@ -26,8 +26,8 @@ use utoipa_axum::routes;
 use self::changes::{NameParams, RequestedChanges, ResultLabelParams, as_image_failure};
 use crate::http::pools::PoolHandle;
 use crate::http::send::{Receipt, read_image, with_described};
-use crate::shared::body::content::Content;
-use crate::shared::body::parameters::Parameters;
+use crate::shared::body::content::RequestBody;
+use crate::shared::body::parameters::HeaderParameters;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::Caller;
 use crate::shared::description::ResolvedDescription;
@@ -301,11 +301,11 @@ impl ResultInput {
         body: Body,
         notes: &Notes,
     ) -> Result<SpooledImage, Problem> {
-        if Parameters::of(headers, "content-type")?.kind == "multipart/form-data" {
+        if HeaderParameters::from_header(headers, "content-type")?.kind == "multipart/form-data" {
             return Err(Problem::bad("a result is the body itself, not a form"));
         }
         let bytes_max = self.view.caller.image_bytes_max().await?;
-        read_image(gateway, Content::open(headers, body, bytes_max, spool::too_large, notes)?, bytes_max).await
+        read_image(gateway, RequestBody::open(headers, body, bytes_max, spool::too_large, notes)?, bytes_max).await
     }
 
     /// Its own bytes.

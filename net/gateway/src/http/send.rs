@@ -22,10 +22,10 @@ use utoipa_axum::routes;
 
 use self::admission::AdmissionPermit;
 use self::form::{ImageForm, SendParams};
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::body::head;
-use crate::shared::body::parameters::Parameters;
-use crate::shared::body::parts::{self, Parts};
+use crate::shared::body::parameters::HeaderParameters;
+use crate::shared::body::parts::{self, MultipartReader};
 use crate::shared::budgets::{self, ADMISSION};
 use crate::shared::callers::Caller;
 use crate::shared::description::{ExplicitDetails, FileHints, ResolvedDescription};
@@ -123,8 +123,8 @@ impl Receipt {
     ),
     request_body(
         description = "Any type but a form is the picture itself, which keeps that type and its `Last-Modified`. \
-                       `Content-Encoding` may be gzip or deflate. `Content-Digest`, \
-                       `Repr-Digest`, `Digest` and `Content-MD5` are checked. A `Content-Range` must cover all bytes.",
+                       `RequestBody-Encoding` may be gzip or deflate. `RequestBody-Digest`, \
+                       `Repr-Digest`, `Digest` and `RequestBody-MD5` are checked. A `RequestBody-Range` must cover all bytes.",
         content((Binary = "application/octet-stream"), (FormOfFiles = "multipart/form-data")),
     ),
     responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),
@@ -140,14 +140,17 @@ async fn send(
     let caller = gateway.authenticate(&headers)?;
     head::check_unconditional(&headers)?;
     let key = idempotency_key(&headers)?;
-    let kind = Parameters::of(&headers, "content-type")?;
+    let kind = HeaderParameters::from_header(&headers, "content-type")?;
     let claims_form = kind.kind == "multipart/form-data";
     let boundary = if claims_form { kind.get("boundary")? } else { None };
     let mut explicit = ExplicitDetails::from_query(&uri, &notes)?;
     let in_query = address.name.take().filter(|name| !name.is_empty());
     let is_named_by_header = in_query.is_none() && explicit.name().is_none();
-    let name =
-        if is_named_by_header { Parameters::of(&headers, "content-disposition")?.file_name()? } else { in_query };
+    let name = if is_named_by_header {
+        HeaderParameters::from_header(&headers, "content-disposition")?.file_name()?
+    } else {
+        in_query
+    };
     let named = name.map(|name| FileHints::from_name(&name, &notes));
     // What is wrong with the address is said before the body is sent.
     if boundary.is_none() || address.from.is_some() && address.to.is_some() {
@@ -157,9 +160,9 @@ async fn send(
     let image_bytes_max = caller.image_bytes_max().await?;
     let mut receipt = if let Some(boundary) = boundary {
         let limit = form::bytes_max(&headers, image_bytes_max);
-        let content = Content::open(&headers, body, limit, form::too_large, &notes)?;
+        let content = RequestBody::open(&headers, body, limit, form::too_large, &notes)?;
         let mut spool = Spool::new(&gateway.body_files, content.expected());
-        let parts = Parts::new(content, &boundary)?;
+        let parts = MultipartReader::new(content, &boundary)?;
         let form = ImageForm {
             parts,
             spool: &mut spool,
@@ -173,7 +176,7 @@ async fn send(
         let images = send_all(caller, &address, files, key, &notes).await?;
         Receipt { first: images[0].clone(), images, notes: Vec::new() }
     } else {
-        let content = Content::open(&headers, body, image_bytes_max, spool::too_large, &notes)?;
+        let content = RequestBody::open(&headers, body, image_bytes_max, spool::too_large, &notes)?;
         let mut admission = admit_body(content.expected()).await;
         let image = admission.hold_for(ADMISSION_HOLD_READING, read_image(&gateway, content, image_bytes_max)).await?;
         if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
@@ -223,7 +226,7 @@ async fn send_after(
     if idempotency_key(&headers)?.is_none() {
         return Err(Problem::bad("an image follows another under the same Idempotency-Key: send that header"));
     }
-    if Parameters::of(&headers, "content-type")?.kind == "multipart/form-data" {
+    if HeaderParameters::from_header(&headers, "content-type")?.kind == "multipart/form-data" {
         return Err(Problem::bad("a form cannot follow an image: send it to /v1/images"));
     }
     send(gateway, Query(SendParams { after, ..address }), uri, notes, headers, body).await
@@ -245,7 +248,7 @@ async fn admit_body(bytes: u64) -> AdmissionPermit<'static> {
 }
 
 /// The whole body.
-pub async fn read_image(gateway: &Gateway, mut content: Content, bytes_max: u64) -> Result<SpooledImage, Problem> {
+pub async fn read_image(gateway: &Gateway, mut content: RequestBody, bytes_max: u64) -> Result<SpooledImage, Problem> {
     let mut spool = Spool::new(&gateway.body_files, content.expected());
     while let Some(piece) = content.next().await? {
         spool.push(piece, bytes_max).await?;

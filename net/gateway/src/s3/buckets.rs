@@ -9,7 +9,7 @@ use proto::name::{check_prefix, check_receiver};
 use proto::time::WallTime;
 use serde::Deserialize;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use super::payload::{self, ChecksumScope};
 use super::put;
 use super::request::S3Request;
@@ -26,11 +26,11 @@ enum CreateBucketBody {
 }
 
 /// Those that the key may read.
-pub async fn list(request: S3Request) -> Result<Response, Fault> {
+pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&["bucket-region", "continuation-token", "max-buckets", "prefix"])?;
     let [prefix, mut after] =
         ["prefix", "continuation-token"].map(|name| request.parameter(name).unwrap_or_default().to_owned());
-    check_prefix(&prefix).and(check_prefix(&after)).map_err(Fault::invalid)?;
+    check_prefix(&prefix).and(check_prefix(&after)).map_err(S3Error::invalid)?;
     let count = request.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX);
     let mut names = Vec::new();
     let mut has_more = true;
@@ -57,15 +57,15 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
 }
 
 /// Registers a pool. Tools do that before every upload, so it succeeds for any receiver or route that the key may use.
-pub async fn create(request: S3Request, body: Body) -> Result<Response, Fault> {
+pub async fn create(request: S3Request, body: Body) -> Result<Response, S3Error> {
     request.check_parameters(&[])?;
     put::check_supported_headers(&request)?;
     match payload::optional_document::<CreateBucketBody>(&request, body, ChecksumScope::Body).await {
-        Err(fault) if ["MalformedXML", "EntityTooLarge"].contains(&fault.code) => return Err(payload::misdirected()),
+        Err(error) if ["MalformedXML", "EntityTooLarge"].contains(&error.code) => return Err(payload::misdirected()),
         read => _ = read?,
     }
     match check(&request).await {
-        Err(fault) if fault.status == StatusCode::NOT_FOUND => {
+        Err(error) if error.status == StatusCode::NOT_FOUND => {
             let name = request.bucket.clone();
             request.caller.client()?.configure(&name, true, Rules::default(), "").await?;
         }
@@ -74,23 +74,23 @@ pub async fn create(request: S3Request, body: Body) -> Result<Response, Fault> {
     Ok([(header::LOCATION, format!("/{}", request.bucket))].into_response())
 }
 
-pub async fn head(request: S3Request) -> Result<Response, Fault> {
+pub async fn head(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[])?;
     check(&request).await?;
     Ok([("x-amz-bucket-region", REGION)].into_response())
 }
 
 /// No text means `REGION`.
-pub async fn location(request: S3Request) -> Result<Response, Fault> {
+pub async fn location(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&["location"])?;
     check(&request).await?;
     Ok(Xml::new("LocationConstraint").finish())
 }
 
 /// Whether it exists, and the key may send to it or read it.
-pub async fn check(request: &S3Request) -> Result<(), Fault> {
+pub async fn check(request: &S3Request) -> Result<(), S3Error> {
     match request.dedup_record().await {
-        Err(fault) if fault.is_denied() => Ok(request.view().page(InboxSeq(u64::MAX), true).await.map(drop)?),
+        Err(error) if error.is_denied() => Ok(request.view().page(InboxSeq(u64::MAX), true).await.map(drop)?),
         asked => asked.map(drop),
     }
 }

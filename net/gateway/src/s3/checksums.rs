@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use proto::ids::Fingerprint;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use crate::shared::checksums::{Algorithm, RunningChecksum};
 
 const PREFIX: &str = "x-amz-checksum-";
@@ -32,10 +32,10 @@ pub fn header(algorithm: &str) -> String {
 }
 
 /// Begins to compute the checksum of that name.
-pub fn begin(name: &str) -> Result<RunningChecksum, Fault> {
+pub fn begin(name: &str) -> Result<RunningChecksum, S3Error> {
     Algorithm::from_name(name)
         .map(RunningChecksum::new)
-        .ok_or_else(|| Fault::not_offered(&format!("the checksum {}", crate::shared::problem::quoted(name))))
+        .ok_or_else(|| S3Error::not_offered(&format!("the checksum {}", crate::shared::problem::quoted(name))))
 }
 
 /// As headers have it.
@@ -66,8 +66,8 @@ pub fn describe_object(headers: &mut HeaderMap, fingerprint: Fingerprint) {
     headers.insert(TYPE_HEADER, HeaderValue::from_static(FULL_OBJECT));
 }
 
-pub fn wrong(algorithm: &str) -> Fault {
-    Fault::bad(
+pub fn wrong(algorithm: &str) -> S3Error {
+    S3Error::bad(
         "BadDigest",
         format!(
             "the bytes do not have the {} that was sent with them, and nothing was stored",

@@ -7,16 +7,16 @@
 use axum::body::Bytes;
 use ring::digest::{Context, SHA256};
 
-use super::fault::Fault;
-use super::signature::Chain;
+use super::error::S3Error;
+use super::signature::SignatureChain;
 
 const LINE_BYTES_MAX: usize = 256;
 const TRAILER_LINES_MAX: usize = 16;
 
 /// Is fed the body as it arrives. Its bytes may be used once `finish` has succeeded.
-pub struct Chunks {
+pub struct ChunkDecoder {
     /// If the chunks must be signed.
-    chain: Option<Chain>,
+    chain: Option<SignatureChain>,
     stage: ChunkState,
     line: Vec<u8>,
     /// The signature of the current chunk.
@@ -34,9 +34,9 @@ enum ChunkState {
     Trailers,
 }
 
-impl Chunks {
-    pub fn new(chain: Option<Chain>) -> Chunks {
-        Chunks {
+impl ChunkDecoder {
+    pub fn new(chain: Option<SignatureChain>) -> ChunkDecoder {
+        ChunkDecoder {
             chain,
             stage: ChunkState::Length,
             line: Vec::new(),
@@ -47,7 +47,7 @@ impl Chunks {
     }
 
     /// Takes from `input` until it has some of the payload, or `input` is empty.
-    pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, Fault> {
+    pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, S3Error> {
         while !input.is_empty() {
             if let ChunkState::Bytes(left) = self.stage {
                 let piece = input.split_to(usize::try_from(left).unwrap_or(usize::MAX).min(input.len()));
@@ -72,12 +72,12 @@ impl Chunks {
     }
 
     /// The body has ended. Returns its trailers, with their names in lower case.
-    pub fn finish(mut self) -> Result<Vec<(String, String)>, Fault> {
+    pub fn finish(mut self) -> Result<Vec<(String, String)>, S3Error> {
         if !self.line.is_empty() {
             self.on_line()?;
         }
         if self.stage != ChunkState::Trailers {
-            return Err(Fault::bad("IncompleteBody", "the body ends before its last chunk, and nothing was stored"));
+            return Err(S3Error::bad("IncompleteBody", "the body ends before its last chunk, and nothing was stored"));
         }
         let pair = |line: &String| {
             line.split_once(':').map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
@@ -98,7 +98,7 @@ impl Chunks {
         Ok(trailers)
     }
 
-    fn on_line(&mut self) -> Result<(), Fault> {
+    fn on_line(&mut self) -> Result<(), S3Error> {
         let line = String::from_utf8(std::mem::take(&mut self.line)).map_err(|_| malformed())?;
         let line = line.trim_end_matches(['\r', '\n']);
         self.stage = match self.stage {
@@ -120,14 +120,17 @@ impl Chunks {
         Ok(())
     }
 
-    fn verify(&mut self) -> Result<(), Fault> {
+    fn verify(&mut self) -> Result<(), S3Error> {
         let sum = std::mem::replace(&mut self.sum, Context::new(&SHA256));
         self.chain.as_mut().map_or(Ok(()), |chain| chain.verify_chunk(sum.finish().as_ref(), &self.signature))
     }
 }
 
-fn malformed() -> Fault {
-    Fault::bad("IncompleteBody", "the body is not in the framing aws-chunked that it announces, and nothing was stored")
+fn malformed() -> S3Error {
+    S3Error::bad(
+        "IncompleteBody",
+        "the body is not in the framing aws-chunked that it announces, and nothing was stored",
+    )
 }
 
 #[cfg(test)]
@@ -137,8 +140,8 @@ mod tests {
 
     const BODY: &[u8] = b"3;chunk-signature=00\r\n1\r\n\r\nA\r\n0\r\n4567890\r\n0\r\nX-Sum: a=\r\n\r\n";
 
-    fn decode(body: &[u8], step: usize) -> Result<(Vec<u8>, usize), Fault> {
-        let mut chunks = Chunks::new(None);
+    fn decode(body: &[u8], step: usize) -> Result<(Vec<u8>, usize), S3Error> {
+        let mut chunks = ChunkDecoder::new(None);
         let mut payload = Vec::new();
         for mut input in body.chunks(step).map(Bytes::copy_from_slice) {
             while let Some(piece) = chunks.next(&mut input)? {

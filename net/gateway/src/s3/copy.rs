@@ -9,7 +9,7 @@ use proto::inboxes::WaitingImage;
 use proto::time::WallTime;
 
 use super::checksums::{self, FULL_OBJECT, STORED};
-use super::fault::Fault;
+use super::error::S3Error;
 use super::object::{self, ObjectLookup};
 use super::put;
 use super::request::S3Request;
@@ -21,7 +21,7 @@ use crate::shared::spool::{Spool, SpooledImage};
 const SOURCE: &str = "x-amz-copy-source";
 
 /// Sends the bytes as a new image, unless the client's own image with these labels still waits. The source stays.
-pub async fn copy(mut request: S3Request) -> Result<Response, Fault> {
+pub async fn copy(mut request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[])?;
     request.head.headers.remove(SOURCE);
     let details = put::details_of(&request)?;
@@ -42,14 +42,14 @@ pub async fn copy(mut request: S3Request) -> Result<Response, Fault> {
 }
 
 /// Whether the request is such a copy. PutObject refuses all others.
-pub fn is_onto_itself(request: &S3Request) -> Result<bool, Fault> {
+pub fn is_onto_itself(request: &S3Request) -> Result<bool, S3Error> {
     let Some(source) = request.header(SOURCE)? else { return Ok(false) };
     let source = percent_decode_str(source).decode_utf8_lossy();
     let is_same = source.trim_start_matches('/').split_once('/') == Some((&request.bucket, &request.key));
     Ok(is_same && request.header("x-amz-metadata-directive")? == Some("REPLACE"))
 }
 
-async fn read(request: &S3Request, view: InboxView, image: WaitingImage) -> Result<SpooledImage, Fault> {
+async fn read(request: &S3Request, view: InboxView, image: WaitingImage) -> Result<SpooledImage, S3Error> {
     let length = image.fingerprint.length;
     let mut reader = ImageReader::whole(view, image);
     let mut spool = Spool::new(&request.s3.gateway.body_files, length);

@@ -16,7 +16,7 @@ use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 
 use super::delete_choice::{DeleteChoice, DeleteEvidence, LastUpload};
-use super::fault::Fault;
+use super::error::S3Error;
 use super::folders;
 use super::get::precondition_failed;
 use super::key_activity::DeleteOutcome;
@@ -75,7 +75,7 @@ struct DeleteTarget<'a> {
     is_unread: bool,
 }
 
-pub async fn delete_object(request: S3Request) -> Result<Response, Fault> {
+pub async fn delete_object(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[])?;
     check_conditions(&request, &CONDITIONS)?;
     let request = Arc::new(request);
@@ -89,12 +89,12 @@ pub async fn delete_object(request: S3Request) -> Result<Response, Fault> {
         unknown: Vec::new(),
     };
     match DeleteOperation::open(&request).await?.run(&[named]).await?.pop_first() {
-        Some((_, fault)) => Err(fault),
+        Some((_, error)) => Err(error),
         None => Ok(StatusCode::NO_CONTENT.into_response()),
     }
 }
 
-pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, Fault> {
+pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, S3Error> {
     request.check_parameters(&["delete"])?;
     check_conditions(&request, &[])?;
     let request = Arc::new(request);
@@ -102,19 +102,19 @@ pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, 
     let DeleteBody::Delete { quiet, object, unknown } = payload::document(&request, body, ChecksumScope::Body).await?;
     if !unknown.is_empty() || object.iter().any(|named| !named.unknown.is_empty()) {
         let text = "an element is unknown, so nothing was deleted: use Quiet, and Object with Key, ETag and Size";
-        return Err(Fault::bad("MalformedXML", text));
+        return Err(S3Error::bad("MalformedXML", text));
     }
     if object.len() > KEYS_MAX {
-        return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
+        return Err(S3Error::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
     // The key index tells which keys wait, and the key may have lost its rights while the body arrived.
     deletion.view.check_reading().await?;
-    let faults = deletion.run(&object).await?;
+    let errors = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");
     for ObjectIdentifier { key, .. } in &object {
-        match faults.get(key.as_str()) {
-            Some(fault) => {
-                _ = xml.group("Error", |xml| xml.add("Key", key).add("Code", fault.code).add("Message", &fault.message))
+        match errors.get(key.as_str()) {
+            Some(error) => {
+                _ = xml.group("Error", |xml| xml.add("Key", key).add("Code", error.code).add("Message", &error.message))
             }
             None if quiet => {}
             None => _ = xml.group("Deleted", |xml| xml.add("Key", key)),
@@ -124,30 +124,30 @@ pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, 
 }
 
 /// Refuses every condition but these headers, since it would be ignored.
-fn check_conditions(request: &S3Request, heeded: &[&str]) -> Result<(), Fault> {
+fn check_conditions(request: &S3Request, heeded: &[&str]) -> Result<(), S3Error> {
     for name in CONDITIONS.into_iter().chain(["if-none-match", "if-unmodified-since"]) {
         let count = request.head.headers.get_all(name).iter().count();
         let is_in_query = request.amz_values().filter(|(given, _)| given == name).count() > count;
         if is_in_query || count > usize::from(heeded.contains(&name)) {
-            return Err(Fault::not_offered(&format!("deleting with this use of {name}")));
+            return Err(S3Error::not_offered(&format!("deleting with this use of {name}")));
         }
     }
     Ok(())
 }
 
 impl<'a> DeleteOperation<'a> {
-    async fn open(request: &'a Arc<S3Request>) -> Result<DeleteOperation<'a>, Fault> {
+    async fn open(request: &'a Arc<S3Request>) -> Result<DeleteOperation<'a>, S3Error> {
         let key_index = request.key_index();
         let view = request.open_inbox(&key_index).await?;
         let inbox = key_index.images().inbox.clone();
         if inbox.pool.is_none() {
-            return Err(Fault::not_offered("deleting single images of an ordered inbox, which is no pool,"));
+            return Err(S3Error::not_offered("deleting single images of an ordered inbox, which is no pool,"));
         }
         Ok(DeleteOperation { request, key_index, view, inbox: inbox.inbox })
     }
 
     /// Returns the keys whose images stay, with the reasons.
-    async fn run(mut self, objects: &'a [ObjectIdentifier]) -> Result<BTreeMap<&'a str, Fault>, Fault> {
+    async fn run(mut self, objects: &'a [ObjectIdentifier]) -> Result<BTreeMap<&'a str, S3Error>, S3Error> {
         // An image that has left must not cause doubt.
         let is_unclear = |named: &ObjectIdentifier| {
             !self.is_downloaded(&named.key) && self.key_index.images().under(&named.key).nth(1).is_some()
@@ -156,7 +156,7 @@ impl<'a> DeleteOperation<'a> {
             self.key_index.refresh(self.request.view(), true).await?;
         }
         let uploads = self.last_uploads(objects).await?;
-        let mut faults = BTreeMap::new();
+        let mut errors = BTreeMap::new();
         let mut targets = Vec::new();
         for named in objects {
             if named.key.ends_with('/') {
@@ -166,10 +166,10 @@ impl<'a> DeleteOperation<'a> {
             let upload = uploads.get(&named.key).copied().unwrap_or(LastUpload::NotAsked);
             match self.target_of(named, upload) {
                 Ok(target) => targets.extend(target),
-                Err(fault) => _ = faults.insert(named.key.as_str(), fault),
+                Err(error) => _ = errors.insert(named.key.as_str(), error),
             }
         }
-        if !faults.is_empty() {
+        if !errors.is_empty() {
             self.check_right().await?;
         }
         let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(DeleteTarget::is_withdrawn);
@@ -180,7 +180,7 @@ impl<'a> DeleteOperation<'a> {
                 let left = if count < batch.len() as u64 { self.view.find(target.image.place.0).await? } else { None };
                 match left {
                     Some(image) if ImageProof::from_image(&image) == target.image => {
-                        faults.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
+                        errors.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
                     }
                     Some(_) => is_restored = true,
                     None => self.on_deleted(target),
@@ -190,15 +190,15 @@ impl<'a> DeleteOperation<'a> {
         if is_restored {
             self.key_index.rebuild(self.request.view()).await?;
         }
-        Ok(faults)
+        Ok(errors)
     }
 
-    /// The cluster checks this for each deletion that reaches it. The remedies of other faults would not help such a key.
-    async fn check_right(&self) -> Result<(), Fault> {
+    /// The cluster checks this for each deletion that reaches it. The remedies of other errors would not help such a key.
+    async fn check_right(&self) -> Result<(), S3Error> {
         let caller = &self.request.caller;
         let bucket = &self.request.bucket;
         if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(bucket)) {
-            return Err(Fault::denied(
+            return Err(S3Error::denied(
                 "AccessDenied",
                 format!("this key may only read '{bucket}': deleting needs --receive"),
             ));
@@ -215,7 +215,7 @@ impl<'a> DeleteOperation<'a> {
     }
 
     /// By key, where no download decides.
-    async fn last_uploads(&self, objects: &[ObjectIdentifier]) -> Result<BTreeMap<String, LastUpload>, Fault> {
+    async fn last_uploads(&self, objects: &[ObjectIdentifier]) -> Result<BTreeMap<String, LastUpload>, S3Error> {
         let mut uploads = BTreeMap::new();
         for batch in objects.chunks(QUERIES_MAX) {
             let mut queries = JoinSet::new();
@@ -230,9 +230,9 @@ impl<'a> DeleteOperation<'a> {
     }
 
     /// `None` if the image has left already.
-    fn target_of(&self, named: &'a ObjectIdentifier, upload: LastUpload) -> Result<Option<DeleteTarget<'a>>, Fault> {
+    fn target_of(&self, named: &'a ObjectIdentifier, upload: LastUpload) -> Result<Option<DeleteTarget<'a>>, S3Error> {
         if named.last_modified_time.is_some() || named.version_id.as_ref().is_some_and(|id| id != "null") {
-            return Err(Fault::not_offered("deleting by time or version"));
+            return Err(S3Error::not_offered("deleting by time or version"));
         }
         let images = self.key_index.images();
         if images.id != self.view.expected.inbox {
@@ -281,7 +281,7 @@ impl<'a> DeleteOperation<'a> {
     }
 
     /// All of the batch are withdrawn, or none. Returns how many images left.
-    async fn discard(&self, batch: &[DeleteTarget<'_>]) -> Result<u64, Fault> {
+    async fn discard(&self, batch: &[DeleteTarget<'_>]) -> Result<u64, S3Error> {
         let name = self.request.bucket.clone();
         let inbox = self.inbox;
         let places = batch.iter().map(|target| target.image.place).collect();
@@ -319,9 +319,9 @@ impl DeleteTarget<'_> {
     }
 }
 
-async fn last_upload(request: Arc<S3Request>, key: String) -> Result<(String, LastUpload), Fault> {
+async fn last_upload(request: Arc<S3Request>, key: String) -> Result<(String, LastUpload), S3Error> {
     let dedup_record = match request.dedup_record_under(&key).await {
-        Err(fault) if fault.is_denied() => None,
+        Err(error) if error.is_denied() => None,
         dedup_record => dedup_record?,
     };
     let Some(dedup_record) = dedup_record else { return Ok((key, LastUpload::None)) };
@@ -330,6 +330,6 @@ async fn last_upload(request: Arc<S3Request>, key: String) -> Result<(String, La
     Ok((key, LastUpload::At { place: dedup_record.place, is_contested }))
 }
 
-fn aborted(why: &str) -> Fault {
-    Fault::new(StatusCode::CONFLICT, "OperationAborted", why)
+fn aborted(why: &str) -> S3Error {
+    S3Error::new(StatusCode::CONFLICT, "OperationAborted", why)
 }

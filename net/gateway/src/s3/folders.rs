@@ -5,15 +5,15 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use proto::checksum::session_key;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use super::request::{S3Request, etag_header};
 use super::xml::{now, whole_seconds};
 
 const MD5_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
-pub async fn put(request: &S3Request, length: u64) -> Result<(), Fault> {
+pub async fn put(request: &S3Request, length: u64) -> Result<(), S3Error> {
     if length > 0 {
-        return Err(Fault::invalid("a key that ends with / marks a folder, and takes no bytes: add a file name"));
+        return Err(S3Error::invalid("a key that ends with / marks a folder, and takes no bytes: add a file name"));
     }
     request.dedup_record().await?; // Fails unless it may send to the bucket.
     request.s3.folders.insert(id_of(request, &request.key), now());
@@ -21,13 +21,13 @@ pub async fn put(request: &S3Request, length: u64) -> Result<(), Fault> {
 }
 
 /// The answer to GET or HEAD, if this client has put that marker here, and still may.
-pub async fn find(request: &S3Request) -> Result<Option<Response>, Fault> {
+pub async fn find(request: &S3Request) -> Result<Option<Response>, S3Error> {
     if !request.is_about_folder() {
         return Ok(None);
     }
     let Some(put_at) = request.s3.folders.get(id_of(request, &request.key)) else { return Ok(None) };
     match request.check_sending().await {
-        Err(fault) if fault.is_denied() => return Ok(None),
+        Err(error) if error.is_denied() => return Ok(None),
         checked => checked?,
     }
     let time = httpdate::fmt_http_date(whole_seconds(put_at));

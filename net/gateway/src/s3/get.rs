@@ -14,7 +14,7 @@ use proto::timelines::ImageProof;
 
 use super::checksums;
 use super::encoded_words::encoded;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::object::{self, ObjectInfo, ObjectLookup, format_mtime};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
@@ -34,7 +34,7 @@ const HEADER_OVERRIDES: [&str; 6] = [
     "response-expires",
 ];
 
-pub async fn get(request: S3Request) -> Result<Response, Fault> {
+pub async fn get(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
     let key_index = request.key_index();
     let mut view = request.open_inbox(&key_index).await?;
@@ -74,7 +74,7 @@ pub async fn get(request: S3Request) -> Result<Response, Fault> {
     Ok((status, headers, Body::from_stream(pieces)).into_response())
 }
 
-pub async fn head(request: S3Request) -> Result<Response, Fault> {
+pub async fn head(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
     let ObjectLookup { object, view, may_send } = object::find(&request).await?;
     let ResponseHead { status, mut headers, .. } = response_head(&request, &object)?;
@@ -98,7 +98,7 @@ struct ResponseHead {
 }
 
 /// Evaluates the request's conditions and its range.
-fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<ResponseHead, Fault> {
+fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<ResponseHead, S3Error> {
     let asked = &request.head.headers;
     let time = whole_seconds(object.accepted_at);
     let length = object.fingerprint.length;
@@ -128,7 +128,7 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<ResponseHea
             (StatusCode::PARTIAL_CONTENT, range)
         }
         Some(_) => {
-            return Err(Fault::new(
+            return Err(S3Error::new(
                 StatusCode::RANGE_NOT_SATISFIABLE,
                 "InvalidRange",
                 format!("the image has {length} bytes"),
@@ -142,34 +142,36 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<ResponseHea
         HEADER_OVERRIDES.into_iter().filter_map(|parameter| Some((parameter, request.parameter(parameter)?)))
     {
         let value = HeaderValue::from_bytes(text.as_bytes())
-            .map_err(|_| Fault::invalid(format!("{parameter} cannot be a header")))?;
+            .map_err(|_| S3Error::invalid(format!("{parameter} cannot be a header")))?;
         headers.insert(HeaderName::from_static(&parameter["response-".len()..]), value);
     }
     Ok(ResponseHead { status, headers, range })
 }
 
 /// The range of the part that the request names. An image is one part, however it was uploaded.
-fn part_of(request: &S3Request, length: u64) -> Result<Option<Range<u64>>, Fault> {
+fn part_of(request: &S3Request, length: u64) -> Result<Option<Range<u64>>, S3Error> {
     match request.number(PART)? {
         None => Ok(None),
-        Some(0) => Err(Fault::invalid("partNumber begins with 1")),
+        Some(0) => Err(S3Error::invalid("partNumber begins with 1")),
         Some(_) if request.head.headers.contains_key(header::RANGE) => {
-            Err(Fault::bad("InvalidRequest", "give either Range or partNumber"))
+            Err(S3Error::bad("InvalidRequest", "give either Range or partNumber"))
         }
         Some(1) => Ok(Some(0..length)),
-        Some(_) => Err(Fault::new(StatusCode::RANGE_NOT_SATISFIABLE, "InvalidPartNumber", "part 1 is the whole image")),
+        Some(_) => {
+            Err(S3Error::new(StatusCode::RANGE_NOT_SATISFIABLE, "InvalidPartNumber", "part 1 is the whole image"))
+        }
     }
 }
 
 /// Whether a condition names this ETag, if the request has it. Tools often leave out the quotes.
-fn is_named(request: &S3Request, condition: &str, etag: &str) -> Result<Option<bool>, Fault> {
+fn is_named(request: &S3Request, condition: &str, etag: &str) -> Result<Option<bool>, S3Error> {
     Ok(request
         .header(condition)?
         .map(|tags| tags.split(',').any(|tag| ["*", etag].contains(&tag.trim().trim_matches('"')))))
 }
 
-pub fn precondition_failed() -> Fault {
-    Fault::new(
+pub fn precondition_failed() -> S3Error {
+    S3Error::new(
         StatusCode::PRECONDITION_FAILED,
         "PreconditionFailed",
         "another image is under this key than the condition names",

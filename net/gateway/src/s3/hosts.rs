@@ -10,7 +10,7 @@ use proto::checksum::session_key;
 use proto::name::check_name;
 use proto::refusal::Refusal;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use super::request::S3Request;
 use crate::shared::domains::host_name;
 use crate::shared::problem::quoted;
@@ -19,7 +19,7 @@ use crate::shared::problem::quoted;
 const LABELS_MAX: usize = 4;
 
 /// Refuses a change if its host begins with one bucket that the client may send to, and its path with another.
-pub async fn check(request: &S3Request) -> Result<(), Fault> {
+pub async fn check(request: &S3Request) -> Result<(), S3Error> {
     let host = host_name(request.host());
     let is_clear =
         request.bucket.is_empty() || request.s3.domains.knows(request.host()) || host.parse::<IpAddr>().is_ok();
@@ -36,13 +36,13 @@ pub async fn check(request: &S3Request) -> Result<(), Fault> {
                 quoted(name),
                 quoted(&request.bucket)
             );
-            return Err(Fault::bad("InvalidRequest", text));
+            return Err(S3Error::bad("InvalidRequest", text));
         }
     }
     Ok(())
 }
 
-async fn is_bucket(request: &S3Request, name: &str) -> Result<bool, Fault> {
+async fn is_bucket(request: &S3Request, name: &str) -> Result<bool, S3Error> {
     let id = session_key(&request.owner.hash_text(), name);
     if request.s3.non_buckets.contains(id) {
         return Ok(false);

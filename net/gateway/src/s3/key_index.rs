@@ -17,7 +17,7 @@ use proto::limits::WAITING_PAGE;
 use proto::timelines::ImageProof;
 use tokio::time::timeout;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use crate::shared::budgets;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView, is_erased};
 use crate::shared::limits::CLUSTER_TIMEOUT;
@@ -109,7 +109,7 @@ impl KeyIndex {
 
     /// Adds what was accepted before this call. With `wants_exact` it also removes what has left, as far as that is affordable.
     /// Calls that come together share their queries. Returns a view of that very inbox.
-    pub async fn refresh(&self, mut view: InboxView, wants_exact: bool) -> Result<InboxView, Fault> {
+    pub async fn refresh(&self, mut view: InboxView, wants_exact: bool) -> Result<InboxView, S3Error> {
         let since = Instant::now();
         let mut refreshes = self.lock_refresh().await?;
         if refreshes.at.is_none_or(|at| at <= since) {
@@ -132,19 +132,19 @@ impl KeyIndex {
     }
 
     /// A place has another image than the index knows, so the cluster was restored. Reads all anew.
-    pub async fn rebuild(&self, mut view: InboxView) -> Result<(), Fault> {
+    pub async fn rebuild(&self, mut view: InboxView) -> Result<(), S3Error> {
         let _refresh = self.lock_refresh().await?;
         self.images().id = None;
         self.read_after(&mut view, InboxSeq(0)).await
     }
 
-    async fn lock_refresh(&self) -> Result<tokio::sync::MutexGuard<'_, RefreshTimes>, Fault> {
+    async fn lock_refresh(&self) -> Result<tokio::sync::MutexGuard<'_, RefreshTimes>, S3Error> {
         timeout(CLUSTER_TIMEOUT, self.refreshes.lock())
             .await
-            .map_err(|_| Fault::unavailable("the cluster does not answer; try again"))
+            .map_err(|_| S3Error::unavailable("the cluster does not answer; try again"))
     }
 
-    async fn read_after(&self, view: &mut InboxView, mut after: InboxSeq) -> Result<(), Fault> {
+    async fn read_after(&self, view: &mut InboxView, mut after: InboxSeq) -> Result<(), S3Error> {
         loop {
             view.expected.inbox = None;
             let page = view.page(after, true).await?;
@@ -223,7 +223,7 @@ impl IndexedImages {
     }
 
     /// Takes the page that follows `after`. Returns its last place if more follow.
-    fn apply_page(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
+    fn apply_page(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, S3Error> {
         let more = if page.has_more() { page.images.last().map(|last| last.seq) } else { None };
         page.images.retain(|image| !is_erased(image));
         if after.0 == 0 {
@@ -244,7 +244,7 @@ impl IndexedImages {
         for image in page.images.into_iter().filter(|image| image.seq > self.last).collect::<Vec<_>>() {
             if BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() {
                 let text = "more images wait than this server can find by their keys: receive them with `helio inbox`, or try again";
-                return Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, "SlowDown", text));
+                return Err(S3Error::new(StatusCode::SERVICE_UNAVAILABLE, "SlowDown", text));
             }
             let key: Arc<str> = match image.details.path().unwrap_or(&image.name) {
                 "" => format!("image-{}", image.seq).into(),

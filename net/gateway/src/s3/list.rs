@@ -7,7 +7,7 @@ use proto::time::WallTime;
 use proto::timelines::ImageProof;
 
 use super::checksums::{FULL_OBJECT, STORED};
-use super::fault::Fault;
+use super::error::S3Error;
 use super::key_index::{IndexedImages, etag_of};
 use super::request::S3Request;
 use super::xml::{Xml, format_time};
@@ -26,7 +26,7 @@ const KNOWN: [&str; 9] = [
 ];
 
 /// A route is empty, and so is any bucket for a key that may only send. Tools list it before they copy.
-pub async fn list(request: S3Request) -> Result<Response, Fault> {
+pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&KNOWN)?;
     let text = |name| request.parameter(name).unwrap_or_default();
     let is_second = text("list-type") == "2";
@@ -35,12 +35,12 @@ pub async fn list(request: S3Request) -> Result<Response, Fault> {
         "" => text(if is_second { "start-after" } else { "marker" }).to_owned(),
         token => {
             let key = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            key.ok_or_else(|| Fault::invalid("the continuation token is not one of this server's"))?
+            key.ok_or_else(|| S3Error::invalid("the continuation token is not one of this server's"))?
         }
     };
     let mut key_index = request.key_index();
     match key_index.refresh(request.view(), true).await {
-        Err(fault) if request.may_be_write_only(&fault) => {
+        Err(error) if request.may_be_write_only(&error) => {
             key_index = request.dedup_record().await.map(|_| Default::default())?
         }
         refreshed => drop(refreshed?),

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::buckets;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::request::S3Request;
 use super::uploads::ListedUpload;
 use super::xml::{Xml, format_time};
@@ -23,7 +23,7 @@ const ENTRIES_MAX: usize = 1000;
 const NODES_MAX: usize = 32;
 
 /// Lists the client's own uploads, by key and id.
-pub async fn list(request: S3Request) -> Result<Response, Fault> {
+pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&KNOWN)?;
     let count = request.number("max-uploads")?.unwrap_or(ENTRIES_MAX).min(ENTRIES_MAX);
     buckets::check(&request).await?;
@@ -76,7 +76,7 @@ fn entries<'a>(request: &S3Request, uploads: &'a [ListedUpload]) -> Vec<(&'a str
 }
 
 /// A node that has no S3 endpoint or does not answer is left out: no upload could go on there.
-async fn list_other_nodes(request: &S3Request) -> Result<Vec<ListedUpload>, Fault> {
+async fn list_other_nodes(request: &S3Request) -> Result<Vec<ListedUpload>, S3Error> {
     let ring = request.caller.status().await?.ring;
     let others = ring.members().iter().filter(|member| member.up && Some(member.node) != request.s3.gateway.node);
     let mut asked = JoinSet::new();

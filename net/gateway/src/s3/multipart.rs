@@ -18,7 +18,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use serde::Deserialize;
 
 use super::checksums::{self, COMPOSITE, FULL_OBJECT, STORED, TYPE_HEADER};
-use super::fault::Fault;
+use super::error::S3Error;
 use super::payload::{self, ChecksumScope};
 use super::put;
 use super::request::S3Request;
@@ -43,7 +43,7 @@ struct CompleteBody {
 /// The parts, one after the other.
 struct JoinedParts(Vec<Arc<UploadedPart>>);
 
-pub async fn begin(request: S3Request) -> Result<Response, Fault> {
+pub async fn begin(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&["uploads"])?;
     let details = put::details_of(&request)?;
     request.dedup_record().await?; // Fails if the image would be refused for its sender or receiver.
@@ -59,26 +59,26 @@ pub async fn begin(request: S3Request) -> Result<Response, Fault> {
 }
 
 /// The one that a new upload asks for.
-fn checksum_of(request: &S3Request) -> Result<Option<UploadChecksum>, Fault> {
+fn checksum_of(request: &S3Request) -> Result<Option<UploadChecksum>, S3Error> {
     let Some(algorithm) = request.header(ALGORITHM_HEADER)?.map(str::to_lowercase) else { return Ok(None) };
     checksums::begin(&algorithm)?;
     let is_composite = match request.header(TYPE_HEADER)? {
         None => algorithm != STORED,
         Some(COMPOSITE) => true,
         Some(FULL_OBJECT) => false,
-        Some(_) => return Err(Fault::invalid(format!("{TYPE_HEADER} must be {COMPOSITE} or {FULL_OBJECT}"))),
+        Some(_) => return Err(S3Error::invalid(format!("{TYPE_HEADER} must be {COMPOSITE} or {FULL_OBJECT}"))),
     };
     Ok(Some(UploadChecksum { algorithm, is_composite }))
 }
 
-pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Response, Fault> {
+pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Response, S3Error> {
     request.check_parameters(&["uploadId", "partNumber"])?;
     put::check_supported_headers(&request)?;
     let number = request
         .number("partNumber")?
         .and_then(|number| u16::try_from(number).ok())
         .filter(|number| (1..=NUMBER_MAX).contains(number));
-    let number = number.ok_or_else(|| Fault::invalid(format!("partNumber must be 1 to {NUMBER_MAX}")))?;
+    let number = number.ok_or_else(|| S3Error::invalid(format!("partNumber must be 1 to {NUMBER_MAX}")))?;
     let uploads = &request.s3.uploads;
     let subject = admitted_subject(&request).await?;
     let bytes_max = request.caller.image_bytes_max().await?;
@@ -86,7 +86,7 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
         MultipartUpload { finished: Some(_), .. } => Err(no_such_upload()),
         _ if upload.bytes_without(number) + bytes > bytes_max => Err(spool::too_large(bytes_max).into()),
         _ if upload.parts.len() >= PARTS_MAX && !upload.parts.contains_key(&number) => {
-            Err(Fault::bad("EntityTooSmall", format!("an upload has at most {PARTS_MAX} parts: make them larger")))
+            Err(S3Error::bad("EntityTooSmall", format!("an upload has at most {PARTS_MAX} parts: make them larger")))
         }
         _ => Ok(()),
     };
@@ -106,7 +106,7 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
     Ok(headers.into_response())
 }
 
-pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, Fault> {
+pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, S3Error> {
     request.check_parameters(&["uploadId", "max-parts", "part-number-marker"])?;
     let after = request.number("part-number-marker")?.unwrap_or(0);
     let count = request.number("max-parts")?.unwrap_or(usize::MAX).min(1000);
@@ -138,7 +138,7 @@ pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, Fault
     })
 }
 
-pub async fn complete(request: S3Request, id: &str, body: Body) -> Result<Response, Fault> {
+pub async fn complete(request: S3Request, id: &str, body: Body) -> Result<Response, S3Error> {
     request.check_parameters(&["uploadId"])?;
     put::check_supported_headers(&request)?;
     let uploads = &request.s3.uploads;
@@ -166,7 +166,7 @@ pub async fn complete(request: S3Request, id: &str, body: Body) -> Result<Respon
     Ok(xml.add("ETag", format!("\"{etag}\"")).finish())
 }
 
-async fn send(request: &S3Request, upload: MultipartUpload, listed: &CompleteBody) -> Result<CompletedUpload, Fault> {
+async fn send(request: &S3Request, upload: MultipartUpload, listed: &CompleteBody) -> Result<CompletedUpload, S3Error> {
     let joined = Arc::new(JoinedParts(choose(listed, &upload.parts)?));
     let count = joined.0.len();
     let etag = format!("{}-{count}", hex::encode(joined.sum_of_sums("md5")?.expect("each part has one")));
@@ -182,7 +182,7 @@ async fn send(request: &S3Request, upload: MultipartUpload, listed: &CompleteBod
     Ok(CompletedUpload { listed: listed.hash(), etag, checksum, sum })
 }
 
-pub async fn abort(request: &S3Request, id: &str) -> Result<Response, Fault> {
+pub async fn abort(request: &S3Request, id: &str) -> Result<Response, S3Error> {
     request.check_parameters(&["uploadId"])?;
     let subject = admitted_subject(request).await?;
     request.s3.uploads.with(
@@ -195,19 +195,19 @@ pub async fn abort(request: &S3Request, id: &str) -> Result<Response, Fault> {
 }
 
 /// What an upload is found by, if the key may still send it.
-async fn admitted_subject(request: &S3Request) -> Result<UploadTarget, Fault> {
+async fn admitted_subject(request: &S3Request) -> Result<UploadTarget, S3Error> {
     request.check_sending().await?;
     Ok(UploadTarget { owner: request.owner.clone(), bucket: request.bucket.clone(), key: request.key.clone() })
 }
 
-fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Result<Vec<Arc<UploadedPart>>, Fault> {
+fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Result<Vec<Arc<UploadedPart>>, S3Error> {
     let mut chosen = Vec::new();
     let mut last = 0;
     for fields in &listed.parts {
         let number = fields.get("PartNumber").and_then(|text| text.trim().parse::<u16>().ok());
-        let number = number.ok_or_else(|| Fault::bad("MalformedXML", "a part has no number"))?;
+        let number = number.ok_or_else(|| S3Error::bad("MalformedXML", "a part has no number"))?;
         if number <= std::mem::replace(&mut last, number) {
-            return Err(Fault::bad("InvalidPartOrder", "the numbers of the parts must ascend"));
+            return Err(S3Error::bad("InvalidPartOrder", "the numbers of the parts must ascend"));
         }
         let is_meant = |part: &&Arc<UploadedPart>| {
             let mut claims = fields
@@ -219,16 +219,17 @@ fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Re
                     part.sums.get(&algorithm).is_some_and(|sum| checksums::text_of(sum) == *claim)
                 })
         };
-        let wrong = || Fault::bad("InvalidPart", format!("part {number} was not uploaded with that ETag and checksum"));
+        let wrong =
+            || S3Error::bad("InvalidPart", format!("part {number} was not uploaded with that ETag and checksum"));
         chosen.push(parts.get(&number).filter(is_meant).ok_or_else(wrong)?.clone());
     }
-    if chosen.is_empty() { Err(Fault::bad("MalformedXML", "no part is named")) } else { Ok(chosen) }
+    if chosen.is_empty() { Err(S3Error::bad("MalformedXML", "no part is named")) } else { Ok(chosen) }
 }
 
 /// A checksum of the whole may be that of all bytes, or that of the parts' checksums. Returns which the request has.
-async fn check_whole(request: &S3Request, joined: &Arc<JoinedParts>) -> Result<Option<UploadChecksum>, Fault> {
+async fn check_whole(request: &S3Request, joined: &Arc<JoinedParts>) -> Result<Option<UploadChecksum>, S3Error> {
     if request.header("x-amz-mp-object-size")?.is_some_and(|bytes| bytes.parse() != Ok(joined.length())) {
-        return Err(Fault::bad("InvalidRequest", "the parts do not have the size that x-amz-mp-object-size names"));
+        return Err(S3Error::bad("InvalidRequest", "the parts do not have the size that x-amz-mp-object-size names"));
     }
     let mut verified = None;
     for name in request.head.headers.keys() {
@@ -259,7 +260,7 @@ impl JoinedParts {
     }
 
     /// `None` if a part came without one.
-    fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, Fault> {
+    fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, S3Error> {
         let mut sum = checksums::begin(algorithm)?;
         for part in &self.0 {
             let Some(own) = part.sums.get(algorithm) else { return Ok(None) };
@@ -269,7 +270,7 @@ impl JoinedParts {
     }
 
     /// In base64.
-    async fn sum_of_bytes(self: &Arc<JoinedParts>, algorithm: &str) -> Result<String, Fault> {
+    async fn sum_of_bytes(self: &Arc<JoinedParts>, algorithm: &str) -> Result<String, S3Error> {
         if algorithm == STORED {
             return Ok(checksums::text_of(&checksums::stored(self.fingerprint())));
         }

@@ -7,7 +7,7 @@ use proto::inboxes::WaitingImage;
 use proto::time::WallTime;
 use proto::timelines::ImageProof;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use super::key_index::{IndexedImages, KeyIndex, etag_of};
 use super::request::S3Request;
 use crate::shared::inbox_view::{InboxView, is_erased};
@@ -30,15 +30,15 @@ pub struct ObjectLookup {
 }
 
 /// A sender finds its last upload, even if that was received or it may not read the inbox: tools check what they uploaded.
-pub async fn find(request: &S3Request) -> Result<ObjectLookup, Fault> {
+pub async fn find(request: &S3Request) -> Result<ObjectLookup, S3Error> {
     let key_index = request.key_index();
     let (view, dedup_record) = tokio::join!(key_index.refresh(request.view(), false), request.dedup_record());
     let may_send = dedup_record.is_ok();
     let (mut view, dedup_record) = match (view, dedup_record) {
         (Ok(view), Ok(dedup_record)) => (Some(view), dedup_record),
-        (Ok(view), Err(fault)) if fault.is_denied() => (Some(view), None),
-        (Err(fault), Ok(dedup_record)) if request.may_be_write_only(&fault) => (None, dedup_record),
-        (Err(fault), _) | (_, Err(fault)) => return Err(fault),
+        (Ok(view), Err(error)) if error.is_denied() => (Some(view), None),
+        (Err(error), Ok(dedup_record)) if request.may_be_write_only(&error) => (None, dedup_record),
+        (Err(error), _) | (_, Err(error)) => return Err(error),
     };
     let dedup_record = dedup_record.filter(|dedup_record| !key_index.images().was_deleted(dedup_record.place));
     let pick = |images: &IndexedImages| match &dedup_record {
@@ -80,7 +80,7 @@ async fn waiting(
     key_index: &KeyIndex,
     view: &mut InboxView,
     pick: impl Fn(&IndexedImages) -> Option<WaitingImage>,
-) -> Result<Option<WaitingImage>, Fault> {
+) -> Result<Option<WaitingImage>, S3Error> {
     loop {
         let is_exact = key_index.images().is_exact;
         let image = pick(&key_index.images());

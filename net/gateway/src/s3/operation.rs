@@ -5,7 +5,7 @@
 use axum::http::Method;
 
 use super::copy;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::request::S3Request;
 
 /// All that the endpoint serves, except forms: their credentials are in the body, so `post` reads that first.
@@ -40,7 +40,7 @@ enum Resource {
 
 impl Operation {
     /// `None` if it is not offered.
-    pub fn from_request(request: &S3Request) -> Result<Option<Operation>, Fault> {
+    pub fn from_request(request: &S3Request) -> Result<Option<Operation>, S3Error> {
         let has = |name| request.parameter(name).is_some();
         let resource = match (request.bucket.is_empty(), request.key.is_empty(), has("uploadId")) {
             (true, true, false) => Resource::Service,

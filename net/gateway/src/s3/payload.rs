@@ -13,8 +13,8 @@ use proto::ids::Fingerprint;
 use serde::de::DeserializeOwned;
 
 use super::checksums::{self, Sums};
-use super::chunks::Chunks;
-use super::fault::Fault;
+use super::chunks::ChunkDecoder;
+use super::error::S3Error;
 use super::request::S3Request;
 use super::signature::PAYLOAD_HEADER;
 use crate::shared::budgets::DOCUMENTS;
@@ -34,7 +34,7 @@ pub enum ChecksumScope {
 struct S3Payload {
     body: Body,
     input: Bytes,
-    chunks: Option<Chunks>,
+    chunks: Option<ChunkDecoder>,
     sums: BTreeMap<String, RunningChecksum>,
     /// The checksums in the headers: an algorithm, and a value in base64.
     claims: Vec<(String, String)>,
@@ -53,7 +53,7 @@ pub async fn spool(
     body: Body,
     bytes_max: u64,
     wanted: Option<&str>,
-) -> Result<(SpooledImage, Sums), Fault> {
+) -> Result<(SpooledImage, Sums), S3Error> {
     let mut payload = S3Payload::open(request, body, bytes_max, ChecksumScope::Body)?;
     if let Some(algorithm) = wanted {
         payload.sums.insert(algorithm.to_owned(), checksums::begin(algorithm)?);
@@ -73,7 +73,7 @@ pub async fn spool(
 }
 
 /// For a request that has no use for a body: success would confirm an image that was dropped.
-pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), Fault> {
+pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), S3Error> {
     if body.is_end_stream() {
         return Ok(());
     }
@@ -83,8 +83,8 @@ pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), Fault> {
     }
 }
 
-pub fn misdirected() -> Fault {
-    Fault::bad(
+pub fn misdirected() -> S3Error {
+    S3Error::bad(
         "InvalidRequest",
         "this request is no upload, and its body was not stored: PUT an image to /BUCKET/KEY. If the bucket is in the host \
          name, name the rest of the host in --s3-domains",
@@ -96,8 +96,8 @@ pub async fn document<T: DeserializeOwned>(
     request: &S3Request,
     body: Body,
     checksums: ChecksumScope,
-) -> Result<T, Fault> {
-    optional_document(request, body, checksums).await?.ok_or_else(|| Fault::bad("MalformedXML", "the body is empty"))
+) -> Result<T, S3Error> {
+    optional_document(request, body, checksums).await?.ok_or_else(|| S3Error::bad("MalformedXML", "the body is empty"))
 }
 
 /// `None` for an empty body.
@@ -105,13 +105,13 @@ pub async fn optional_document<T: DeserializeOwned>(
     request: &S3Request,
     body: Body,
     checksums: ChecksumScope,
-) -> Result<Option<T>, Fault> {
+) -> Result<Option<T>, S3Error> {
     let mut payload = S3Payload::open(request, body, DOCUMENT_BYTES_MAX, checksums)?;
     let mut bytes = Vec::new();
     let mut permits = DOCUMENTS.permits.try_acquire_many(0).expect("it is never closed");
     while let Some(piece) = payload.next().await? {
         let permit = DOCUMENTS.permits.try_acquire_many(piece.len() as u32);
-        permits.merge(permit.map_err(|_| Fault::unavailable("too many long requests are arriving here; try again"))?);
+        permits.merge(permit.map_err(|_| S3Error::unavailable("too many long requests are arriving here; try again"))?);
         bytes.extend_from_slice(&piece);
     }
     request.check_secret()?;
@@ -119,11 +119,11 @@ pub async fn optional_document<T: DeserializeOwned>(
     if bytes.is_empty() {
         return Ok(None);
     }
-    quick_xml::de::from_reader(&bytes[..]).map(Some).map_err(|error| Fault::bad("MalformedXML", error))
+    quick_xml::de::from_reader(&bytes[..]).map(Some).map_err(|error| S3Error::bad("MalformedXML", error))
 }
 
 impl S3Payload {
-    fn open(request: &S3Request, body: Body, bytes_max: u64, checksums: ChecksumScope) -> Result<S3Payload, Fault> {
+    fn open(request: &S3Request, body: Body, bytes_max: u64, checksums: ChecksumScope) -> Result<S3Payload, S3Error> {
         let list = |name| {
             request.header(name).map(|text| {
                 text.unwrap_or_default()
@@ -133,38 +133,38 @@ impl S3Payload {
             })
         };
         if let Some(coding) = list("content-encoding")?.find(|coding| coding != "aws-chunked" && coding != "identity") {
-            return Err(Fault::not_offered(&format!(
+            return Err(S3Error::not_offered(&format!(
                 "the Content-Encoding {}",
                 crate::shared::problem::quoted(&coding)
             )));
         }
         if list("transfer-encoding")?.any(|coding| coding != "chunked") {
-            return Err(Fault::not_offered("a Transfer-Encoding other than chunked"));
+            return Err(S3Error::not_offered("a Transfer-Encoding other than chunked"));
         }
         let (chunks, signed) = match request.header(PAYLOAD_HEADER)? {
             Some("STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER") => {
-                (Some(Chunks::new(request.chain.clone())), None)
+                (Some(ChunkDecoder::new(request.chain.clone())), None)
             }
-            Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => (Some(Chunks::new(None)), None),
+            Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => (Some(ChunkDecoder::new(None)), None),
             None | Some("UNSIGNED-PAYLOAD") => {
                 if list("content-encoding")?.any(|coding| coding == "aws-chunked") {
-                    (Some(Chunks::new(None)), None)
+                    (Some(ChunkDecoder::new(None)), None)
                 } else {
                     (None, None)
                 }
             }
             Some(sum) if sum.len() == 64 => (None, Some(sum.to_ascii_lowercase())),
-            Some(_) => return Err(Fault::not_offered(&format!("that value of {PAYLOAD_HEADER}"))),
+            Some(_) => return Err(S3Error::not_offered(&format!("that value of {PAYLOAD_HEADER}"))),
         };
         let length =
             request.header(if chunks.is_some() { "x-amz-decoded-content-length" } else { "content-length" })?;
         let announced =
-            length.map(str::parse::<u64>).transpose().map_err(|_| Fault::invalid("the length is no number"))?;
+            length.map(str::parse::<u64>).transpose().map_err(|_| S3Error::invalid("the length is no number"))?;
         if announced.is_some_and(|length| length > bytes_max) {
             return Err(spool::too_large(bytes_max).into());
         }
         if request.header("content-md5")?.is_some_and(|sum| !STANDARD.decode(sum).is_ok_and(|sum| sum.len() == 16)) {
-            return Err(Fault::bad("InvalidDigest", "Content-MD5 must be the 16 bytes of the MD5 in base64"));
+            return Err(S3Error::bad("InvalidDigest", "Content-MD5 must be the 16 bytes of the MD5 in base64"));
         }
         let named = request.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),
@@ -180,7 +180,7 @@ impl S3Payload {
         let algorithms = algorithms.chain(["md5"]).chain(signed.as_ref().map(|_| "sha256"));
         let sums = algorithms
             .map(|algorithm| Ok((algorithm.to_owned(), checksums::begin(algorithm)?)))
-            .collect::<Result<_, Fault>>()?;
+            .collect::<Result<_, S3Error>>()?;
         Ok(S3Payload {
             body,
             input: Bytes::new(),
@@ -195,7 +195,7 @@ impl S3Payload {
         })
     }
 
-    async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+    async fn next(&mut self) -> Result<Option<Bytes>, S3Error> {
         loop {
             let piece = match &mut self.chunks {
                 Some(chunks) => chunks.next(&mut self.input)?,
@@ -217,19 +217,19 @@ impl S3Payload {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             match frame.map_err(|error| cut(&error.to_string()))?.into_data() {
                 Ok(bytes) => self.input = bytes,
-                Err(_) => return Err(Fault::not_offered("a trailer outside of aws-chunked")),
+                Err(_) => return Err(S3Error::not_offered("a trailer outside of aws-chunked")),
             }
         }
     }
 
-    fn finish(mut self) -> Result<Sums, Fault> {
-        let trailers = self.chunks.map(Chunks::finish).transpose()?.unwrap_or_default();
+    fn finish(mut self) -> Result<Sums, S3Error> {
+        let trailers = self.chunks.map(ChunkDecoder::finish).transpose()?.unwrap_or_default();
         if self.announced.is_some_and(|length| length != self.length) {
             return Err(cut("it has another length than was announced"));
         }
         let names = trailers.iter().map(|(name, _)| checksums::named_by(name));
         if !names.eq(self.trailing.iter().map(|algorithm| Some(algorithm.as_str()))) {
-            return Err(Fault::bad(
+            return Err(S3Error::bad(
                 "MalformedTrailerError",
                 "the trailers are not those that x-amz-trailer names, and nothing was stored",
             ));
@@ -237,7 +237,7 @@ impl S3Payload {
         self.claims.extend(self.trailing.into_iter().zip(trailers).map(|(algorithm, (_, value))| (algorithm, value)));
         let sums: Sums = self.sums.into_iter().map(|(algorithm, sum)| (algorithm, sum.finish())).collect();
         if self.signed.is_some_and(|signed| signed != hex::encode(&sums["sha256"])) {
-            return Err(Fault::bad(
+            return Err(S3Error::bad(
                 "XAmzContentSHA256Mismatch",
                 "the bytes are not those that were signed, and nothing was stored",
             ));
@@ -249,6 +249,6 @@ impl S3Payload {
     }
 }
 
-fn cut(why: &str) -> Fault {
-    Fault::bad("IncompleteBody", format!("the body did not arrive whole, and nothing was stored: {why}"))
+fn cut(why: &str) -> S3Error {
+    S3Error::bad("IncompleteBody", format!("the body did not arrive whole, and nothing was stored: {why}"))
 }

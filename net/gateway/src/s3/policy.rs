@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use crate::shared::problem::quoted;
 
 /// Fields that need no condition.
@@ -30,7 +30,7 @@ enum PolicyCondition {
 }
 
 /// Checks the fields, whose names are in lower case, against their policy if they have one. Returns the lengths that it allows.
-pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, Fault> {
+pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, S3Error> {
     let mut lengths = 0..=u64::MAX;
     let Some(policy) = fields.get("policy") else { return Ok(lengths) };
     let policy: PostPolicy = serde_json::from_slice(&STANDARD.decode(policy).map_err(malformed)?).map_err(malformed)?;
@@ -71,17 +71,17 @@ pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, F
     }
 }
 
-fn length_of(value: &Value) -> Result<u64, Fault> {
+fn length_of(value: &Value) -> Result<u64, S3Error> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok()).ok_or_else(|| malformed("a length is a whole number"))
 }
 
-fn malformed(why: impl std::fmt::Display) -> Fault {
-    Fault::bad(
+fn malformed(why: impl std::fmt::Display) -> S3Error {
+    S3Error::bad(
         "InvalidPolicyDocument",
         format!("the policy must be JSON in base64, with expiration and conditions: {why}"),
     )
 }
 
-fn denied(why: &str) -> Fault {
-    Fault::denied("AccessDenied", format!("the policy refuses this form: {why}"))
+fn denied(why: &str) -> S3Error {
+    S3Error::denied("AccessDenied", format!("the policy refuses this form: {why}"))
 }

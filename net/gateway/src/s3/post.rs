@@ -10,15 +10,15 @@ use futures_lite::stream;
 use percent_encoding::utf8_percent_encode;
 use proto::limits::IMAGE_BYTES_MAX;
 
-use super::fault::Fault;
+use super::error::S3Error;
 use super::request::{S3Request, S3State};
 use super::signature::ESCAPED;
 use super::xml::Xml;
 use super::{payload, policy, put};
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::body::head::{check_not_encoded, check_transfer_encoding};
-use crate::shared::body::parameters::Parameters;
-use crate::shared::body::parts::{Parts, with_controls};
+use crate::shared::body::parameters::HeaderParameters;
+use crate::shared::body::parts::{MultipartReader, with_controls};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool;
 
@@ -32,7 +32,7 @@ const WRAPPING_BYTES_MAX: u64 = 1 << 20;
 type FormFields = BTreeMap<String, String>;
 
 struct PostForm {
-    parts: Parts,
+    parts: MultipartReader,
     text_bytes: usize,
 }
 
@@ -42,30 +42,30 @@ pub fn is_form(s3: &S3State, head: &request::Parts) -> bool {
         && s3.bucket_and_key(head).is_ok_and(|(bucket, key)| !bucket.is_empty() && key.is_empty())
 }
 
-pub async fn post(s3: Arc<S3State>, mut head: request::Parts, body: Body) -> Result<Response, Fault> {
+pub async fn post(s3: Arc<S3State>, mut head: request::Parts, body: Body) -> Result<Response, S3Error> {
     let mut form = PostForm::open(&head.headers, body).await.map_err(malformed)?;
     let (mut fields, file_name) = form.read_fields().await.map_err(malformed)?;
-    let file_name = file_name.ok_or_else(|| Fault::invalid("the form has no field named file"))?;
-    let key = fields.get_mut("key").ok_or_else(|| Fault::invalid("the form needs the field key before its file"))?;
+    let file_name = file_name.ok_or_else(|| S3Error::invalid("the form has no field named file"))?;
+    let key = fields.get_mut("key").ok_or_else(|| S3Error::invalid("the form needs the field key before its file"))?;
     *key = key.replacen("${filename}", &file_name, FIELDS_MAX);
     head.headers = headers_of(&head.headers, &fields)?;
     let request = S3Request::authenticate_form(s3, head, fields["key"].clone(), &fields)?;
     if fields.insert("bucket".to_owned(), request.bucket.clone()).is_some_and(|named| named != request.bucket) {
-        return Err(Fault::invalid("the field bucket names another bucket than the URL"));
+        return Err(S3Error::invalid("the field bucket names another bucket than the URL"));
     }
     let lengths = policy::check(&fields)?;
     let details = put::details_of(&request)?;
     let bytes_max = request.caller.image_bytes_max().await?.min(*lengths.end());
     let (image, sums) = payload::spool(&request, form.into_file(), bytes_max, None).await?;
     if image.fingerprint.length < *lengths.start() {
-        return Err(Fault::bad("EntityTooSmall", format!("the policy demands at least {} bytes", lengths.start())));
+        return Err(S3Error::bad("EntityTooSmall", format!("the policy demands at least {} bytes", lengths.start())));
     }
     let headers = put::accept(&request, details, image, &sums).await?;
     Ok((headers, answer(&request, &fields, &format!("\"{}\"", hex::encode(&sums["md5"])))).into_response())
 }
 
 /// The request's own headers are not signed, so only those of its URL stay.
-fn headers_of(sent: &HeaderMap, fields: &FormFields) -> Result<HeaderMap, Fault> {
+fn headers_of(sent: &HeaderMap, fields: &FormFields) -> Result<HeaderMap, S3Error> {
     let kept = sent.iter().filter(|(name, _)| ["host", "x-forwarded-proto"].contains(&name.as_str()));
     let mut headers: HeaderMap = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
     for (name, value) in fields {
@@ -77,7 +77,7 @@ fn headers_of(sent: &HeaderMap, fields: &FormFields) -> Result<HeaderMap, Fault>
         };
         let pair = HeaderName::try_from(header).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let (name, value) =
-            pair.ok_or_else(|| Fault::invalid(format!("the field {} cannot be a header", quoted(name))))?;
+            pair.ok_or_else(|| S3Error::invalid(format!("the field {} cannot be a header", quoted(name))))?;
         headers.append(name, value);
     }
     Ok(headers)
@@ -112,26 +112,33 @@ fn redirection(request: &S3Request, page: &str, etag: &str) -> Option<HeaderValu
     format!("{page}{joint}bucket={bucket}&key={key}&etag={etag}{fragment}").try_into().ok()
 }
 
-fn malformed(problem: Problem) -> Fault {
+fn malformed(problem: Problem) -> S3Error {
     match problem.status {
-        StatusCode::BAD_REQUEST => Fault::bad("MalformedPOSTRequest", problem.detail()),
+        StatusCode::BAD_REQUEST => S3Error::bad("MalformedPOSTRequest", problem.detail()),
         _ => problem.into(),
     }
 }
 
 impl PostForm {
     async fn open(headers: &HeaderMap, body: Body) -> Result<PostForm, Problem> {
-        let kind = Parameters::of(headers, "content-type")?;
+        let kind = HeaderParameters::from_header(headers, "content-type")?;
         if kind.kind != "multipart/form-data" {
             return Err(Problem::bad(
                 "a POST to a bucket must be multipart/form-data; or PUT the image to /BUCKET/KEY",
             ));
         }
         check_not_encoded(headers)?;
-        let content =
-            Content::open(headers, body, IMAGE_BYTES_MAX + WRAPPING_BYTES_MAX, spool::too_large, &Notes::default())?;
-        let mut form =
-            PostForm { parts: Parts::new(content, &kind.get("boundary")?.unwrap_or_default())?, text_bytes: 0 };
+        let content = RequestBody::open(
+            headers,
+            body,
+            IMAGE_BYTES_MAX + WRAPPING_BYTES_MAX,
+            spool::too_large,
+            &Notes::default(),
+        )?;
+        let mut form = PostForm {
+            parts: MultipartReader::new(content, &kind.get("boundary")?.unwrap_or_default())?,
+            text_bytes: 0,
+        };
         form.read_text().await?; // The preamble.
         Ok(form)
     }
@@ -142,7 +149,7 @@ impl PostForm {
         while let Some(headers) = self.parts.next_head().await? {
             check_transfer_encoding(&headers)?;
             check_not_encoded(&headers)?;
-            let disposition = Parameters::of(&headers, "content-disposition")?;
+            let disposition = HeaderParameters::from_header(&headers, "content-disposition")?;
             let name = disposition.get("name")?.unwrap_or_default().to_ascii_lowercase();
             let file_name = with_controls(&disposition.file_name()?.unwrap_or_default()).replace("%22", "\"");
             if name == "file" {

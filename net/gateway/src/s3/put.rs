@@ -7,7 +7,7 @@ use heliograph::{Description, Details, DetailsError};
 
 use super::checksums::{self, Sums};
 use super::encoded_words::decoded;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::folders;
 use super::payload;
 use super::request::{S3Request, etag_header};
@@ -22,7 +22,7 @@ pub const TIME_LABEL: &str = "mtime";
 const NOT_OFFERED: [&str; 7] =
     ["copy-source", "grant-", "object-lock-", "server-side-encryption", "tagging", "website-", "write-offset"];
 
-pub async fn put(request: S3Request, body: Body) -> Result<Response, Fault> {
+pub async fn put(request: S3Request, body: Body) -> Result<Response, S3Error> {
     request.check_parameters(&[])?;
     let details = details_of(&request)?;
     let (image, sums) = payload::spool(&request, body, request.caller.image_bytes_max().await?, None).await?;
@@ -35,7 +35,7 @@ pub async fn accept(
     details: Details,
     image: SpooledImage,
     sums: &Sums,
-) -> Result<HeaderMap, Fault> {
+) -> Result<HeaderMap, S3Error> {
     let mut headers = confirm(request, sums);
     checksums::describe_object(&mut headers, image.fingerprint);
     send(request, details, image, &hex::encode(&sums["md5"])).await?;
@@ -43,12 +43,12 @@ pub async fn accept(
 }
 
 /// What the request says about its image.
-pub fn details_of(request: &S3Request) -> Result<Details, Fault> {
+pub fn details_of(request: &S3Request) -> Result<Details, S3Error> {
     check_supported_headers(request)?;
     let invalid = |error| match error {
-        DetailsError::PathLength(_) => Fault::bad("KeyTooLongError", error),
-        DetailsError::Labels => Fault::bad("MetadataTooLarge", error),
-        _ => Fault::invalid(error),
+        DetailsError::PathLength(_) => S3Error::bad("KeyTooLongError", error),
+        DetailsError::Labels => S3Error::bad("MetadataTooLarge", error),
+        _ => S3Error::invalid(error),
     };
     let mut details =
         Details::default().with_path(request.key.strip_suffix('/').unwrap_or(&request.key)).map_err(invalid)?;
@@ -59,7 +59,7 @@ pub fn details_of(request: &S3Request) -> Result<Details, Fault> {
     }
     for (name, value) in request.amz_values() {
         let Some(key) = name.strip_prefix(META) else { continue };
-        let value = str::from_utf8(value).map_err(|_| Fault::invalid(format!("the header {name} is not UTF-8")))?;
+        let value = str::from_utf8(value).map_err(|_| S3Error::invalid(format!("the header {name} is not UTF-8")))?;
         details = details.with_label(key, decoded(value).as_deref().unwrap_or(value)).map_err(invalid)?;
     }
     Ok(match details.label(TIME_LABEL).and_then(parse_mtime) {
@@ -69,7 +69,7 @@ pub fn details_of(request: &S3Request) -> Result<Details, Fault> {
 }
 
 /// Refuses what a request asks for beside storing its bytes.
-pub fn check_supported_headers(request: &S3Request) -> Result<(), Fault> {
+pub fn check_supported_headers(request: &S3Request) -> Result<(), S3Error> {
     let is_refused = |(name, value): &(String, &[u8])| match &name["x-amz-".len()..] {
         "acl" => ![&b"private"[..], b"bucket-owner-full-control"].contains(value),
         name => NOT_OFFERED.iter().any(|start| name.starts_with(start)),
@@ -78,24 +78,24 @@ pub fn check_supported_headers(request: &S3Request) -> Result<(), Fault> {
         .into_iter()
         .find(|name| request.head.headers.contains_key(*name));
     match request.amz_values().find(is_refused).map(|(name, _)| name).or(condition.map(str::to_owned)) {
-        Some(name) => Err(Fault::not_offered(&format!("the header {name}"))),
+        Some(name) => Err(S3Error::not_offered(&format!("the header {name}"))),
         None => Ok(()),
     }
 }
 
 /// Returns when the image is accepted, or was a short while ago. A folder marker is not delivered.
-pub async fn send(request: &S3Request, details: Details, image: SpooledImage, etag: &str) -> Result<(), Fault> {
+pub async fn send(request: &S3Request, details: Details, image: SpooledImage, etag: &str) -> Result<(), S3Error> {
     if request.is_about_folder() {
         return folders::put(request, image.fingerprint.length).await;
     }
     if image.fingerprint.length == 0 {
-        return Err(Fault::bad("EntityTooSmall", "the body is empty: an image has at least one byte"));
+        return Err(S3Error::bad("EntityTooSmall", "the body is empty: an image has at least one byte"));
     }
     if image.begins_with(seal::MAGIC).await? {
         check_not_sealed(request).await?;
     }
     let description =
-        details.with_etag(etag).and_then(|details| Description::new("", details)).map_err(Fault::invalid)?;
+        details.with_etag(etag).and_then(|details| Description::new("", details)).map_err(S3Error::invalid)?;
     let described = ResolvedDescription { description, is_explicit: true };
     let sending = Envelope { from: request.sender().to_owned(), to: request.bucket.clone(), described };
     let submission = Submission::open(request.caller.clone(), sending, None).await?;
@@ -112,7 +112,7 @@ pub async fn send(request: &S3Request, details: Details, image: SpooledImage, et
     }
 }
 
-pub async fn check_not_sealed(request: &S3Request) -> Result<(), Fault> {
+pub async fn check_not_sealed(request: &S3Request) -> Result<(), S3Error> {
     let names = [request.bucket.clone()];
     let seals = request.caller.client()?.seals(&names).await?;
     if seals.iter().all(String::is_empty) { Ok(()) } else { Err(sealed(request)) }
@@ -136,8 +136,8 @@ pub fn confirm(request: &S3Request, sums: &Sums) -> HeaderMap {
     headers
 }
 
-fn sealed(request: &S3Request) -> Fault {
-    Fault::bad(
+fn sealed(request: &S3Request) -> S3Error {
+    S3Error::bad(
         "InvalidRequest",
         format!("{} takes only sealed images, and S3 tools cannot seal: use `helio send`", request.bucket),
     )

@@ -12,14 +12,14 @@ use proto::dedup::DedupRecord;
 use proto::name::{check_name, check_receiver};
 
 use super::client::S3Client;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::folder_markers::FolderMarkers;
 use super::key_activity::KeyActivities;
 use super::key_index::{KeyIndex, KeyIndexes};
 use super::non_buckets::NonBuckets;
 use super::secret::S3Secret;
 use super::secret_file::SecretFile;
-use super::signature::{Chain, ESCAPED, SignatureV4};
+use super::signature::{ESCAPED, SignatureChain, SignatureV4};
 use super::uploads::MultipartUploads;
 use crate::shared::callers::Caller;
 use crate::shared::domains::Domains;
@@ -59,7 +59,7 @@ pub struct S3Request {
     /// The same.
     pub key: String,
     /// If the cluster has keys.
-    pub chain: Option<Chain>,
+    pub chain: Option<SignatureChain>,
     query: BTreeMap<String, String>,
     /// The secret that has decrypted its credentials.
     secret: Option<Arc<S3Secret>>,
@@ -67,9 +67,9 @@ pub struct S3Request {
 
 impl S3State {
     /// Each is empty if the request names none.
-    pub fn bucket_and_key(&self, head: &Parts) -> Result<(String, String), Fault> {
+    pub fn bucket_and_key(&self, head: &Parts) -> Result<(String, String), S3Error> {
         let path = percent_decode_str(head.uri.path()).decode_utf8();
-        let path = path.map_err(|_| Fault::bad("InvalidURI", "the address is not UTF-8"))?;
+        let path = path.map_err(|_| S3Error::bad("InvalidURI", "the address is not UTF-8"))?;
         let path = path.strip_prefix('/').unwrap_or(&path);
         let hosted = self.domains.bucket_of(host_of(head));
         let (bucket, key) = match &hosted {
@@ -77,7 +77,7 @@ impl S3State {
             None if path.is_empty() => return Ok(Default::default()),
             None => path.split_once('/').unwrap_or((path, "")),
         };
-        let invalid = |error| Fault::bad("InvalidBucketName", format!("{} is no receiver: {error}", quoted(bucket)));
+        let invalid = |error| S3Error::bad("InvalidBucketName", format!("{} is no receiver: {error}", quoted(bucket)));
         check_receiver(bucket).map_err(invalid)?;
         Ok((bucket.to_owned(), key.to_owned()))
     }
@@ -88,8 +88,8 @@ fn host_of(head: &Parts) -> &str {
 }
 
 impl S3Request {
-    pub fn authenticate(s3: Arc<S3State>, head: Parts) -> Result<S3Request, Fault> {
-        let invalid = |why| Fault::bad("InvalidURI", format!("the address {why}"));
+    pub fn authenticate(s3: Arc<S3State>, head: Parts) -> Result<S3Request, S3Error> {
+        let invalid = |why| S3Error::bad("InvalidURI", format!("the address {why}"));
         if head.uri.path_and_query().is_some_and(|address| address.as_str().len() > ADDRESS_BYTES_MAX) {
             return Err(invalid("is too long"));
         }
@@ -118,7 +118,7 @@ impl S3Request {
         head: Parts,
         key: String,
         fields: &BTreeMap<String, String>,
-    ) -> Result<S3Request, Fault> {
+    ) -> Result<S3Request, S3Error> {
         let field = |name| fields.get(name).map(String::as_str);
         let secret = s3.secret.as_ref().map(SecretFile::in_use);
         let owner = match (&secret, SignatureV4::from_form(fields)?) {
@@ -140,7 +140,7 @@ impl S3Request {
     }
 
     /// Fails if the secret was replaced since the request began. A client decides how long its body takes.
-    pub fn check_secret(&self) -> Result<(), Fault> {
+    pub fn check_secret(&self) -> Result<(), S3Error> {
         match (&self.secret, &self.s3.secret) {
             (Some(own), Some(file)) if !Arc::ptr_eq(own, &file.in_use()) => Err(unknown_access_key()),
             _ => Ok(()),
@@ -148,7 +148,7 @@ impl S3Request {
     }
 
     /// Fails unless it may now send to the bucket. Unlike `dedup_record`, this costs no log record.
-    pub async fn check_sending(&self) -> Result<(), Fault> {
+    pub async fn check_sending(&self) -> Result<(), S3Error> {
         Ok(self.caller.check_sending(self.sender(), std::slice::from_ref(&self.bucket)).await?)
     }
 
@@ -190,16 +190,16 @@ impl S3Request {
         self.query.get(name).map(String::as_str)
     }
 
-    pub fn number(&self, name: &str) -> Result<Option<usize>, Fault> {
+    pub fn number(&self, name: &str) -> Result<Option<usize>, S3Error> {
         self.parameter(name)
             .map(str::parse)
             .transpose()
-            .map_err(|_| Fault::invalid(format!("{name} must be a whole number")))
+            .map_err(|_| S3Error::invalid(format!("{name} must be a whole number")))
     }
 
-    pub fn header(&self, name: &str) -> Result<Option<&str>, Fault> {
+    pub fn header(&self, name: &str) -> Result<Option<&str>, S3Error> {
         let text = self.head.headers.get(name).map(|value| str::from_utf8(value.as_bytes()));
-        text.transpose().map_err(|_| Fault::invalid(format!("the header {name} is not UTF-8")))
+        text.transpose().map_err(|_| S3Error::invalid(format!("the header {name} is not UTF-8")))
     }
 
     /// Those that begin with `x-amz-`. A presigned address may have them as parameters.
@@ -210,7 +210,7 @@ impl S3Request {
     }
 
     /// Any other parameter makes it another request, such as `?tagging`.
-    pub fn check_parameters(&self, known: &[&str]) -> Result<(), Fault> {
+    pub fn check_parameters(&self, known: &[&str]) -> Result<(), S3Error> {
         let is_known = |name: &str| {
             known.contains(&name) || COMMON.contains(&name) || name.to_ascii_lowercase().starts_with("x-amz-")
         };
@@ -218,7 +218,7 @@ impl S3Request {
         let other = self.query.iter().find(|(name, value)| {
             !is_known(name) && !is_of_version_2(name) && (name.as_str(), value.as_str()) != ("versionId", "null")
         });
-        other.map_or(Ok(()), |(name, _)| Err(Fault::not_offered(&format!("the parameter {}", quoted(name)))))
+        other.map_or(Ok(()), |(name, _)| Err(S3Error::not_offered(&format!("the parameter {}", quoted(name)))))
     }
 
     pub fn view(&self) -> InboxView {
@@ -230,11 +230,11 @@ impl S3Request {
     }
 
     /// Of its last image under its key. Fails unless it may send to the bucket.
-    pub async fn dedup_record(&self) -> Result<Option<DedupRecord>, Fault> {
+    pub async fn dedup_record(&self) -> Result<Option<DedupRecord>, S3Error> {
         self.dedup_record_under(&self.key).await
     }
 
-    pub async fn dedup_record_under(&self, key: &str) -> Result<Option<DedupRecord>, Fault> {
+    pub async fn dedup_record_under(&self, key: &str) -> Result<Option<DedupRecord>, S3Error> {
         Ok(self.caller.client()?.dedup_record(self.sender(), &self.bucket, key).await?)
     }
 
@@ -245,16 +245,16 @@ impl S3Request {
 
     /// Whether the bucket may still take this client's uploads after reading it has failed so: its key may only send, or the bucket
     /// is a route or in another cluster. `dedup_record` decides.
-    pub fn may_be_write_only(&self, fault: &Fault) -> bool {
-        fault.is_denied() || fault.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
+    pub fn may_be_write_only(&self, error: &S3Error) -> bool {
+        error.is_denied() || error.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
     }
 
     /// Refreshes the key index for a download or a deletion. A route has no images, but tools must not take it for a
     /// missing bucket.
-    pub async fn open_inbox(&self, key_index: &KeyIndex) -> Result<InboxView, Fault> {
+    pub async fn open_inbox(&self, key_index: &KeyIndex) -> Result<InboxView, S3Error> {
         match key_index.refresh(self.view(), false).await {
-            Err(fault) if fault.status == StatusCode::NOT_FOUND && self.is_route().await => {
-                Err(Fault::bad("InvalidRequest", fault.message))
+            Err(error) if error.status == StatusCode::NOT_FOUND && self.is_route().await => {
+                Err(S3Error::bad("InvalidRequest", error.message))
             }
             refreshed => refreshed,
         }
@@ -266,12 +266,12 @@ impl S3Request {
     }
 
     /// An image may leave while it is read.
-    pub fn read_error(&self, problem: Problem) -> Fault {
+    pub fn read_error(&self, problem: Problem) -> S3Error {
         if problem.status == StatusCode::NOT_FOUND { self.no_such_key() } else { problem.into() }
     }
 
-    pub fn no_such_key(&self) -> Fault {
-        Fault::new(StatusCode::NOT_FOUND, "NoSuchKey", "no image waits under this key; it may have been received")
+    pub fn no_such_key(&self) -> S3Error {
+        S3Error::new(StatusCode::NOT_FOUND, "NoSuchKey", "no image waits under this key; it may have been received")
     }
 }
 
@@ -279,14 +279,14 @@ fn sender_without_keys(access_key_id: Option<String>) -> String {
     access_key_id.filter(|name| check_name(name).is_ok()).unwrap_or_else(|| ANYBODY.to_owned())
 }
 
-fn unknown_access_key() -> Fault {
+fn unknown_access_key() -> S3Error {
     let text = "this cluster does not know that access key id: `helio keys client NAME --s3` makes one";
-    Fault::denied("InvalidAccessKeyId", text)
+    S3Error::denied("InvalidAccessKeyId", text)
 }
 
-fn unsigned() -> Fault {
+fn unsigned() -> S3Error {
     let text = "sign the request with signature version 4; to presign, boto3 needs signature_version s3v4";
-    Fault::denied("AccessDenied", text)
+    S3Error::denied("AccessDenied", text)
 }
 
 /// As the header of an answer.

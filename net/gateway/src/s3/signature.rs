@@ -17,7 +17,7 @@ use jiff::tz::Offset;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::digest::{SHA256, digest};
 
-use super::fault::Fault;
+use super::error::S3Error;
 
 /// Bytes of a path that a signature has as %XX.
 pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
@@ -43,7 +43,7 @@ pub struct SignatureV4 {
 
 /// Checks the signatures of a body's chunks. Each covers the one before.
 #[derive(Clone)]
-pub struct Chain {
+pub struct SignatureChain {
     key: Vec<u8>,
     date_and_scope: String,
     last: String,
@@ -51,7 +51,7 @@ pub struct Chain {
 
 impl SignatureV4 {
     /// `None` for a request without a signature of this version. An address that has expired is refused.
-    pub fn from_request(head: &Parts, query: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, Fault> {
+    pub fn from_request(head: &Parts, query: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, S3Error> {
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let parameter = |name| query.get(&format!("X-Amz-{name}")).map(String::as_str);
         let (parts, amz_date, expires) = match text(header::AUTHORIZATION.as_str())
@@ -64,7 +64,7 @@ impl SignatureV4 {
             None if parameter("Algorithm") == Some(ALGORITHM) => {
                 let expires = parameter("Expires").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
                 let wrong =
-                    || Fault::bad("AuthorizationQueryParametersError", "X-Amz-Expires must be 0 to 604800 seconds");
+                    || S3Error::bad("AuthorizationQueryParametersError", "X-Amz-Expires must be 0 to 604800 seconds");
                 let expires = expires.filter(|expires| *expires <= EXPIRES_MAX).ok_or_else(wrong)?;
                 (["Credential", "SignedHeaders", "Signature"].map(parameter), parameter("Date"), Some(expires))
             }
@@ -76,7 +76,7 @@ impl SignatureV4 {
             }
         };
         let malformed = || {
-            Fault::bad(
+            S3Error::bad(
                 "AuthorizationHeaderMalformed",
                 "expected a credential for s3, its date, signed headers and a signature",
             )
@@ -89,7 +89,7 @@ impl SignatureV4 {
     }
 
     /// `None` for a form without a signature of this version. The names of its fields are in lower case.
-    pub fn from_form(fields: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, Fault> {
+    pub fn from_form(fields: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, S3Error> {
         let field = |name| fields.get(name).map(String::as_str);
         if field("x-amz-algorithm") != Some(ALGORITHM) {
             return Ok(None);
@@ -101,15 +101,15 @@ impl SignatureV4 {
         );
         parsed
             .map(Some)
-            .ok_or_else(|| Fault::invalid("expected x-amz-credential for s3, x-amz-date and x-amz-signature"))
+            .ok_or_else(|| S3Error::invalid("expected x-amz-credential for s3, x-amz-date and x-amz-signature"))
     }
 
     /// Of a form, only the policy is signed.
-    pub fn verify_policy(&self, policy: &str, secret_key: &str) -> Result<(), Fault> {
+    pub fn verify_policy(&self, policy: &str, secret_key: &str) -> Result<(), S3Error> {
         let key = generate_signing_key(secret_key, self.time, &self.region, "s3");
         if !is_same(&calculate_signature(key, policy.as_bytes()), &self.signature) {
             let text = "the signature of the policy is wrong: check the secret key";
-            return Err(Fault::denied("SignatureDoesNotMatch", text));
+            return Err(S3Error::denied("SignatureDoesNotMatch", text));
         }
         Ok(())
     }
@@ -136,13 +136,13 @@ impl SignatureV4 {
         })
     }
 
-    pub fn verify(&self, head: &Parts, secret_key: &str) -> Result<Chain, Fault> {
+    pub fn verify(&self, head: &Parts, secret_key: &str) -> Result<SignatureChain, S3Error> {
         let is_skewed = match self.time.elapsed() {
             Ok(age) => self.expires.is_none() && age > SKEW_MAX,
             Err(ahead) => ahead.duration() > SKEW_MAX,
         };
         if is_skewed {
-            return Err(Fault::denied(
+            return Err(S3Error::denied(
                 "RequestTimeTooSkewed",
                 "the time of the request is over 15 minutes off: set the clock",
             ));
@@ -154,7 +154,7 @@ impl SignatureV4 {
             .map(|name| name.as_str())
             .filter(|name| name.starts_with("x-amz-") && *name != PAYLOAD_HEADER);
         if let Some(name) = needed.chain(["host"]).find(|name| !self.headers.iter().any(|signed| signed == name)) {
-            return Err(Fault::denied("AccessDenied", format!("the header {name} is not signed")));
+            return Err(S3Error::denied("AccessDenied", format!("the header {name} is not signed")));
         }
         let sent = head.uri.path();
         let decoded = percent_decode_str(head.uri.path()).collect::<Vec<u8>>();
@@ -163,9 +163,9 @@ impl SignatureV4 {
         if !is_signed(&percent_encode(&decoded, ESCAPED).to_string()) && !is_signed(sent) {
             let text =
                 "the signature is wrong: check the secret key, and that no proxy changes the path or the header Host";
-            return Err(Fault::denied("SignatureDoesNotMatch", text));
+            return Err(S3Error::denied("SignatureDoesNotMatch", text));
         }
-        Ok(Chain {
+        Ok(SignatureChain {
             key: generate_signing_key(secret_key, self.time, &self.region, "s3").as_ref().to_vec(),
             date_and_scope: format!("{}\n{}/{}/s3/aws4_request", self.amz_date, &self.amz_date[..8], self.region),
             last: self.signature.clone(),
@@ -212,32 +212,32 @@ impl SignatureV4 {
     }
 }
 
-impl Chain {
+impl SignatureChain {
     /// `sum` is the SHA-256 of its bytes.
-    pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), Fault> {
+    pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), S3Error> {
         self.verify("PAYLOAD", &format!("{}\n{}", hex::encode(digest(&SHA256, b"")), hex::encode(sum)), signature)
     }
 
-    pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), Fault> {
+    pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), S3Error> {
         let lines: String = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         self.verify("TRAILER", &hex::encode(digest(&SHA256, lines.as_bytes())), signature)
     }
 
-    fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), Fault> {
+    fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), S3Error> {
         self.last = calculate_signature(
             &self.key,
             format!("{ALGORITHM}-{kind}\n{}\n{}\n{sums}", self.date_and_scope, self.last).as_bytes(),
         );
         if !is_same(&self.last, signature) {
             let text = "the signature of a chunk is wrong, and nothing was stored";
-            return Err(Fault::denied("SignatureDoesNotMatch", text));
+            return Err(S3Error::denied("SignatureDoesNotMatch", text));
         }
         Ok(())
     }
 }
 
-fn expired() -> Fault {
-    Fault::denied("AccessDenied", "Request has expired")
+fn expired() -> S3Error {
+    S3Error::denied("AccessDenied", "Request has expired")
 }
 
 /// The time that it takes says nothing about either text.

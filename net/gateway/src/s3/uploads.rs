@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::checksums::{COMPOSITE, FULL_OBJECT, Sums};
 use super::client::S3Client;
-use super::fault::Fault;
+use super::error::S3Error;
 use super::xml::{Xml, now};
 use crate::shared::spool::SpooledImage;
 use crate::shared::uploads::{Expiring, UploadTable};
@@ -115,7 +115,7 @@ impl MultipartUploads {
         subject: UploadTarget,
         details: Details,
         checksum: Option<UploadChecksum>,
-    ) -> Result<String, Fault> {
+    ) -> Result<String, S3Error> {
         let mut all = self.table.lock();
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
@@ -168,15 +168,15 @@ impl MultipartUploads {
         &self,
         id: &str,
         subject: &UploadTarget,
-        work: impl FnOnce(&mut MultipartUpload) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut MultipartUpload) -> Result<T, S3Error>,
+    ) -> Result<T, S3Error> {
         let mut all = self.table.lock();
         let upload = all.get_mut(id).filter(|upload| upload.subject == *subject).ok_or_else(no_such_upload)?;
         upload.used = Instant::now();
         work(upload)
     }
 
-    pub fn reserve_part(&self) -> Result<OwnedSemaphorePermit, Fault> {
+    pub fn reserve_part(&self) -> Result<OwnedSemaphorePermit, S3Error> {
         self.parts.clone().try_acquire_owned().map_err(|_| too_many("parts"))
     }
 }
@@ -203,13 +203,13 @@ impl MultipartUpload {
     }
 }
 
-pub fn no_such_upload() -> Fault {
+pub fn no_such_upload() -> S3Error {
     let text = "there is no such upload: it has ended, was unused for long, or began at a server that was restarted. Begin it again";
-    Fault::new(StatusCode::NOT_FOUND, "NoSuchUpload", text)
+    S3Error::new(StatusCode::NOT_FOUND, "NoSuchUpload", text)
 }
 
-fn too_many(what: &str) -> Fault {
-    Fault::new(
+fn too_many(what: &str) -> S3Error {
+    S3Error::new(
         StatusCode::SERVICE_UNAVAILABLE,
         "SlowDown",
         format!("too many {what} are unfinished at this server: finish or abort some"),

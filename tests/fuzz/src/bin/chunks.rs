@@ -12,22 +12,22 @@ extern crate self as axum;
 mod chunks;
 
 use bytes::{self as body, Bytes};
-use chunks::Chunks;
-use fault::Fault;
+use chunks::ChunkDecoder;
+use error::S3Error;
 use fuzz::script::Script;
 use ring::digest::{SHA256, digest};
-use signature::Chain;
+use signature::SignatureChain;
 
 libfuzzer_sys::fuzz_target!(init: fuzz::seeds::write_if_asked(seeds), |data: &[u8]| check(data));
 
 /// Stands in for that of `gateway`.
-mod fault {
+mod error {
     #[derive(Debug, PartialEq)]
-    pub struct Fault(String);
+    pub struct S3Error(String);
 
-    impl Fault {
-        pub fn bad(code: &str, text: &str) -> Fault {
-            Fault(format!("{code}: {text}"))
+    impl S3Error {
+        pub fn bad(code: &str, text: &str) -> S3Error {
+            S3Error(format!("{code}: {text}"))
         }
     }
 }
@@ -36,22 +36,22 @@ mod fault {
 mod signature {
     use std::hash::{DefaultHasher, Hash, Hasher};
 
-    use super::Fault;
+    use super::S3Error;
 
     #[derive(Default)]
-    pub struct Chain(DefaultHasher);
+    pub struct SignatureChain(DefaultHasher);
 
-    impl Chain {
+    impl SignatureChain {
         pub fn sign(&mut self, what: impl Hash) -> String {
             what.hash(&mut self.0);
             format!("{:016x}", self.0.finish())
         }
 
-        pub fn verify_chunk(&mut self, what: impl Hash, signature: &str) -> Result<(), Fault> {
-            if self.sign(what) == signature { Ok(()) } else { Err(Fault::bad("SignatureDoesNotMatch", signature)) }
+        pub fn verify_chunk(&mut self, what: impl Hash, signature: &str) -> Result<(), S3Error> {
+            if self.sign(what) == signature { Ok(()) } else { Err(S3Error::bad("SignatureDoesNotMatch", signature)) }
         }
 
-        pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), Fault> {
+        pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), S3Error> {
             self.verify_chunk(trailers, signature)
         }
     }
@@ -91,7 +91,7 @@ fn check(data: &[u8]) {
 fn encode(script: &mut Script<'_>, is_signed: bool) -> (Vec<u8>, usize, Decoded) {
     let trailers: Vec<_> =
         (0..script.below(4)).map(|at| (format!("x-sum-{at}"), format!("{}:=", script.byte()))).collect();
-    let mut chain = Chain::default();
+    let mut chain = SignatureChain::default();
     let mut head = |bytes: &[u8]| {
         let signature = format!(";chunk-signature={}", chain.sign(digest(&SHA256, bytes).as_ref()));
         format!("{:x}{}\r\n", bytes.len(), if is_signed { &signature } else { "" })
@@ -114,8 +114,8 @@ fn encode(script: &mut Script<'_>, is_signed: bool) -> (Vec<u8>, usize, Decoded)
     (body, last, Decoded { payload, trailers })
 }
 
-fn decode(pieces: &[&[u8]], is_signed: bool) -> Result<Decoded, Fault> {
-    let mut chunks = Chunks::new(is_signed.then(Chain::default));
+fn decode(pieces: &[&[u8]], is_signed: bool) -> Result<Decoded, S3Error> {
+    let mut chunks = ChunkDecoder::new(is_signed.then(SignatureChain::default));
     let mut payload = Vec::new();
     for piece in pieces {
         let mut input = Bytes::copy_from_slice(piece);

@@ -20,11 +20,11 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{self as body, Bytes};
-use content::Content;
+use content::RequestBody;
 use fuzz::script::Script;
 use http::{self, HeaderMap};
-use parameters::Parameters;
-use parts::{Parts, with_controls};
+use parameters::HeaderParameters;
+use parts::{MultipartReader, with_controls};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use problem::Problem;
 
@@ -63,9 +63,9 @@ mod problem {
 mod content {
     use super::{Bytes, Problem};
 
-    pub struct Content(pub std::collections::VecDeque<Bytes>);
+    pub struct RequestBody(pub std::collections::VecDeque<Bytes>);
 
-    impl Content {
+    impl RequestBody {
         pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
             Ok(self.0.pop_front())
         }
@@ -127,7 +127,8 @@ fn encode(script: &mut Script<'_>, boundary: &str) -> (Vec<u8>, Vec<Part>) {
 }
 
 fn decode(pieces: &[&[u8]], boundary: &str) -> Result<Vec<Part>, Problem> {
-    let mut parts = Parts::new(Content(pieces.iter().copied().map(Bytes::copy_from_slice).collect()), boundary)?;
+    let mut parts =
+        MultipartReader::new(RequestBody(pieces.iter().copied().map(Bytes::copy_from_slice).collect()), boundary)?;
     let mut found = Vec::new();
     while ready(parts.next_piece())?.is_some() {}
     while let Some(headers) = ready(parts.next_head())? {
@@ -141,7 +142,7 @@ fn decode(pieces: &[&[u8]], boundary: &str) -> Result<Vec<Part>, Problem> {
 }
 
 fn part_of(headers: &HeaderMap) -> Result<Part, Problem> {
-    let disposition = Parameters::of(headers, "content-disposition")?;
+    let disposition = HeaderParameters::from_header(headers, "content-disposition")?;
     let name = disposition.file_name()?.as_deref().map(with_controls);
     Ok(Part { kind: disposition.kind, name, bytes: Vec::new() })
 }

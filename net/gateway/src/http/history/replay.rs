@@ -32,7 +32,7 @@ use utoipa_axum::routes;
 use self::cursor::{ReplayCursor, check_size};
 use super::selection::SelectionParams;
 use crate::http::send::idempotency_key;
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::description::labels_of;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -332,7 +332,7 @@ fn cursor_for_places(places: &BTreeSet<u64>) -> Result<ReplayCursor, Problem> {
 async fn read_body(headers: &HeaderMap, body: Body, notes: &Notes) -> Result<InMemory, Problem> {
     let too_large =
         |bytes_max| Problem::bad(format!("the body has over {bytes_max} bytes: replay fewer places at a time"));
-    let mut content = Content::open(headers, body, REPLAY_BODY_BYTES_MAX as u64, too_large, notes)?;
+    let mut content = RequestBody::open(headers, body, REPLAY_BODY_BYTES_MAX as u64, too_large, notes)?;
     let mut text = InMemory::default();
     while let Some(piece) = content.next().await? {
         if !text.add(&piece, REPLAY_BODY_BYTES_MAX) {

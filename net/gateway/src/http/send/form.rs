@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use crate::shared::body::digests::{self, BodyChecks};
 use crate::shared::body::head;
-use crate::shared::body::parameters::Parameters;
-use crate::shared::body::parts::{Parts, with_controls};
+use crate::shared::body::parameters::HeaderParameters;
+use crate::shared::body::parts::{MultipartReader, with_controls};
 use crate::shared::description::{ExplicitDetails, FileHints, LABEL_PREFIX};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool::Spool;
@@ -50,7 +50,7 @@ pub struct SendParams {
 
 /// A form that is being read.
 pub struct ImageForm<'a> {
-    pub parts: Parts,
+    pub parts: MultipartReader,
     pub spool: &'a mut Spool,
     pub address: &'a mut SendParams,
     pub explicit: &'a mut ExplicitDetails,
@@ -86,9 +86,9 @@ impl ImageForm<'_> {
         if headers.contains_key("transfer-encoding") {
             return Err(Problem::bad("a part of a form cannot have a Transfer-Encoding: send its bytes as they are"));
         }
-        let disposition = Parameters::of(headers, "content-disposition")?;
+        let disposition = HeaderParameters::from_header(headers, "content-disposition")?;
         let field = disposition.get("name")?.unwrap_or_default();
-        let kind = Parameters::of(headers, "content-type")?.kind;
+        let kind = HeaderParameters::from_header(headers, "content-type")?.kind;
         let is_text =
             kind.is_empty() || kind.starts_with("text/") || kind.ends_with("json") || kind == "application/xml";
         match disposition.file_name()? {

@@ -15,7 +15,7 @@ const GROWTH_BYTES: u64 = 4096;
 const GROWTH_PER: u64 = 8;
 
 /// A body that is being read. Its bytes may be used only after `next` has returned `None`.
-pub struct Content {
+pub struct RequestBody {
     body: Body,
     checks: BodyChecks,
     decompressor: Option<Decompressor>,
@@ -26,7 +26,7 @@ pub struct Content {
     too_large: fn(u64) -> Problem,
 }
 
-impl Content {
+impl RequestBody {
     /// Refuses what cannot be honoured, and a body that announces more than `bytes_max`.
     pub fn open(
         headers: &HeaderMap,
@@ -34,11 +34,11 @@ impl Content {
         bytes_max: u64,
         too_large: fn(u64) -> Problem,
         notes: &Notes,
-    ) -> Result<Content, Problem> {
+    ) -> Result<RequestBody, Problem> {
         head::check_request(headers)?;
         let decompressor = Decompressor::from_headers(headers)?;
         let checks = BodyChecks::from_headers(headers, notes)?;
-        let content = Content { body, checks, decompressor, notes: notes.clone(), length: 0, bytes_max, too_large };
+        let content = RequestBody { body, checks, decompressor, notes: notes.clone(), length: 0, bytes_max, too_large };
         content.check_sent(content.checks.announced().unwrap_or(0))?;
         Ok(content)
     }

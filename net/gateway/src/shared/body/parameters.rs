@@ -6,18 +6,18 @@ use percent_encoding::percent_decode_str;
 use crate::shared::body::head;
 use crate::shared::problem::{Problem, quoted};
 
-/// A `Content-Type` or a `Content-Disposition`.
+/// A `RequestBody-Type` or a `RequestBody-Disposition`.
 #[derive(Default)]
-pub struct Parameters {
+pub struct HeaderParameters {
     /// What stands before the parameters, in lower case. Empty if the header is missing.
     pub kind: String,
     header: &'static str,
     rest: String,
 }
 
-impl Parameters {
+impl HeaderParameters {
     /// The header of that name.
-    pub fn of(headers: &HeaderMap, header: &'static str) -> Result<Parameters, Problem> {
+    pub fn from_header(headers: &HeaderMap, header: &'static str) -> Result<HeaderParameters, Problem> {
         let text = head::single(headers, header)?.unwrap_or_default();
         // Some clients end the kind with a comma or a blank, and some leave it out.
         let (kind, rest) = match text.find([';', ',', ' ', '=']) {
@@ -25,7 +25,7 @@ impl Parameters {
             Some(at) => text.split_at(at),
             None => (text.as_str(), ""),
         };
-        Ok(Parameters { kind: kind.trim().to_lowercase(), header, rest: rest.to_owned() })
+        Ok(HeaderParameters { kind: kind.trim().to_lowercase(), header, rest: rest.to_owned() })
     }
 
     /// The value of a parameter. `wanted` is in lower case.
@@ -107,7 +107,7 @@ mod tests {
     fn file_names_are_read_as_clients_write_them() {
         let read = |text: &str| {
             let headers = HeaderMap::from_iter([("content-disposition".parse().unwrap(), text.parse().unwrap())]);
-            Parameters::of(&headers, "content-disposition").unwrap().file_name().map_err(drop)
+            HeaderParameters::from_header(&headers, "content-disposition").unwrap().file_name().map_err(drop)
         };
         for (text, expected) in [
             (r#"form-data; name="file"; filename="a; b=c.jpg""#, "a; b=c.jpg"),

@@ -10,7 +10,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem::{self, Finder};
 
-use crate::shared::body::content::Content;
+use crate::shared::body::content::RequestBody;
 use crate::shared::problem::Problem;
 
 /// Bytes of the headers of one part.
@@ -25,21 +25,21 @@ const BOUNDARY_BYTES_MAX: usize = 256;
 const STAND_INS: u32 = 0xfdd0;
 
 /// A multipart body that is being read. It begins in the preamble: call `next_piece` until it returns `None`, then `next_head`, and so on.
-pub struct Parts {
-    content: Content,
+pub struct MultipartReader {
+    content: RequestBody,
     delimiter: Finder<'static>,
     buffer: Bytes,
 }
 
-impl Parts {
-    /// `boundary` is that of the `Content-Type`.
-    pub fn new(content: Content, boundary: &str) -> Result<Parts, Problem> {
+impl MultipartReader {
+    /// `boundary` is that of the `RequestBody-Type`.
+    pub fn new(content: RequestBody, boundary: &str) -> Result<MultipartReader, Problem> {
         if boundary.is_empty() || boundary.len() > BOUNDARY_BYTES_MAX {
             return Err(no_boundary());
         }
         let delimiter = Finder::new(&format!("\r\n--{boundary}")).into_owned();
         // The first boundary needs no line break before it.
-        Ok(Parts { content, delimiter, buffer: Bytes::from_static(b"\r\n") })
+        Ok(MultipartReader { content, delimiter, buffer: Bytes::from_static(b"\r\n") })
     }
 
     /// The next bytes of the present part; `None` at its end.
