@@ -82,7 +82,9 @@ fn check(data: &[u8]) {
     assert!(read(&body[..damage % (last + 1)]).is_err(), "a body without its last chunk was accepted");
     let at = damage / 8 % body.len();
     body[at] ^= 1 << (damage % 8);
-    if let (Ok(found), true) = (read(&body), is_signed) {
+    if let Ok(found) = read(&body)
+        && is_signed
+    {
         assert_eq!(found, sent, "byte {at} of a signed body was changed");
     }
 }
@@ -115,7 +117,7 @@ fn encode(script: &mut Script<'_>, is_signed: bool) -> (Vec<u8>, usize, Decoded)
 }
 
 fn decode(pieces: &[&[u8]], is_signed: bool) -> Result<Decoded, S3Error> {
-    let mut chunks = ChunkDecoder::new(is_signed.then(SignatureChain::default));
+    let mut chunks = ChunkDecoder::new(if is_signed { Some(SignatureChain::default()) } else { None });
     let mut payload = Vec::new();
     for piece in pieces {
         let mut input = Bytes::copy_from_slice(piece);

@@ -7,7 +7,7 @@
 
 #![no_main]
 
-extern crate self as client;
+extern crate self as heliograph;
 
 #[allow(dead_code)]
 #[path = "../../../../net/watch/src/inboxes.rs"]
@@ -27,38 +27,40 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fuzz::script::Script;
-use inboxes::{Inbox, Inboxes};
-use journal::{Doubt, Entries, Entry, Journal, JournalError, Record};
+use inboxes::{InboxSet, ReceiverInbox};
+use journal::{FileEntries, FileEntry, JournalError, JournalRecord, UnconfirmedAttempt, WatchJournal};
 use proto::ids::{ClusterId, ImageId, InboxId, Sequence, SessionId};
-use stamp::{Name, Stamp, Version};
+use stamp::{FileStamp, FileVersion, RelativePath};
 
 libfuzzer_sys::fuzz_target!(init: fuzz::seeds::write_if_asked(seeds), |data: &[u8]| check(data));
 
-/// Stands in for that of `client`.
+/// Stands in for that of `heliograph`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Track {
     name: u128,
     image: ImageId,
 }
 
-/// Stands in for that of `client`.
-mod file_name {
-    pub fn printable_path(path: &std::path::Path) -> String {
-        path.display().to_string()
+/// Stands in for that of `heliograph`.
+mod files {
+    pub mod file_name {
+        pub fn printable_path(path: &std::path::Path) -> String {
+            path.display().to_string()
+        }
     }
 }
 
 /// Stands in for that of `watch`, which no journal stores.
 mod mount {
-    pub type Mount = ();
+    pub type MountId = ();
 }
 
 /// All that a journal says.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct State {
-    entries: Entries,
+    entries: FileEntries,
     tracks: BTreeMap<u128, Track>,
-    outputs: BTreeSet<Name>,
+    outputs: BTreeSet<RelativePath>,
     success_s: u64,
 }
 
@@ -74,10 +76,10 @@ fn check(data: &[u8]) {
         [b"HWJ1", &(bytes.len() as u64).to_le_bytes()[..], &crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
     for bytes in [bytes, &frame] {
         let Some(mut state) = read(folder.path(), bytes) else { continue };
-        let (mut journal, _) = Journal::open(folder.path()).expect("it opened before");
+        let (mut journal, _) = WatchJournal::open(folder.path()).expect("it opened before");
         state.success_s ^= 1;
-        journal.add(Record::Success(state.success_s));
-        journal.commit().expect("there is room");
+        journal.add(JournalRecord::Success(state.success_s));
+        journal.commit().expect("the disk has space");
         drop(journal);
         assert_eq!(read(folder.path(), &stored(folder.path())), Some(state), "a journal that opens can be continued");
     }
@@ -85,17 +87,17 @@ fn check(data: &[u8]) {
 
 fn check_made(folder: &Path, script: &mut Script<'_>) {
     let damage = script.word() as usize;
-    let (mut journal, _) = Journal::open(folder).expect("the folder is empty");
+    let (mut journal, _) = WatchJournal::open(folder).expect("the folder is empty");
     let mut state = State::default();
     while !script.is_done() {
         change(&mut journal, &mut state, script);
     }
-    journal.commit().expect("there is room");
+    journal.commit().expect("the disk has space");
     let before = Some(state.clone());
     let last = stored(folder).len();
     state.success_s = 1;
-    journal.add(Record::Success(state.success_s));
-    journal.commit().expect("there is room");
+    journal.add(JournalRecord::Success(state.success_s));
+    journal.commit().expect("the disk has space");
     drop(journal);
 
     let mut bytes = stored(folder);
@@ -109,67 +111,70 @@ fn check_made(folder: &Path, script: &mut Script<'_>) {
 }
 
 /// Makes one change that a watcher could make, in the journal and in the model.
-fn change(journal: &mut Journal, state: &mut State, script: &mut Script<'_>) {
+fn change(journal: &mut WatchJournal, state: &mut State, script: &mut Script<'_>) {
     let kind = script.below(8);
-    let name: Name = OsStr::from_bytes(script.bytes(8)).into();
+    let name: RelativePath = OsStr::from_bytes(script.bytes(8)).into();
     let image = ImageId { session: SessionId(script.number(u64::MAX)), sequence: Sequence(script.number(u64::MAX)) };
     let track = Track { name: u128::from(script.byte()) << 60, image };
-    let is_held =
-        state.entries.values().any(|entry| entry.doubt.as_ref().is_some_and(|doubt| doubt.track.name == track.name));
+    let is_held = state
+        .entries
+        .values()
+        .any(|entry| entry.unconfirmed.as_ref().is_some_and(|unconfirmed| unconfirmed.track.name == track.name));
     match kind {
         0 | 1 => {
-            let [bytes, time, mark, checksum] = std::array::from_fn(|_| script.number(u64::MAX));
-            let version = Version { stamp: Stamp { bytes, modified_ns: time.cast_signed(), mark }, checksum };
-            let mut entry = Entry { version, sent: None, doubt: None, sidecar: None, seen: None, past: None };
+            let [bytes, time, change_id, checksum] = std::array::from_fn(|_| script.number(u64::MAX));
+            let version =
+                FileVersion { stamp: FileStamp { bytes, modified_ns: time.cast_signed(), change_id }, checksum };
+            let mut entry = FileEntry { version, sent: None, unconfirmed: None, sidecar: None, seen: None, past: None };
             if kind == 0 || is_held {
                 entry.sent = Some(inboxes_of(script));
             } else {
                 let former = state.entries.get(&name).filter(|former| former.version.is(&version));
                 entry.sent = former.and_then(|former| former.sent.clone());
-                entry.doubt = Some(Box::new(Doubt { track, inboxes: inboxes_of(script) }));
+                entry.unconfirmed = Some(Box::new(UnconfirmedAttempt { track, inboxes: inboxes_of(script) }));
                 state.tracks.insert(track.name, track);
             }
             journal.add_entry(&name, &entry);
             state.entries.insert(name, entry);
         }
         2 => {
-            journal.add(Record::Forgotten(&name));
+            journal.add(JournalRecord::Forgotten(&name));
             state.entries.remove(&name);
         }
         3 if !is_held => {
-            journal.add(Record::Open(track));
+            journal.add(JournalRecord::Open(track));
             state.tracks.insert(track.name, track);
         }
         4 if !is_held => {
-            journal.add(Record::Closed(track));
+            journal.add(JournalRecord::Closed(track));
             state.tracks.remove(&track.name);
         }
         5 => {
-            journal.add(Record::Output(&name));
+            journal.add(JournalRecord::Output(&name));
             state.outputs.insert(name);
         }
         6 => {
-            journal.commit().expect("there is room");
-            journal.restate(&state.entries);
-            journal.replace().expect("there is room");
+            journal.commit().expect("the disk has space");
+            journal.begin_compaction(&state.entries);
+            journal.replace().expect("the disk has space");
         }
-        _ => journal.commit().expect("there is room"),
+        _ => journal.commit().expect("the disk has space"),
     }
 }
 
-fn inboxes_of(script: &mut Script<'_>) -> Inboxes {
-    let inboxes = (0..script.below(3)).map(|_| Inbox {
+fn inboxes_of(script: &mut Script<'_>) -> InboxSet {
+    let inboxes = (0..script.below(3)).map(|_| ReceiverInbox {
         cluster: ClusterId(u128::from(script.byte()) << 60),
         receiver: String::from_utf8_lossy(script.bytes(4)).into_owned(),
         id: Some(InboxId(script.number(u64::MAX))).filter(|id| id.0 != 0),
     });
-    Inboxes(Arc::new(inboxes.collect()))
+    InboxSet(Arc::new(inboxes.collect()))
 }
 
 /// `None` if a journal with these bytes is refused.
 fn read(folder: &Path, bytes: &[u8]) -> Option<State> {
-    fs::write(folder.join("journal"), bytes).expect("there is room");
-    match fuzz::memory::within(4096 + 64 * bytes.len(), || Journal::open(folder)) {
+    fs::write(folder.join("journal"), bytes).expect("the disk has space");
+    match fuzz::memory::within(4096 + 64 * bytes.len(), || WatchJournal::open(folder)) {
         Ok((journal, entries)) => {
             let tracks = journal.tracks().map(|track| (track.name, track)).collect();
             Some(State { entries, tracks, outputs: journal.outputs().clone(), success_s: journal.success_s() })

@@ -6,7 +6,7 @@
 
 #![no_main]
 
-use splitter::{Format, Piece, Splitter};
+use splitter::{Format, Splitter, StreamPiece};
 
 const SMALL: &[u8] = b"\xff\xd8\xff\xdd\0\x04\0\x01\xff\xda\0\x02a\xff\0\xff\xd0\xff\xd9";
 
@@ -21,15 +21,15 @@ fn check(data: &[u8]) {
     let mut at = 0;
     for piece in pieces {
         match piece {
-            Piece::Frame(..) if may_be_encoded => {}
-            Piece::Frame(_, frame) => {
+            StreamPiece::Frame(..) if may_be_encoded => {}
+            StreamPiece::Frame(_, frame) => {
                 at += memchr::memmem::find(&stream[at..], &frame).expect("it is in the stream") + frame.len();
             }
-            Piece::Skipped(run) => {
+            StreamPiece::Skipped(run) => {
                 assert!(run.offset as usize >= at && run.bytes > 0);
                 at = (run.offset + run.bytes) as usize;
             }
-            Piece::Broken(_) | Piece::Foreign => {}
+            StreamPiece::Broken(_) | StreamPiece::Foreign => {}
         }
     }
     assert!(at <= stream.len());
@@ -40,15 +40,15 @@ fn check(data: &[u8]) {
 fn check_as_part(body: &[u8], read: usize) {
     const JOINT: &[u8] = b"\r\n--a boundary that is not in the input\r\n\r\n";
     let pieces = split(&[JOINT, SMALL, JOINT, body, JOINT, SMALL].concat(), read);
-    assert_eq!(pieces.last(), Some(&Piece::Frame(Format::Jpeg, SMALL.to_vec())));
+    assert_eq!(pieces.last(), Some(&StreamPiece::Frame(Format::Jpeg, SMALL.to_vec())));
     assert!(
         !pieces
             .iter()
-            .any(|piece| matches!(piece, Piece::Frame(_, frame) if memchr::memmem::find(frame, JOINT).is_some()))
+            .any(|piece| matches!(piece, StreamPiece::Frame(_, frame) if memchr::memmem::find(frame, JOINT).is_some()))
     );
 }
 
-fn split(stream: &[u8], read: usize) -> Vec<Piece> {
+fn split(stream: &[u8], read: usize) -> Vec<StreamPiece> {
     let mut splitter = Splitter::default();
     let mut pieces = Vec::new();
     for bytes in stream.chunks(read) {
