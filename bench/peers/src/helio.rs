@@ -36,7 +36,8 @@ pub async fn run_pool(nodes: Vec<String>, workers: u16, pools: u16, load: &Load,
         // As on several machines: each has its own name, and they begin at different nodes.
         let mut own = options.clone();
         own.nodes.rotate_left(number % options.nodes.len());
-        let (worker, ledger) = (Worker::open(own, POOL)?.with_name(&format!("worker-{number}"))?, ledger.clone());
+        let worker = Worker::open(own, POOL)?.with_name(&format!("worker-{number}"))?;
+        let ledger = ledger.clone();
         threads.push(std::thread::spawn(move || work(worker, &ledger)));
     }
     let mut first = POOL.to_owned();
@@ -55,7 +56,8 @@ pub async fn run_pool(nodes: Vec<String>, workers: u16, pools: u16, load: &Load,
 }
 
 async fn send(options: Options, to: &str, load: &Load, ledger: &Ledger) -> Result<Sent> {
-    let (sender, receivers) = (Sender::connect(options, "camera")?, [to.to_owned()]);
+    let sender = Sender::connect(options, "camera")?;
+    let receivers = [to.to_owned()];
     let submit = async |id, image| {
         let pending = sender.start(Image::from_bytes(image, &format!("{id}.img")).to(&receivers))?;
         Ok(async move { Ok(pending.await.map(drop)?) })
