@@ -306,7 +306,7 @@ pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Re
 /// See `AsyncClient::count_other_spelling`.
 pub(super) async fn count_other_spelling(client: &mut AsyncClient, query: &Query) -> Result<u64, ClientError> {
     let mut originals = BTreeSet::new();
-    let mut rest = query.details.has_booleans().then(|| query.clone());
+    let mut rest = if query.details.has_booleans() { Some(query.clone()) } else { None };
     while let Some(query) = rest {
         let page = find_unerased(client, &query).await?;
         let others = page.images.iter().filter(|image| !is_exact(image, &query));

@@ -56,7 +56,7 @@ pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> 
 
 /// The key with which a cluster uses another one.
 fn key_of(access: &str) -> Option<KeySource> {
-    (!access.is_empty()).then(|| KeySource::Text(Arc::from(access)))
+    if access.is_empty() { None } else { Some(KeySource::Text(Arc::from(access))) }
 }
 
 #[blocking(Client)]

@@ -140,5 +140,5 @@ fn changed(name: &str, known: Option<&Route>, change: impl FnOnce(&mut Route)) -
     let mut route = known.cloned().unwrap_or_else(|| Route::new(name));
     change(&mut route);
     name.clone_into(&mut route.name);
-    (known.is_some() || route.targets().next().is_some()).then_some(route)
+    if known.is_some() || route.targets().next().is_some() { Some(route) } else { None }
 }

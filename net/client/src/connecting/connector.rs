@@ -255,7 +255,7 @@ impl NodeConnector {
         if !is_older || now >= *self.older_since.get_or_insert(now) + GUIDE_UNCONFIRMED_MAX {
             // A node that names itself as the home, without an address, asks a sender to stay.
             if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
-                self.unpinned_receiver = home.address.is_empty().then(|| guide.name.clone());
+                self.unpinned_receiver = if home.address.is_empty() { Some(guide.name.clone()) } else { None };
             }
             self.guide = guide;
             self.older_since = None;
@@ -770,7 +770,7 @@ impl NodeConnector {
         let is_hopeless = !self.needs_home
             && backoff
                 .is_some_and(|backoff| backoff.failures >= HOME_FAILURES_MAX && backoff.avoid_until + HOME_RETRY > now);
-        (!is_hopeless && !self.is_avoided(now, &home.address)).then_some(home)
+        if is_hopeless || self.is_avoided(now, &home.address) { None } else { Some(home) }
     }
 
     fn known_home(&self, client: &str) -> Option<&NodeContact> {

@@ -208,7 +208,8 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         if let Some((id, Some((reply, body)))) = self.attempt(Connection::receive_now) {
             // Whoever peeks compares the checksum itself.
             let is_delivery = !body.is_empty() && !matches!(reply, ClientReply::Peeked { .. });
-            let facts = is_delivery.then(|| BodyFacts { length: body.len() as u64, crc64: crc64(&body) });
+            let facts =
+                if is_delivery { Some(BodyFacts { length: body.len() as u64, crc64: crc64(&body) }) } else { None };
             return Some(DriverInput::Frame { id, reply, body, facts });
         }
         self.broken.take().map(DriverInput::Connection)

@@ -34,7 +34,7 @@ impl RateLimiter {
 
     /// How long it takes until there is more, if nothing is left.
     pub fn pause(&self, now: Instant) -> Option<Duration> {
-        (self.left == 0).then(|| self.next_step.saturating_duration_since(now))
+        if self.left == 0 { Some(self.next_step.saturating_duration_since(now)) } else { None }
     }
 }
 

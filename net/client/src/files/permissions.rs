@@ -27,7 +27,8 @@ impl DraftPermissions {
     /// `probe` was just created with `USUAL_MODE`.
     pub(crate) fn from_probe(probe: &File) -> io::Result<DraftPermissions> {
         let usual = probe.metadata()?.permissions();
-        Ok(DraftPermissions { finished: probe.set_permissions(usual.clone()).is_ok().then_some(usual) })
+        let can_set = probe.set_permissions(usual.clone()).is_ok();
+        Ok(DraftPermissions { finished: if can_set { Some(usual) } else { None } })
     }
 
     /// The mode with which to create a file.

@@ -62,7 +62,7 @@ impl FaultTolerance {
     pub(super) fn from_observations(found: &Observations<'_>) -> FaultTolerance {
         let zones = found.zones();
         if found.is_mixed || found.is_partial || !found.has_leader() {
-            return FaultTolerance { nodes: 0, zone: (zones.len() > 1).then_some(false) };
+            return FaultTolerance { nodes: 0, zone: if zones.len() > 1 { Some(false) } else { None } };
         }
         let remainder = Remainder::new(found, None);
         let majority = found.majority();
@@ -73,7 +73,7 @@ impl FaultTolerance {
             && verdict::zone_issues(found).is_empty()
             && zones.iter().all(can_spare);
         let is_known = !is_spread || found.newest_condition().is_some();
-        FaultTolerance { nodes, zone: (zones.len() > 1 && is_known).then_some(is_spread) }
+        FaultTolerance { nodes, zone: if zones.len() > 1 && is_known { Some(is_spread) } else { None } }
     }
 }
 
@@ -181,7 +181,7 @@ impl<'a> Remainder<'a> {
         // A very large cluster does not say who shares images, so any nodes may.
         let is_exact = found.newest_condition().is_some() && self.doubted.iter().all(|other| !other.up);
         let own = usize::from(!is_exact && member.up && found.stored(node) > 0);
-        (self.copies <= own).then_some(StopBlocker::Doubt(doubted))
+        if self.copies <= own { Some(StopBlocker::Doubt(doubted)) } else { None }
     }
 }
 

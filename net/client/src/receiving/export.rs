@@ -65,9 +65,12 @@ impl Export {
         }
         self.directory.finish(&file).and_then(|()| file.sync_all())?;
         let content = source.rewind().and_then(|()| fingerprint_of(source))?;
-        let sidecar = self.has_sidecars.then(|| SidecarFile::new(head, accepted, content, PARTIAL));
-        sidecar.iter().try_for_each(|sidecar| sidecar.write(&self.directory)?.sync_all())?;
-        Ok((content, sidecar))
+        if !self.has_sidecars {
+            return Ok((content, None));
+        }
+        let sidecar = SidecarFile::new(head, accepted, content, PARTIAL);
+        sidecar.write(&self.directory)?.sync_all()?;
+        Ok((content, Some(sidecar)))
     }
 
     /// Gives the draft a name, unless a file has the image already.

@@ -76,8 +76,11 @@ pub(super) fn place_names(head: &ImageHead, ending: &str, naming: Naming) -> imp
     let place = format!("{:0SEQUENCE_DIGITS$}", head.seq.0);
     let safe = safe_name(&head.name);
     // With paths, a sender could have taken every name that can be foreseen, and the filesystem may refuse all of them.
-    let unforeseen =
-        (naming == Naming::Paths).then(|| format!("{place}-{:016x}{ending}", getrandom::u64().unwrap_or(0)));
+    let unforeseen = if naming == Naming::Paths {
+        Some(format!("{place}-{:016x}{ending}", getrandom::u64().unwrap_or(0)))
+    } else {
+        None
+    };
     let numbered = (1..=FILE_NAMES_TRIED_MAX).map(move |attempt| match attempt {
         1 => format!("{place}-{safe}{ending}"),
         _ => format!("{place}-{attempt}-{safe}{ending}"),

@@ -265,7 +265,8 @@ fn read_line<const BYTES: usize>(file: &File, offset: u64) -> io::Result<Option<
     let parse = |bytes: &[u8]| {
         let end = bytes.iter().rposition(|&byte| !PADDING.contains(&byte.into()))?;
         let (checksum, text) = std::str::from_utf8(&bytes[..=end]).ok()?.split_once(' ')?;
-        (u32::from_str_radix(checksum, 16).ok()? == crc32(text.as_bytes())).then(|| text.to_owned())
+        let checksum = u32::from_str_radix(checksum, 16).ok()?;
+        if checksum == crc32(text.as_bytes()) { Some(text.to_owned()) } else { None }
     };
     Ok(parse(&bytes[..]))
 }

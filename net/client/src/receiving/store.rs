@@ -219,7 +219,7 @@ impl FileStore {
         let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), has_sidecar);
         let accepted = if is_wanted { self.acceptances.look_up(&head)? } else { None };
         let partial = std::mem::take(&mut self.partial);
-        let sidecar = has_sidecar.then(|| SidecarFile::new(&head, accepted, content, &partial));
+        let sidecar = if has_sidecar { Some(SidecarFile::new(&head, accepted, content, &partial)) } else { None };
         self.whole.push((CompleteDraft { head, accepted, partial, draft: self.draft, content, ending, sidecar }, file));
         Ok(())
     }

@@ -301,7 +301,7 @@ impl SenderDriver {
                 let fingerprint = running.image.fingerprint;
                 let elapsed = running.begun.elapsed();
                 let index = records.last().copied().unwrap_or_default();
-                let past = (timeline != 0).then_some(TimelinePosition { timeline, index });
+                let past = if timeline != 0 { Some(TimelinePosition { timeline, index }) } else { None };
                 running.slot.lock().note_accepted(fingerprint.length, past);
                 if let Some(past) = past {
                     self.shared.lock().note_past(past);

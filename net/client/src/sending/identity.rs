@@ -94,7 +94,7 @@ impl Future for PendingTrack {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let (image, sequence) = ready!(Pin::new(&mut self.answer).poll(context)).map_err(|_| ClientError::Closed)??;
-        let accepted = (sequence.0 > 0).then_some(ImageId { sequence, ..image });
+        let accepted = if sequence.0 > 0 { Some(ImageId { sequence, ..image }) } else { None };
         Poll::Ready(Ok(TrackState { next: Track { name: self.name, image }, accepted }))
     }
 }

@@ -304,7 +304,7 @@ impl WorkerSession {
     pub fn overtime(&self, now: Timestamp) -> Option<Duration> {
         let attempt = self.attempt.as_ref()?;
         let is_timed = attempt.knows_rules && attempt.activity == JobActivity::Working;
-        (is_timed && now >= attempt.since + self.attempt_time).then_some(self.attempt_time)
+        if is_timed && now >= attempt.since + self.attempt_time { Some(self.attempt_time) } else { None }
     }
 
     /// The function has returned. True if the job's result may be sent while the next job runs.
@@ -322,7 +322,7 @@ impl WorkerSession {
         if job.is_shared {
             self.attempt = None;
             let is_done = result_bytes.is_none() || self.mutant == Some(WorkerMutant::DoneBeforeResult);
-            let done_since = is_done.then_some(now);
+            let done_since = if is_done { Some(now) } else { None };
             self.deferred.push_back(DeferredEnd { lease: job.lease, place: job.head.seq, result_bytes, done_since });
         } else {
             assert_eq!(result_bytes, None, "the next lease would finish the image before its result is accepted");
@@ -486,7 +486,7 @@ impl WorkerSession {
             return Some(WorkerAction::Ask(vec![self.commit(RequestPurpose::Settle)]));
         }
         let has_ended = if oldest.result_bytes.is_some() { signals.has_result } else { oldest.done_since.is_none() };
-        (must_wait || has_ended).then_some(WorkerAction::Confirm)
+        if must_wait || has_ended { Some(WorkerAction::Confirm) } else { None }
     }
 
     /// `None` once no shared image is held.
@@ -620,7 +620,7 @@ impl WorkerSession {
     fn add_ahead(&mut self, now: Timestamp, jobs: Vec<Job>, asked: u32) {
         let bytes: u64 = jobs.iter().map(|job| job.head.fingerprint.length).sum();
         let has_more = jobs.len() >= asked as usize || bytes > LEASE_BATCH_BYTES_MAX / 2;
-        self.asks_from = has_more.then_some(now);
+        self.asks_from = if has_more { Some(now) } else { None };
         self.ahead.extend(jobs.into_iter().map(|job| Prefetched { job, is_ready: false, bytes: None }));
     }
 

@@ -239,14 +239,14 @@ impl AsyncWorker {
 
     /// The attempt has failed. For a sealed image the cluster does not hear why: see `with_revealed_details`.
     pub async fn fail(&mut self, job: &Job, fault: Fault) -> Result<Ending, ClientError> {
-        let hidden = self.hides(job).then_some(HIDDEN_REASON);
+        let hidden = if self.hides(job) { Some(HIDDEN_REASON) } else { None };
         self.report(job, fault, hidden).await
     }
 
     /// As `fail`. `summary` says nothing about the image, so the cluster hears at least that.
     #[doc(hidden)]
     pub async fn fail_with_summary(&mut self, job: &Job, fault: Fault, summary: &str) -> Result<Ending, ClientError> {
-        let hidden = self.hides(job).then(|| format!("{summary}; {HIDDEN_REASON}"));
+        let hidden = if self.hides(job) { Some(format!("{summary}; {HIDDEN_REASON}")) } else { None };
         self.report(job, fault, hidden.as_deref()).await
     }
 

@@ -120,7 +120,7 @@ impl InboxSummary {
                 lease_ms,
                 attempt_time_ms,
             },
-            oldest_ms: (inbox.images > 0).then_some(inbox.oldest_ms),
+            oldest_ms: if inbox.images > 0 { Some(inbox.oldest_ms) } else { None },
             expired: inbox.expired,
             dropped: inbox.dropped,
             erased: inbox.erased,

@@ -96,7 +96,7 @@ impl PoolWorker {
             failures: worker.failures,
             failures_total: worker.failures_total,
             leased: worker.leased,
-            running_ms: (worker.leased > 0).then_some(worker.running_ms),
+            running_ms: if worker.leased > 0 { Some(worker.running_ms) } else { None },
         }
     }
 }

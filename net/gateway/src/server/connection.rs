@@ -84,7 +84,7 @@ impl HttpConnection {
 
     /// For how long the client was silent, if a read or write failed for that.
     pub fn timed_out(&self) -> Option<Duration> {
-        self.waits().has_timed_out.then_some(self.idle_timeout)
+        if self.waits().has_timed_out { Some(self.idle_timeout) } else { None }
     }
 
     /// From when on a full gateway may evict it. `None` unless the gateway is waiting for this client.

@@ -187,7 +187,11 @@ impl InboxView {
             }
             let has_more = page.has_more() || page.images.last().is_some_and(|last| last.seq > after);
             if is_full || !has_more || pages == LIST_PAGES_MAX {
-                return Ok(ImagePage { inbox: page.inbox, images, next_after: has_more.then_some(after) });
+                return Ok(ImagePage {
+                    inbox: page.inbox,
+                    images,
+                    next_after: if has_more { Some(after) } else { None },
+                });
             }
         }
     }

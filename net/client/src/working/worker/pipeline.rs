@@ -37,7 +37,7 @@ impl AsyncWorker {
         if self.session.step(|session, now| session.on_returned(now, job)) {
             let result = if outcome.is_empty() { None } else { self.start_result(job, &outcome).await };
             if outcome.is_empty() || result.is_some() {
-                let result_bytes = result.is_some().then(|| outcome.result_bytes());
+                let result_bytes = if result.is_some() { Some(outcome.result_bytes()) } else { None };
                 self.session.step(|session, now| session.defer(now, job, result_bytes));
                 self.deferred.push_back(DeferredJob { job: job.clone(), outcome, result });
                 return self.pursue_confirming(Goal::Space, on_end).await.map(drop);

@@ -101,7 +101,7 @@ impl Retained {
             inbox,
             images: history.images,
             bytes: history.bytes,
-            oldest_ms: (history.images > 0).then_some(history.oldest_ms),
+            oldest_ms: if history.images > 0 { Some(history.oldest_ms) } else { None },
             retention: history.retention.map(|set| Retention { for_ms: set.for_ms, bytes: set.bytes }),
         }
     }

@@ -202,7 +202,7 @@ fn whole_length(headers: &HeaderMap) -> Option<u64> {
     let range = headers.typed_get::<ContentRange>()?;
     let length = range.bytes_len()?;
     let is_whole = range.bytes_range()? == (0, length.checked_sub(1)?);
-    is_whole.then_some(length)
+    if is_whole { Some(length) } else { None }
 }
 
 /// A field with that value says that the bytes are a part of something.
