@@ -73,7 +73,7 @@ pub mod working;
 pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
-pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
+pub use proto::history::{Forwarded, InboxHistory, Retention};
 pub use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
@@ -83,10 +83,7 @@ pub use proto::rules::Rules;
 pub use self::{
     administering::client::{Client, Settled},
     administering::erasure::{Erasure, ErasureScope},
-    administering::keys::KnownKey,
-    administering::label_conflicts::Overturned,
     administering::one_node::{NodeReport, report_of},
-    administering::postponed_limits::{LimitsPreview, PostponedLimits},
     administering::replay::{Forward, Replay},
     connecting::actions::{AddressError, Routing, SessionFailure},
     connecting::address_errors::AddressErrors,
@@ -115,12 +112,17 @@ pub use self::{
 };
 
 #[doc(hidden)]
+pub use proto::history::Histories;
+
+#[doc(hidden)]
 pub use self::{
     administering::client::status_of,
     administering::cluster_choice::choose_cluster,
     administering::erasure::describe_query,
     administering::history::inbox_address_id,
-    administering::keys::SignInKey,
+    administering::keys::{KnownKey, SignInKey},
+    administering::label_conflicts::Overturned,
+    administering::postponed_limits::{LimitsPreview, PostponedLimits},
     administering::links::find_link,
     administering::one_node::{count_refusals, give_up_unreadable, timelines_of},
     administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample},

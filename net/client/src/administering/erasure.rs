@@ -115,6 +115,7 @@ impl Erasure {
     }
 
     /// The images that fit the filter and stay, since a later stage has another value for one of its labels.
+    #[doc(hidden)]
     pub fn overturned(&self) -> &[Overturned] {
         &self.overturned
     }

@@ -24,6 +24,7 @@ use crate::error::ClientError;
 #[blocking(Client)]
 impl AsyncClient {
     /// What is retained, as one of the nodes knows it.
+    #[doc(hidden)]
     pub async fn histories(&mut self) -> Result<Histories, ClientError> {
         let mut inboxes = Vec::new();
         let mut first = InboxId(0);

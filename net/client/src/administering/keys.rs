@@ -57,6 +57,7 @@ impl SignInKey {
 #[blocking(Client)]
 impl AsyncClient {
     /// All keys but revoked tokens, in the order of their ids.
+    #[doc(hidden)]
     pub async fn keys(&mut self) -> Result<Vec<KnownKey>, ClientError> {
         let mut all: Vec<KnownKey> = Vec::new();
         loop {

@@ -40,12 +40,14 @@ pub struct PostponedLimits {
 impl AsyncClient {
     /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes
     /// nothing.
+    #[doc(hidden)]
     pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
         change.check().map_err(bad_request)?;
         self.count_losses(|counted| Rpc::Preview(name.to_owned(), change, counted)).await
     }
 
     /// The same for the retained images, and a new retention; `None` is the cluster's default.
+    #[doc(hidden)]
     pub async fn preview_retention(
         &mut self,
         name: &str,
@@ -55,6 +57,7 @@ impl AsyncClient {
     }
 
     /// The same for the retained images, and a new `Rules::keep_ms`.
+    #[doc(hidden)]
     pub async fn preview_expiry(&mut self, name: &str, keep_ms: u64) -> Result<LimitsPreview, ClientError> {
         self.preview_history(name, HistoryLimit { retention: None, keep_ms: Some(keep_ms) }).await
     }
@@ -81,6 +84,7 @@ impl AsyncClient {
 
     /// Changes the limits of an inbox after `delay`, which is at most a day. Without an inbox, `max_images` and
     /// `max_bytes` change the cluster's. Setting a limit meanwhile replaces its postponed value.
+    #[doc(hidden)]
     pub async fn postpone_limits(
         &mut self,
         inbox: Option<&InboxStatus>,
@@ -98,6 +102,7 @@ impl AsyncClient {
     }
 
     /// The postponed changes of the cluster, and of the inboxes that the key may read.
+    #[doc(hidden)]
     pub async fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
         let mut all = Vec::new();
         let mut first = ALL_INBOXES;
