@@ -122,9 +122,9 @@ pub use self::{
     administering::history::inbox_address_id,
     administering::keys::{KnownKey, SignInKey},
     administering::label_conflicts::Overturned,
-    administering::postponed_limits::{LimitsPreview, PostponedLimits},
     administering::links::find_link,
     administering::one_node::{count_refusals, give_up_unreadable, timelines_of},
+    administering::postponed_limits::{LimitsPreview, PostponedLimits},
     administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample},
     administering::take_back::TakeBackClient,
     connecting::credentials::{Credentials, read_key_file, refuse_if_public, warn_if_public},
@@ -134,7 +134,6 @@ pub use self::{
     sending::sender::{PendingTrack, Track, TrackState},
     working::job::LeaseGrant,
     working::raw_batch::RawBatch,
-    working::worker::JobGuard,
 };
 
 #[cfg(feature = "tokio")]

@@ -24,7 +24,12 @@ pub(crate) struct ChunkReader<'a> {
 }
 
 impl<'a> ChunkReader<'a> {
-    pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> ChunkReader<'a> {
+    pub(crate) fn new(
+        client: &'a mut AsyncClient,
+        name: &'a str,
+        place: InboxSeq,
+        wanted: Fingerprint,
+    ) -> ChunkReader<'a> {
         ChunkReader {
             client,
             name,
@@ -37,17 +42,17 @@ impl<'a> ChunkReader<'a> {
     }
 
     /// The image may be a retained one.
-    pub fn with_history(self) -> ChunkReader<'a> {
+    pub(crate) fn with_history(self) -> ChunkReader<'a> {
         ChunkReader { rpc: Rpc::PeekHistory, ..self }
     }
 
     /// With all its bytes, if they were fetched and checked before.
-    pub fn with_whole(self, whole: Option<Vec<u8>>) -> ChunkReader<'a> {
+    pub(crate) fn with_whole(self, whole: Option<Vec<u8>>) -> ChunkReader<'a> {
         ChunkReader { read: if whole.is_some() { self.wanted } else { self.read }, whole, ..self }
     }
 
     /// The next piece. The last one is only given if all were right.
-    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         if self.read.length == self.wanted.length {
             return Ok(self.whole.take());
         }

@@ -32,19 +32,19 @@ pub(crate) struct RpcCompletion {
 }
 
 impl RpcCompletion {
-    pub fn is_unknown_receiver(&self) -> bool {
+    pub(crate) fn is_unknown_receiver(&self) -> bool {
         matches!(self.event, RequestEvent::Refused { refusal: Refusal::UnknownReceiver, .. })
     }
 
-    pub fn is_timeout(&self) -> bool {
+    pub(crate) fn is_timeout(&self) -> bool {
         matches!(self.event, RequestEvent::GaveUp { .. })
     }
 
-    pub fn is_answer(&self) -> bool {
+    pub(crate) fn is_answer(&self) -> bool {
         matches!(self.event, RequestEvent::Answered { .. })
     }
 
-    pub fn into_answer(self, what: &'static str, deadline: Option<Duration>) -> Result<RpcReply, ClientError> {
+    pub(crate) fn into_answer(self, what: &'static str, deadline: Option<Duration>) -> Result<RpcReply, ClientError> {
         match self.event {
             RequestEvent::Answered { answer, .. } => Ok(answer),
             RequestEvent::Refused { refusal, text, .. } => Err(ClientError::Refused { refusal, text }),
@@ -72,7 +72,7 @@ pub(crate) struct RequestDriver<C> {
 }
 
 impl<C: Send + 'static> RequestDriver<C> {
-    pub fn new(runtime: Runtime, options: Options) -> Result<RequestDriver<C>, ClientError> {
+    pub(crate) fn new(runtime: Runtime, options: Options) -> Result<RequestDriver<C>, ClientError> {
         Ok(RequestDriver {
             session: RequestSession::new(options.session()?),
             affinity: ClusterAffinity::find(&options),
@@ -87,12 +87,12 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     /// For a client that has the connection for itself.
-    pub async fn ask(&mut self, rpc: Rpc) -> RpcCompletion {
+    pub(crate) async fn ask(&mut self, rpc: Rpc) -> RpcCompletion {
         self.ask_all([rpc]).await.pop().expect("each question has a reply")
     }
 
     /// The same for several at once. The replies are in their order.
-    pub async fn ask_all(&mut self, rpcs: impl IntoIterator<Item = Rpc>) -> Vec<RpcCompletion> {
+    pub(crate) async fn ask_all(&mut self, rpcs: impl IntoIterator<Item = Rpc>) -> Vec<RpcCompletion> {
         // The last call may have been cancelled.
         self.session.forget(|_| true);
         self.replies.clear();
@@ -117,7 +117,11 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     /// Whether the cluster knows all these receivers. Another refusal is an error, unless one of them is unknown.
-    pub async fn knows_all(&mut self, receivers: &[String], deadline: Option<Duration>) -> Result<bool, ClientError> {
+    pub(crate) async fn knows_all(
+        &mut self,
+        receivers: &[String],
+        deadline: Option<Duration>,
+    ) -> Result<bool, ClientError> {
         let rpc = |name: &String| Rpc::Drop(InboxRequest::LookUp(name).into());
         let rpcs: Vec<Rpc> = receivers.iter().take(RECEIVERS_MAX).map(rpc).collect();
         let replies = self.ask_all(rpcs).await;
@@ -131,7 +135,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     /// Its reply appears in `replies` under the returned key.
-    pub fn begin(&mut self, rpc: Rpc) -> RequestKey {
+    pub(crate) fn begin(&mut self, rpc: Rpc) -> RequestKey {
         self.key_last.0 += 1;
         if rpc.receiver().is_some() {
             self.naming = Some(self.key_last);
@@ -144,7 +148,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     /// All requests go to this cluster from now on.
-    pub fn move_to(&mut self, cluster: ClusterId) {
+    pub(crate) fn move_to(&mut self, cluster: ClusterId) {
         if self.failure.is_none() {
             self.session.move_to(self.io.now(), cluster, &mut self.actions);
             self.step(RequestInput::Tick);
@@ -152,7 +156,7 @@ impl<C: Send + 'static> RequestDriver<C> {
     }
 
     /// Handles what `ConnectionDriver::listen` returned, unless it is a command.
-    pub fn on_driver_input(&mut self, driver_input: Option<DriverInput<C>>) -> Option<C> {
+    pub(crate) fn on_driver_input(&mut self, driver_input: Option<DriverInput<C>>) -> Option<C> {
         match driver_input {
             None => self.step(RequestInput::Tick),
             Some(DriverInput::Command(command)) => return Some(command),

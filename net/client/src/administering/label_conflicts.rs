@@ -51,11 +51,11 @@ pub(super) struct LabelConflicts<'a> {
 }
 
 impl<'a> LabelConflicts<'a> {
-    pub fn new(labels: &'a Details) -> LabelConflicts<'a> {
+    pub(crate) fn new(labels: &'a Details) -> LabelConflicts<'a> {
         LabelConflicts { labels, matches: BTreeSet::new(), others: BTreeMap::new() }
     }
 
-    pub fn add(&mut self, image: &FoundImage) {
+    pub(crate) fn add(&mut self, image: &FoundImage) {
         let details = image.description.details();
         if details.has_labels_of(self.labels) {
             self.matches.insert(image.record);
@@ -67,7 +67,7 @@ impl<'a> LabelConflicts<'a> {
 
     /// By their originals. A match after the contradiction counts only if it was made of that: any other may have
     /// inherited its labels from before.
-    pub fn overturned(mut self, members: &FamilyMembers) -> BTreeMap<LogIndex, Overturned> {
+    pub(crate) fn overturned(mut self, members: &FamilyMembers) -> BTreeMap<LogIndex, Overturned> {
         let mut matched = BTreeSet::new();
         let mut contradictions = BTreeMap::new();
         for image in members.values() {

@@ -43,7 +43,7 @@ enum MultiplexerCommand {
 }
 
 impl Multiplexer {
-    pub fn start(options: Options) -> Result<Multiplexer, ClientError> {
+    pub(crate) fn start(options: Options) -> Result<Multiplexer, ClientError> {
         let known = Arc::new(Mutex::new(ConnectionInfo { cluster: options.cluster, ..ConnectionInfo::default() }));
         let mut requests = RequestDriver::new(Runtime::Tokio, options)?;
         let commander = requests.io.command_sender().map_err(ClientError::Resources)?;
@@ -51,16 +51,16 @@ impl Multiplexer {
         Ok(Multiplexer { commander, permits: Semaphore::new(REQUESTS_MAX), known })
     }
 
-    pub fn known(&self) -> ConnectionInfo {
+    pub(crate) fn known(&self) -> ConnectionInfo {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All later requests go to this cluster.
-    pub fn move_to(&self, cluster: ClusterId) {
+    pub(crate) fn move_to(&self, cluster: ClusterId) {
         self.commander.send(MultiplexerCommand::MoveTo(cluster));
     }
 
-    pub async fn ask(&self, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
+    pub(crate) async fn ask(&self, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
         let _permit = self.permits.acquire().await;
         let (reply_to, reply) = oneshot::channel();
         self.commander.send(MultiplexerCommand::Ask(Box::new(rpc), reply_to));

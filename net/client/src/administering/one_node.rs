@@ -116,7 +116,7 @@ impl<'a> NodeConnection<'a> {
         NodeConnection::open_at(runtime, address, CoreSelector::Any, key, cluster, timeout).await
     }
 
-    pub async fn open_at(
+    pub(crate) async fn open_at(
         runtime: Runtime,
         address: &'a str,
         target: CoreSelector,
@@ -153,7 +153,7 @@ impl<'a> NodeConnection<'a> {
     }
 
     /// A body waits for credit.
-    pub async fn send(&mut self, request: &ClientRequest, body: &[u8]) -> Result<(), ClientError> {
+    pub(crate) async fn send(&mut self, request: &ClientRequest, body: &[u8]) -> Result<(), ClientError> {
         let sent = self.sent + body.len() as u64;
         if sent > self.credit {
             self.reply(|reply| matches!(reply, ClientReply::Credit { credit } if credit >= sent).then_some(())).await?;
@@ -164,7 +164,7 @@ impl<'a> NodeConnection<'a> {
     }
 
     /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
-    pub async fn reply<T>(&mut self, pick: impl Fn(ClientReply) -> Option<T>) -> Result<T, ClientError> {
+    pub(crate) async fn reply<T>(&mut self, pick: impl Fn(ClientReply) -> Option<T>) -> Result<T, ClientError> {
         let failed = |text: String| ClientError::Connection { address: self.address.to_owned(), text };
         let connection = &mut self.connection;
         let until = Instant::now() + self.timeout;

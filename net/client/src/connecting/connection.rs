@@ -101,7 +101,7 @@ pub(crate) enum DialEvent {
 }
 
 impl Dialer {
-    pub fn new(
+    pub(crate) fn new(
         runtime: Runtime,
         key: Option<KeySource>,
         target: CoreSelector,
@@ -113,7 +113,7 @@ impl Dialer {
     }
 
     /// Opens a connection to "host:port", at any address of that host.
-    pub async fn open(
+    pub(crate) async fn open(
         &self,
         address: &str,
         on_event: impl Fn(DialEvent) + Sync,
@@ -152,7 +152,7 @@ impl Dialer {
     }
 
     /// Reads the key file, which may have been replaced since the last connection.
-    pub async fn credentials(&self) -> Result<Option<Arc<Credentials>>, AttemptError> {
+    pub(crate) async fn credentials(&self) -> Result<Option<Arc<Credentials>>, AttemptError> {
         let Some(key) = self.key.clone() else { return Ok(None) };
         let is_file = matches!(key, KeySource::File(_));
         let load = move || key.load().map_err(|error| AttemptError::unreachable(format!("{key}: {error}")));
@@ -160,7 +160,7 @@ impl Dialer {
     }
 
     /// Calls `on_step` with the number of each round trip but the last.
-    pub async fn open_at(
+    pub(crate) async fn open_at(
         &self,
         address: SocketAddr,
         credentials: Option<&Credentials>,

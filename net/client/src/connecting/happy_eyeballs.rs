@@ -26,15 +26,15 @@ pub(crate) struct AttemptError {
 }
 
 impl AttemptError {
-    pub fn unreachable(why: impl ToString) -> AttemptError {
+    pub(crate) fn unreachable(why: impl ToString) -> AttemptError {
         AttemptError { failure: ConnectFailure::Unreachable { text: why.to_string() }, is_foreign: false }
     }
 
-    pub fn refused(refusal: Refusal, text: String) -> AttemptError {
+    pub(crate) fn refused(refusal: Refusal, text: String) -> AttemptError {
         AttemptError { is_foreign: may_be_foreign(refusal, &text), failure: ConnectFailure::Refused { refusal, text } }
     }
 
-    pub fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         let (ConnectFailure::Unreachable { text } | ConnectFailure::Refused { text, .. }) = &self.failure;
         text
     }
@@ -78,7 +78,7 @@ pub(crate) struct DialReporter<T> {
 }
 
 impl<T> DialReporter<T> {
-    pub fn send(&self, report: DialReport<T>) {
+    pub(crate) fn send(&self, report: DialReport<T>) {
         // Fails only if nobody waits any more.
         let _ = self.reports.send(report);
         self.arrived.notify(1);
@@ -90,13 +90,13 @@ impl<T> DialReporter<T> {
 }
 
 impl<T: Send + 'static> DialRace<T> {
-    pub fn new(runtime: Runtime) -> DialRace<T> {
+    pub(crate) fn new(runtime: Runtime) -> DialRace<T> {
         let (sender, reports) = channel();
         DialRace { runtime, reporter: DialReporter { reports: sender, arrived: Arc::default() }, reports }
     }
 
     /// Each attempt ends with one `DialReport::Ended`.
-    pub fn begin<F>(&mut self, address: SocketAddr, attempt: impl FnOnce(DialReporter<T>) -> F)
+    pub(crate) fn begin<F>(&mut self, address: SocketAddr, attempt: impl FnOnce(DialReporter<T>) -> F)
     where
         F: Future<Output = Result<T, AttemptError>> + Send + 'static,
     {
@@ -113,7 +113,7 @@ impl<T: Send + 'static> DialRace<T> {
     }
 
     /// `None` if there is no report until then.
-    pub async fn next(&mut self, until: Instant) -> Option<DialReport<T>> {
+    pub(crate) async fn next(&mut self, until: Instant) -> Option<DialReport<T>> {
         loop {
             let arrived = self.reporter.arrived.listen();
             if let Ok(report) = self.reports.try_recv() {
@@ -125,7 +125,7 @@ impl<T: Send + 'static> DialRace<T> {
 
     /// Tries the addresses until one succeeds, and adds the failures to `errors`. Each attempt must end by itself.
     /// `on_step` is called when one has come further than all others.
-    pub async fn first<F>(
+    pub(crate) async fn first<F>(
         mut self,
         addresses: &[SocketAddr],
         attempt: impl Fn(SocketAddr, DialReporter<T>) -> F,

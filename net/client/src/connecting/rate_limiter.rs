@@ -15,12 +15,12 @@ pub(crate) struct RateLimiter {
 }
 
 impl RateLimiter {
-    pub fn new(bytes_per_second: u64, now: Instant) -> RateLimiter {
+    pub(crate) fn new(bytes_per_second: u64, now: Instant) -> RateLimiter {
         RateLimiter { step_bytes: bytes_per_second.max(RATE_MIN) / RATE_STEPS, left: 0, next_step: now }
     }
 
     /// The bytes that may be sent.
-    pub fn left(&mut self, now: Instant) -> usize {
+    pub(crate) fn left(&mut self, now: Instant) -> usize {
         if self.left == 0 && now >= self.next_step {
             self.next_step = self.next_step.max(now.checked_sub(STEP).unwrap_or(now)) + STEP;
             self.left = self.step_bytes;
@@ -28,12 +28,12 @@ impl RateLimiter {
         usize::try_from(self.left).unwrap_or(usize::MAX)
     }
 
-    pub fn spend(&mut self, bytes: usize) {
+    pub(crate) fn spend(&mut self, bytes: usize) {
         self.left -= bytes as u64;
     }
 
     /// How long it takes until there is more, if nothing is left.
-    pub fn pause(&self, now: Instant) -> Option<Duration> {
+    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
         if self.left == 0 { Some(self.next_step.saturating_duration_since(now)) } else { None }
     }
 }

@@ -37,7 +37,7 @@ impl AsFd for Tcp {
 }
 
 impl Runtime {
-    pub async fn sleep(self, time: Duration) {
+    pub(crate) async fn sleep(self, time: Duration) {
         match self {
             Runtime::Threads => thread::sleep(time),
             #[cfg(feature = "tokio")]
@@ -46,7 +46,7 @@ impl Runtime {
     }
 
     /// Lets the other tasks of this thread run.
-    pub async fn yield_now(self) {
+    pub(crate) async fn yield_now(self) {
         #[cfg(feature = "tokio")]
         if self == Runtime::Tokio {
             tokio::task::yield_now().await;
@@ -54,7 +54,7 @@ impl Runtime {
     }
 
     /// Until the event, or for `time` at most.
-    pub async fn wait(self, event: EventListener, time: Duration) {
+    pub(crate) async fn wait(self, event: EventListener, time: Duration) {
         match self {
             Runtime::Threads => _ = event.wait_timeout(time),
             #[cfg(feature = "tokio")]
@@ -63,7 +63,7 @@ impl Runtime {
     }
 
     /// Returns the thread, if it takes one.
-    pub fn spawn(
+    pub(crate) fn spawn(
         self,
         name: &str,
         work: impl Future<Output = ()> + Send + 'static,
@@ -79,7 +79,11 @@ impl Runtime {
     }
 
     /// For work that uses a disk, or computes for long. Anything else is done at once: `is_heavy` says which it is.
-    pub async fn offload<T: Send + 'static>(self, is_heavy: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) async fn offload<T: Send + 'static>(
+        self,
+        is_heavy: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         match (self, is_heavy) {
             #[cfg(feature = "tokio")]
             (Runtime::Tokio, true) => match tokio::task::spawn_blocking(work).await {
@@ -93,7 +97,7 @@ impl Runtime {
     }
 
     /// Takes a connected, non-blocking stream socket of any kind.
-    pub fn adopt(self, socket: OwnedFd) -> io::Result<Tcp> {
+    pub(crate) fn adopt(self, socket: OwnedFd) -> io::Result<Tcp> {
         match self {
             Runtime::Threads => Ok(Tcp::Std(socket.into())),
             #[cfg(feature = "tokio")]
@@ -102,7 +106,7 @@ impl Runtime {
     }
 
     /// The addresses of "host:port". Each call looks a name up again.
-    pub async fn resolve(self, address: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(crate) async fn resolve(self, address: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(address) = address.parse() {
             return Ok(vec![address]);
         }
@@ -110,7 +114,7 @@ impl Runtime {
         self.offload(true, move || Ok(name.to_socket_addrs()?.collect())).await
     }
 
-    pub async fn dial(self, address: SocketAddr, timeout: Duration) -> io::Result<Tcp> {
+    pub(crate) async fn dial(self, address: SocketAddr, timeout: Duration) -> io::Result<Tcp> {
         match self {
             Runtime::Threads => TcpStream::connect_timeout(&address, timeout).map(Tcp::Std),
             #[cfg(feature = "tokio")]

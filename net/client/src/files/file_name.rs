@@ -8,7 +8,7 @@ use proto::limits::FILE_NAME_BYTES_MAX;
 
 /// Bytes of a safe name: with a sequence of up to 20 digits, a dash and room for a suffix of the user's, it fits any
 /// filesystem.
-pub const SAFE_NAME_BYTES_MAX: usize = 200;
+const SAFE_NAME_BYTES_MAX: usize = 200;
 /// An extension up to this length survives when a name is shortened.
 const EXTENSION_BYTES_MAX: usize = 16;
 

@@ -25,7 +25,6 @@ use proto::name::check_file_name;
 use serde::{Deserialize, Serialize};
 
 pub use self::fields::SidecarFields;
-pub use self::labels::merge_label;
 use self::labels::{JsonLabelsError, JsonMembers, unwrapped};
 pub use self::pairing::{find, is_json, is_sidecar};
 use crate::files::file_name::{printable, safe_name};

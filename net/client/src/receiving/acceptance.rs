@@ -24,18 +24,18 @@ pub(crate) struct AcceptanceTimes {
 
 impl AcceptanceTimes {
     /// For an ordered inbox. It connects only when a time is needed.
-    pub fn from_inbox(options: Options, name: &str) -> Result<AcceptanceTimes, ClientError> {
+    pub(crate) fn from_inbox(options: Options, name: &str) -> Result<AcceptanceTimes, ClientError> {
         let client = Client::new(Options { deadline: Some(ACCEPTANCE_TIMEOUT), ..options })?;
         Ok(AcceptanceTimes { known_ms: BTreeMap::new(), inbox: Some((Box::new(client), name.to_owned())) })
     }
 
     /// For leased images, which come with their times.
-    pub fn from_batch<'a>(images: impl Iterator<Item = (&'a ImageHead, u64)>) -> AcceptanceTimes {
+    pub(crate) fn from_batch<'a>(images: impl Iterator<Item = (&'a ImageHead, u64)>) -> AcceptanceTimes {
         AcceptanceTimes { known_ms: images.map(|(head, ms)| ((head.seq, head.image), ms)).collect(), inbox: None }
     }
 
     /// `None` if the image has been dropped since its delivery.
-    pub fn look_up(&mut self, head: &ImageHead) -> Result<Option<DateTime>, ClientError> {
+    pub(crate) fn look_up(&mut self, head: &ImageHead) -> Result<Option<DateTime>, ClientError> {
         let key = (head.seq, head.image);
         // The node that answers may not have applied the image's record yet.
         for is_fresh in [false, true] {

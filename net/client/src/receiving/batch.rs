@@ -86,7 +86,7 @@ type ReservedNames = HashSet<String>;
 impl FileBatch {
     /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others
     /// are thrown away.
-    pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+    pub(crate) fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
         let before = stored.len();
         let kept = self.sync_drafts(files).and_then(|()| self.name_all(stored));
@@ -94,7 +94,7 @@ impl FileBatch {
     }
 
     /// As `commit`, on another thread, since that mostly waits for the disk.
-    pub fn commit_in_background(
+    pub(crate) fn commit_in_background(
         mut self,
         stored: &mut Vec<StoredFile>,
         meanwhile: impl FnOnce(),

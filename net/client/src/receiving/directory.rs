@@ -50,7 +50,7 @@ pub(super) struct RenameTarget<'a> {
 
 impl RenameTarget<'_> {
     /// Renames a file of the top, unless the new name is taken: then returns false.
-    pub fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
+    pub(crate) fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
         let source = NameIn { folder: self.top, name: from };
         let target = NameIn { folder: &self.folder, name: last_part(to) };
         is_renamed(rename_new(source, target))
@@ -58,7 +58,7 @@ impl RenameTarget<'_> {
 
     /// As `rename_in`. With `leaves_whiteout`, the old name becomes a whiteout in the same step, where that is
     /// possible.
-    pub fn deliver(&self, from: &str, to: &str, leaves_whiteout: bool) -> io::Result<bool> {
+    pub(crate) fn deliver(&self, from: &str, to: &str, leaves_whiteout: bool) -> io::Result<bool> {
         if leaves_whiteout {
             let flags = RenameFlags::NOREPLACE | RenameFlags::WHITEOUT;
             match renameat_with(self.top, from, &*self.folder, last_part(to), flags) {
@@ -71,7 +71,7 @@ impl RenameTarget<'_> {
     }
 
     /// The reverse of `rename_in`.
-    pub fn rename_out(&self, from: &str, to: &str) -> io::Result<bool> {
+    pub(crate) fn rename_out(&self, from: &str, to: &str) -> io::Result<bool> {
         let source = NameIn { folder: &self.folder, name: last_part(from) };
         let target = NameIn { folder: self.top, name: to };
         is_renamed(rename_new(source, target))
@@ -95,7 +95,7 @@ impl Drop for LockedDirectory {
 
 impl LockedDirectory {
     /// Opens the directory, or creates it, and locks it. Refuses one that has taken the place of a known folder.
-    pub fn open(path: &Path) -> Result<LockedDirectory, ClientError> {
+    pub(crate) fn open(path: &Path) -> Result<LockedDirectory, ClientError> {
         let top = KnownFolders::for_user().create(path).map_err(|error| {
             if Replaced::from_error(&error).is_some() {
                 return at(path, error);
@@ -120,7 +120,7 @@ impl LockedDirectory {
     }
 
     /// Fails if the path no longer leads to this directory: the user would not find the files there.
-    pub fn check_path(&self) -> Result<(), ClientError> {
+    pub(crate) fn check_path(&self) -> Result<(), ClientError> {
         self.top.check().map_err(|error| {
             let text =
                 format!("{error}; further images stay in the inbox: check the folder, and start the receiver again");
@@ -129,33 +129,33 @@ impl LockedDirectory {
     }
 
     /// The path that it was opened with.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The open directory.
-    pub fn handle(&self) -> &File {
+    pub(crate) fn handle(&self) -> &File {
         self.top.handle()
     }
 
     /// The path of a file here.
-    pub fn path_of(&self, name: &str) -> PathBuf {
+    pub(crate) fn path_of(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// Creates the first file, to learn the usual permissions here. Later ones are private until `finish`.
-    pub fn probe(&mut self, name: &str) -> io::Result<()> {
+    pub(crate) fn probe(&mut self, name: &str) -> io::Result<()> {
         self.drafts = DraftPermissions::from_probe(&self.create(name)?)?;
         Ok(())
     }
 
     /// Gives a whole file the usual permissions.
-    pub fn finish(&self, file: &File) -> io::Result<()> {
+    pub(crate) fn finish(&self, file: &File) -> io::Result<()> {
         self.drafts.finish(file)
     }
 
     /// Creates an empty file at the top, to write and read. A file that has the name is removed.
-    pub fn create(&self, name: &str) -> io::Result<File> {
+    pub(crate) fn create(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
         let create = || Ok(openat(self.top.handle(), name, flags, Mode::from_raw_mode(self.drafts.mode()))?.into());
         create().or_else(|error: io::Error| match error.kind() {
@@ -165,7 +165,7 @@ impl LockedDirectory {
     }
 
     /// Opens a regular file for reading and, with `OFlags::RDWR`, for writing. `None` if there is none.
-    pub fn open_file(&self, name: &str, access: OFlags) -> io::Result<Option<File>> {
+    pub(crate) fn open_file(&self, name: &str, access: OFlags) -> io::Result<Option<File>> {
         let (folder, name) = self.folder_of(name)?;
         // Opening a pipe would wait for its other end.
         let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
@@ -178,20 +178,20 @@ impl LockedDirectory {
     }
 
     /// Whether anything has this name.
-    pub fn has(&self, name: &str) -> io::Result<bool> {
+    pub(crate) fn has(&self, name: &str) -> io::Result<bool> {
         let (folder, name) = self.folder_of(name)?;
         Ok(exists(&folder, name)?)
     }
 
     /// Whether this name at the top is a whiteout: a character device with the number 0.
-    pub fn has_whiteout(&self, name: &str) -> bool {
+    pub(crate) fn has_whiteout(&self, name: &str) -> bool {
         statat(self.top.handle(), name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|found| {
             FileType::from_raw_mode(found.st_mode) == FileType::CharacterDevice && found.st_rdev == 0
         })
     }
 
     /// The length of a file at the top; `None` if there is none.
-    pub fn length_of(&self, name: &str) -> io::Result<Option<u64>> {
+    pub(crate) fn length_of(&self, name: &str) -> io::Result<Option<u64>> {
         match statat(self.top.handle(), name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(found) => Ok(Some(found.st_size as u64)),
             Err(Errno::NOENT) => Ok(None),
@@ -201,7 +201,10 @@ impl LockedDirectory {
 
     /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the
     /// path, with a '/' after each folder. New folders are durable only after `sync`.
-    pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
+    pub(crate) fn make_folders(
+        &self,
+        levels: impl Iterator<Item = impl Iterator<Item = String>>,
+    ) -> io::Result<String> {
         let mut folder = FolderHandle::Top(self.top.handle());
         let mut path = String::new();
         for names in levels {
@@ -221,7 +224,7 @@ impl LockedDirectory {
 
     /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be
     /// done.
-    pub fn names_for(&self, path: &str, head: &ImageHead) -> io::Result<Vec<String>> {
+    pub(crate) fn names_for(&self, path: &str, head: &ImageHead) -> io::Result<Vec<String>> {
         let mut parts = path.split('/');
         let name = parts.next_back().unwrap_or_default();
         match self.make_folders(parts.map(naming::folder_names)) {
@@ -232,17 +235,17 @@ impl LockedDirectory {
     }
 
     /// Renames a file of the top, unless the new name is taken: then returns false.
-    pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
+    pub(crate) fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
         self.destination_of(to)?.rename_in(from, to)
     }
 
     /// The folder in which a file of this name would lie.
-    pub fn destination_of(&self, name: &str) -> io::Result<RenameTarget<'_>> {
+    pub(crate) fn destination_of(&self, name: &str) -> io::Result<RenameTarget<'_>> {
         Ok(RenameTarget { top: self.top.handle(), folder: self.folder_of(name)?.0 })
     }
 
     /// Removes the file, if there is one.
-    pub fn remove(&self, name: &str) -> io::Result<()> {
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         let (folder, name) = self.folder_of(name)?;
         match unlinkat(&*folder, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
@@ -251,7 +254,7 @@ impl LockedDirectory {
     }
 
     /// The names at the top that match.
-    pub fn names_matching(&self, is_match: fn(&str) -> bool) -> io::Result<BTreeSet<String>> {
+    pub(crate) fn names_matching(&self, is_match: fn(&str) -> bool) -> io::Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for entry in Dir::read_from(self.top.handle())? {
             names.extend(entry?.file_name().to_str().ok().filter(|name| is_match(name)).map(str::to_owned));
@@ -260,7 +263,7 @@ impl LockedDirectory {
     }
 
     /// On return the directory itself is durable, and so are its parents, which may be new, too.
-    pub fn sync_path(&self) -> io::Result<()> {
+    pub(crate) fn sync_path(&self) -> io::Result<()> {
         let device = self.top.handle().metadata()?.dev();
         for above in std::path::absolute(&self.path)?.ancestors().skip(1) {
             // A directory that this user cannot open, or that is on another filesystem, is not new.
@@ -275,13 +278,13 @@ impl LockedDirectory {
 
     /// On return the name is durable, with every folder that leads to it. Folders that exist are synced, too: the
     /// process that created them may have been killed before it could.
-    pub fn sync(&self, name: &str) -> io::Result<()> {
+    pub(crate) fn sync(&self, name: &str) -> io::Result<()> {
         let (folder, _) = self.walk(name, sync_folder)?;
         sync_folder(&folder)
     }
 
     /// As `sync` for each name, but no folder is synced twice, and another program may have moved one away.
-    pub fn sync_all(&self, names: &[String]) -> io::Result<()> {
+    pub(crate) fn sync_all(&self, names: &[String]) -> io::Result<()> {
         let ends = |name: &'_ String| name.match_indices('/').map(|(at, _)| at + 1).chain([0]).collect::<Vec<_>>();
         let folders: BTreeSet<&str> =
             names.iter().flat_map(|name| ends(name).into_iter().map(|end| &name[..end])).collect();
@@ -304,7 +307,7 @@ impl LockedDirectory {
     }
 
     /// The error of a file here; of the directory itself if `name` is empty.
-    pub fn at(&self, name: &str, error: io::Error) -> ClientError {
+    pub(crate) fn at(&self, name: &str, error: io::Error) -> ClientError {
         at(&if name.is_empty() { self.path.clone() } else { self.path_of(name) }, error)
     }
 

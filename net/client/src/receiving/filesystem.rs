@@ -27,7 +27,7 @@ pub(super) enum AtomicRenames {
 }
 
 impl AtomicRenames {
-    pub fn detect(directory: &File) -> AtomicRenames {
+    pub(crate) fn detect(directory: &File) -> AtomicRenames {
         match kind_of(directory) {
             Some(XFS | BTRFS | ZFS) => AtomicRenames::Always,
             Some(EXT4) => AtomicRenames::for_ext4(ext4_facts(directory).as_deref()),

@@ -37,18 +37,18 @@ pub(super) struct DeliveryProofs {
 }
 
 impl DeliveryProofs {
-    pub fn new(renames: AtomicRenames) -> DeliveryProofs {
+    pub(crate) fn new(renames: AtomicRenames) -> DeliveryProofs {
         DeliveryProofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
     }
 
     /// A name for a file that is no image, and is renamed or removed at once.
-    pub fn scratch_name(&self) -> String {
+    pub(crate) fn scratch_name(&self) -> String {
         format!("{PARTIAL}-{:016x}-0", self.run)
     }
 
     /// From now on, proofs hold only for this very file of the record. A backup may have a whiteout and miss its image,
     /// by reading one too late and the other too early.
-    pub fn bind(&mut self, record: &ReceiveRecord) {
+    pub(crate) fn bind(&mut self, record: &ReceiveRecord) {
         let period = match &self.renames {
             AtomicRenames::Always => "",
             AtomicRenames::While(period) => period,
@@ -59,7 +59,7 @@ impl DeliveryProofs {
 
     /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of
     /// these.
-    pub fn inherit(
+    pub(crate) fn inherit(
         &mut self,
         directory: &LockedDirectory,
         record: Option<&ReceiveRecord>,
@@ -80,14 +80,14 @@ impl DeliveryProofs {
     }
 
     /// The name of a new draft, and its line for the record if a whiteout proves anything here.
-    pub fn next_draft(&mut self) -> (String, Option<DraftId>) {
+    pub(crate) fn next_draft(&mut self) -> (String, Option<DraftId>) {
         let draft = DraftId { run: self.run, number: self.number, stamp: self.stamp.unwrap_or_default() };
         self.number += 1;
         (name_of(&draft), self.stamp.map(|_| draft))
     }
 
     /// This draft is about to be renamed.
-    pub fn expect(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
+    pub(crate) fn expect(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
         // The record has moved past the oldest one.
         if self.whiteouts.len() as u64 >= INBOX_RECORD_PLACES
             && let Some((_, oldest)) = self.whiteouts.pop_front()
@@ -98,12 +98,12 @@ impl DeliveryProofs {
     }
 
     /// Whether this draft of the record was renamed.
-    pub fn is_delivered(&self, directory: &LockedDirectory, draft: &DraftId) -> bool {
+    pub(crate) fn is_delivered(&self, directory: &LockedDirectory, draft: &DraftId) -> bool {
         self.stamp == Some(draft.stamp) && directory.has_whiteout(&name_of(draft))
     }
 
     /// Removes the whiteouts up to a place. One that stays is removed after the next start.
-    pub fn release(&mut self, directory: &LockedDirectory, upto: InboxSeq) {
+    pub(crate) fn release(&mut self, directory: &LockedDirectory, upto: InboxSeq) {
         while let Some((_, draft)) = self.whiteouts.pop_front_if(|(seq, _)| *seq <= upto) {
             let _ = directory.remove(&name_of(&draft));
         }

@@ -99,7 +99,7 @@ pub(super) struct ReceiveRecord {
 
 impl ReceiveRecord {
     /// The record of this directory, if it has one.
-    pub fn open(directory: &LockedDirectory) -> io::Result<Option<ReceiveRecord>> {
+    pub(crate) fn open(directory: &LockedDirectory) -> io::Result<Option<ReceiveRecord>> {
         let Some(file) = directory.open_file(RECORD, OFlags::RDWR)? else { return Ok(None) };
         let owner = read_line::<LINE_BYTES>(&file, 0)?.and_then(|text| parse_owner(&text)).ok_or_else(|| {
             let text = "damaged, or of another version of Heliograph: receive into a new directory, or remove this file: then \
@@ -110,7 +110,11 @@ impl ReceiveRecord {
     }
 
     /// Creates the record of a directory that has none, first under the name `partial`. On return it is durable.
-    pub fn create(directory: &LockedDirectory, partial: &str, owner: DirectoryOwner) -> io::Result<ReceiveRecord> {
+    pub(crate) fn create(
+        directory: &LockedDirectory,
+        partial: &str,
+        owner: DirectoryOwner,
+    ) -> io::Result<ReceiveRecord> {
         let DirectoryOwner { cluster, inbox, receiver } = owner;
         let mut file = directory.create(partial)?;
         file.write_all(&line(&format!("{VERSION}{cluster} {} {receiver}", inbox.0), LINE_BYTES))?;
@@ -125,14 +129,14 @@ impl ReceiveRecord {
     }
 
     /// Tells this file from its copies.
-    pub fn identity(&self) -> io::Result<String> {
+    pub(crate) fn identity(&self) -> io::Result<String> {
         let facts = self.file.metadata()?;
         let birth = facts.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
         Ok(format!("{} {}", facts.ino(), birth.as_nanos()))
     }
 
     /// What was stored for this place, if it is one of the last `INBOX_RECORD_PLACES`.
-    pub fn entry(&self, seq: InboxSeq) -> io::Result<Option<RecordEntry>> {
+    pub(crate) fn entry(&self, seq: InboxSeq) -> io::Result<Option<RecordEntry>> {
         let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
         let Some(entry) = text.and_then(|text| parse_entry(&text)).filter(|entry| entry.seq == seq) else {
             return Ok(None);
@@ -146,7 +150,7 @@ impl ReceiveRecord {
     }
 
     /// Writes the entry in place of an older one. It is durable after `sync`.
-    pub fn write(&self, entry: &RecordEntry) -> io::Result<()> {
+    pub(crate) fn write(&self, entry: &RecordEntry) -> io::Result<()> {
         let RecordEntry { seq, image, checksum, content, file } = entry;
         let is_long = file.len() > FILE_NAME_BYTES_MAX || file.ends_with(PADDING);
         if is_long {
@@ -159,20 +163,20 @@ impl ReceiveRecord {
     }
 
     /// Notes the entry's draft, whose bytes must be durable. The line is durable after `sync`.
-    pub fn write_draft(&self, entry: &RecordEntry, draft: &DraftId) -> io::Result<()> {
+    pub(crate) fn write_draft(&self, entry: &RecordEntry, draft: &DraftId) -> io::Result<()> {
         let DraftId { run, number, stamp } = draft;
         let text = format!("{} {:016x} {run:016x} {number} {stamp:016x}", entry.seq.0, entry.digest());
         self.file.write_all_at(&line(&text, DRAFT_LINE_BYTES), draft_line_offset(entry.seq))
     }
 
     /// The entry's draft, unless none was noted or it was struck.
-    pub fn draft_of(&self, entry: &RecordEntry) -> io::Result<Option<DraftId>> {
+    pub(crate) fn draft_of(&self, entry: &RecordEntry) -> io::Result<Option<DraftId>> {
         let line = self.draft_line_of(entry.seq)?;
         Ok(line.filter(|line| line.seq == entry.seq && line.digest == entry.digest()).map(|line| line.draft))
     }
 
     /// All drafts, with their places.
-    pub fn drafts(&self) -> io::Result<Vec<(InboxSeq, DraftId)>> {
+    pub(crate) fn drafts(&self) -> io::Result<Vec<(InboxSeq, DraftId)>> {
         let mut drafts = Vec::new();
         for line in 0..INBOX_RECORD_PLACES {
             drafts.extend(self.draft_line_of(InboxSeq(line))?.map(|line| (line.seq, line.draft)));
@@ -181,13 +185,13 @@ impl ReceiveRecord {
     }
 
     /// Removes the draft of this place, and leaves its entry. That is durable after `sync`.
-    pub fn clear_draft(&self, seq: InboxSeq) -> io::Result<()> {
+    pub(crate) fn clear_draft(&self, seq: InboxSeq) -> io::Result<()> {
         self.file.write_all_at(&line("", DRAFT_LINE_BYTES), draft_line_offset(seq))
     }
 
     /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later
     /// places hide the answer, as they do after the cluster has gone back.
-    pub fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
+    pub(crate) fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
         if self.place_in_line_of(upto)? >= Some(upto) {
             return Ok(upto);
         }
@@ -200,17 +204,17 @@ impl ReceiveRecord {
     }
 
     /// Notes that the places up to this one will not come.
-    pub fn skip(&self, upto: InboxSeq) -> io::Result<()> {
+    pub(crate) fn skip(&self, upto: InboxSeq) -> io::Result<()> {
         self.file.write_all_at(&line(&format!("{} skipped", upto.0), LINE_BYTES), line_offset(upto))
     }
 
     /// Removes the entry of this place, so that its image is received again.
-    pub fn erase(&self, seq: InboxSeq) -> io::Result<()> {
+    pub(crate) fn erase(&self, seq: InboxSeq) -> io::Result<()> {
         self.file.write_all_at(&line("", LINE_BYTES), line_offset(seq))
     }
 
     /// On return everything written so far is durable, including what an earlier process wrote.
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 

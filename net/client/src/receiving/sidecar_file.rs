@@ -21,12 +21,17 @@ pub(super) struct SidecarFile {
 
 impl SidecarFile {
     /// For the image that is whole under the name `partial`. Nothing is written yet.
-    pub fn new(head: &ImageHead, accepted: Option<DateTime>, content: Fingerprint, partial: &str) -> SidecarFile {
+    pub(crate) fn new(
+        head: &ImageHead,
+        accepted: Option<DateTime>,
+        content: Fingerprint,
+        partial: &str,
+    ) -> SidecarFile {
         SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, accepted, content) }
     }
 
     /// Writes it under its partial name, without a sync.
-    pub fn write(&self, directory: &LockedDirectory) -> io::Result<File> {
+    pub(crate) fn write(&self, directory: &LockedDirectory) -> io::Result<File> {
         let mut file = directory.create(&self.partial)?;
         file.write_all(self.text.as_bytes())?;
         directory.finish(&file)?;
@@ -34,13 +39,13 @@ impl SidecarFile {
     }
 
     /// Whether it can be beside an image of this name.
-    pub fn fits(&self, directory: &LockedDirectory, image_name: &str) -> io::Result<bool> {
+    pub(crate) fn fits(&self, directory: &LockedDirectory, image_name: &str) -> io::Result<bool> {
         Ok(!directory.has(&name_for(image_name))? || self.is_beside(directory, image_name))
     }
 
     /// As `RenameTarget::deliver`, for an image and this sidecar. If the image does not get the name, another may be
     /// tried.
-    pub fn rename_with(
+    pub(crate) fn rename_with(
         &self,
         directory: &LockedDirectory,
         partial: &str,
@@ -64,7 +69,7 @@ impl SidecarFile {
         renamed
     }
 
-    pub fn is_beside(&self, directory: &LockedDirectory, image_name: &str) -> bool {
+    pub(crate) fn is_beside(&self, directory: &LockedDirectory, image_name: &str) -> bool {
         let text = open(directory, image_name).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
         text.is_some_and(|text| sidecar::is_same_image(&text, &self.text))
     }

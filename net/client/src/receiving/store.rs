@@ -73,7 +73,7 @@ pub(crate) struct FileStore {
 
 impl FileStore {
     /// Opens (or creates) the directory for this receiver, and makes sure that it can be written to.
-    pub fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<FileStore, ClientError> {
+    pub(crate) fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<FileStore, ClientError> {
         let keys = seals.own.as_deref().map(load_keys).transpose()?.flatten();
         let mut directory = LockedDirectory::open(path)?;
         let record = ReceiveRecord::open(&directory).map_err(|error| directory.at(RECORD, error))?;
@@ -108,12 +108,12 @@ impl FileStore {
     }
 
     /// The inbox whose images are here, if there ever were any.
-    pub fn owner(&self) -> Option<&DirectoryOwner> {
+    pub(crate) fn owner(&self) -> Option<&DirectoryOwner> {
         self.record.as_ref().map(|record| &record.owner)
     }
 
     /// Makes this the directory of `owner`, for ever.
-    pub fn bind(&mut self, owner: DirectoryOwner) -> Result<(), ClientError> {
+    pub(crate) fn bind(&mut self, owner: DirectoryOwner) -> Result<(), ClientError> {
         match &self.record {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
@@ -127,7 +127,7 @@ impl FileStore {
     }
 
     /// The inbox goes on after `acked_upto`. Returns the last place before that which this directory knows.
-    pub fn resume_after(&self, acked_upto: InboxSeq) -> Result<InboxSeq, ClientError> {
+    pub(crate) fn resume_after(&self, acked_upto: InboxSeq) -> Result<InboxSeq, ClientError> {
         if acked_upto == InboxSeq(0) {
             return Ok(acked_upto);
         }
@@ -141,22 +141,22 @@ impl FileStore {
     }
 
     /// The last place that an earlier receiver has delivered here without seeing its acknowledgement committed.
-    pub fn inherited_upto(&self) -> Option<InboxSeq> {
+    pub(crate) fn inherited_upto(&self) -> Option<InboxSeq> {
         self.inherited_upto
     }
 
     /// No image up to this place will come again. No batch may be being kept.
-    pub fn on_confirmed(&mut self, upto: InboxSeq) {
+    pub(crate) fn on_confirmed(&mut self, upto: InboxSeq) {
         self.proofs.release(&self.directory, upto);
     }
 
     /// The same for all images that were stored here.
-    pub fn on_all_confirmed(&mut self) {
+    pub(crate) fn on_all_confirmed(&mut self) {
         self.on_confirmed(InboxSeq(u64::MAX));
     }
 
     /// Turns the session's "wrong cluster" into an error that names this directory, if it belongs to a cluster.
-    pub fn explain(&self, error: ClientError) -> ClientError {
+    pub(crate) fn explain(&self, error: ClientError) -> ClientError {
         match (error, self.owner()) {
             (ClientError::Session(SessionFailure::WrongCluster { .. }), Some(owner)) => {
                 ClientError::DirectoryOfOtherCluster { path: self.directory.path().to_owned(), found: owner.cluster }
@@ -166,23 +166,23 @@ impl FileStore {
     }
 
     /// Fails if the path no longer leads to this directory.
-    pub fn check_path(&self) -> Result<(), ClientError> {
+    pub(crate) fn check_path(&self) -> Result<(), ClientError> {
         self.directory.check_path()
     }
 
     /// Whether another image may be received before `commit`.
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         let bytes: u64 = self.whole.iter().map(|(image, _)| image.content.length).sum();
         self.whole.len() < BATCH_IMAGES_MAX && bytes < BATCH_BYTES_MAX
     }
 
     /// The places of the images that are whole and not kept yet.
-    pub fn places(&self) -> Vec<InboxSeq> {
+    pub(crate) fn places(&self) -> Vec<InboxSeq> {
         self.whole.iter().map(|(image, _)| image.head.seq).collect()
     }
 
     /// The whole images. They must be kept before the next batch is taken.
-    pub fn take_batch(&mut self) -> FileBatch {
+    pub(crate) fn take_batch(&mut self) -> FileBatch {
         for (image, _) in &self.whole {
             if let Some(draft) = image.draft {
                 self.proofs.expect(&self.directory, image.head.seq, draft);
@@ -201,12 +201,12 @@ impl FileStore {
     }
 
     /// Keeps the whole images at once: see `FileBatch::commit`.
-    pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+    pub(crate) fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         self.take_batch().commit(stored)
     }
 
     /// Throws away the images that are whole.
-    pub fn discard(&mut self) {
+    pub(crate) fn discard(&mut self) {
         for (image, _) in self.whole.drain(..) {
             let _ = self.directory.remove(&image.partial);
         }

@@ -105,7 +105,7 @@ pub(crate) struct SenderDriver {
 }
 
 impl SenderDriver {
-    pub fn new(
+    pub(crate) fn new(
         io: ConnectionDriver<SenderCommand>,
         session: SenderSession,
         shared: Arc<SenderShared>,
@@ -124,7 +124,7 @@ impl SenderDriver {
         }
     }
 
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         self.step(SenderInput::Start).await;
         while self.failure.is_none() {
             let mut next_input = self.io.listen(self.session.wake_at(), None).await;

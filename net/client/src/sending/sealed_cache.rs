@@ -57,12 +57,12 @@ struct CacheIndex {
 }
 
 impl SealedCache {
-    pub fn new(options: &SealOptions) -> SealedCache {
+    pub(crate) fn new(options: &SealOptions) -> SealedCache {
         SealedCache { folder: options.kept.clone(), cleaned: Once::new() }
     }
 
     /// The sealed image: the one that was made before, or one that `seal` writes.
-    pub fn prepare(
+    pub(crate) fn prepare(
         &self,
         session: u128,
         source: &dyn ImageSource,
@@ -158,7 +158,7 @@ impl CacheIndex {
 impl CacheFiles {
     /// The image is decided. What was refused gets a new answer next time. Files that cannot be removed now are removed
     /// when they are old.
-    pub fn settle(&self, is_accepted: bool) {
+    pub(crate) fn settle(&self, is_accepted: bool) {
         if !is_accepted {
             let _ = fs::remove_file(&self.note);
         }

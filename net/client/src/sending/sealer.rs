@@ -58,7 +58,7 @@ pub(super) struct Sealer {
 }
 
 impl Sealer {
-    pub fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealer {
+    pub(crate) fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealer {
         let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
         let cache = SealedCache::new(&options.seals);
         // A request gets its answer from any node, so it needs no session of its own kind.
@@ -76,7 +76,7 @@ impl Sealer {
     }
 
     /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
-    pub async fn prepare(self: &Arc<Sealer>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
+    pub(crate) async fn prepare(self: &Arc<Sealer>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
         if image.seal_rule == SealRule::Never && !self.seals_of(&image.receivers).await?.is_empty() {
             let text = "the receivers take only sealed images".to_owned();
             return Err(SendError::Refused { refusal: Refusal::WrongSeal, text });
@@ -174,19 +174,19 @@ impl Sealer {
     }
 
     /// The cluster said that an image was not sealed for the present keys: they are asked for again.
-    pub fn forget(&self) {
+    pub(crate) fn forget(&self) {
         self.known().clear();
     }
 
     /// Only this cluster is asked from now on.
-    pub fn follow(&self, cluster: ClusterId) {
+    pub(crate) fn follow(&self, cluster: ClusterId) {
         if std::mem::replace(&mut *self.cluster.lock().unwrap_or_else(PoisonError::into_inner), cluster) != cluster {
             self.forget();
         }
     }
 
     /// Whether the cluster knows all these receivers. It asks on the connection that their keys will need.
-    pub async fn knows_all(&self, receivers: &[String]) -> Result<bool, ClientError> {
+    pub(crate) async fn knows_all(&self, receivers: &[String]) -> Result<bool, ClientError> {
         let mut kept = self.client.lock().await;
         let mut client = self.client_from(kept.take())?;
         let knows_all = client.knows_all(receivers).await?;
@@ -207,7 +207,7 @@ impl Sealer {
     }
 
     /// The keys for which an image is sealed here; none if it is sent as it is.
-    pub async fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
+    pub(crate) async fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
         let seals = self.ask(receivers).await?;
         if seals.is_empty() {
             return Ok(seals);

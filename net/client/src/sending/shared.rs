@@ -45,23 +45,23 @@ pub(crate) struct SenderState {
 }
 
 impl SenderShared {
-    pub fn lock(&self) -> MutexGuard<'_, SenderState> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, SenderState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn change(&self, change: impl FnOnce(&mut SenderState)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut SenderState)) {
         change(&mut self.lock());
         self.changed.notify(usize::MAX);
     }
 
     /// The sender stays with this cluster from now on.
-    pub fn bind(&self) -> ClusterId {
+    pub(crate) fn bind(&self) -> ClusterId {
         let mut state = self.lock();
         state.is_bound = true;
         state.cluster
     }
 
-    pub async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<(), ClientError> {
+    pub(crate) async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<(), ClientError> {
         let began = Instant::now();
         let deadline = deadline.unwrap_or(Duration::MAX);
         loop {
@@ -83,7 +83,7 @@ impl SenderShared {
     }
 
     /// For an image, or a key that is being opened.
-    pub async fn acquire_slot(&self) -> Result<(), ClientError> {
+    pub(crate) async fn acquire_slot(&self) -> Result<(), ClientError> {
         loop {
             let changed = {
                 let mut state = self.lock();
@@ -98,7 +98,7 @@ impl SenderShared {
         }
     }
 
-    pub fn release_slot(&self) {
+    pub(crate) fn release_slot(&self) {
         let mut state = self.lock();
         if state.under_way == PENDING_IMAGES_MAX {
             self.changed.notify(usize::MAX);
@@ -106,13 +106,13 @@ impl SenderShared {
         state.under_way -= 1;
     }
 
-    pub fn end_error(&self) -> ClientError {
+    pub(crate) fn end_error(&self) -> ClientError {
         self.lock().check().err().unwrap_or(ClientError::ThreadEnded)
     }
 }
 
 impl SenderState {
-    pub fn note_past(&mut self, past: TimelinePosition) {
+    pub(crate) fn note_past(&mut self, past: TimelinePosition) {
         match self.pasts.iter_mut().rfind(|known| known.timeline == past.timeline) {
             Some(known) => *known = past.max(*known),
             None => {

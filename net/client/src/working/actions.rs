@@ -74,7 +74,7 @@ pub struct PoolRequest {
 
 impl PoolRequest {
     /// Whether `on_attempt_time` should precede its answer, since the pool's rules may have changed.
-    pub fn needs_rules(&self) -> bool {
+    pub(crate) fn needs_rules(&self) -> bool {
         matches!(self.purpose, RequestPurpose::Renew(_))
     }
 }

@@ -42,7 +42,7 @@ struct WorkerShared {
 }
 
 impl SharedSession {
-    pub fn start(
+    pub(crate) fn start(
         runtime: Runtime,
         options: &Options,
         pool: &InboxStatus,
@@ -62,21 +62,21 @@ impl SharedSession {
     }
 
     /// Calls the session with the time.
-    pub fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Timestamp) -> T) -> T {
+    pub(crate) fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Timestamp) -> T) -> T {
         self.shared.step(step)
     }
 
     /// The guard is held while the session is busy.
-    pub fn keep_guard(&self, guard: JobGuard) {
+    pub(crate) fn keep_guard(&self, guard: JobGuard) {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(guard);
     }
 
     /// For the prefetcher's next step.
-    pub fn listen(&self) -> EventListener {
+    pub(crate) fn listen(&self) -> EventListener {
         self.shared.for_worker.listen()
     }
 
-    pub fn wake_prefetcher(&mut self) -> Result<(), ClientError> {
+    pub(crate) fn wake_prefetcher(&mut self) -> Result<(), ClientError> {
         if !self.has_prefetcher {
             self.shared
                 .runtime

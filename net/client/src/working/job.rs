@@ -26,7 +26,7 @@ pub struct Job {
     pub head: ImageHead,
     /// 1 for the first attempt.
     pub attempt: u32,
-    /// It may have crashed its last worker: see `JobGuard`.
+    /// It may have crashed its last worker, so `Worker::run` runs it alone in the process.
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,

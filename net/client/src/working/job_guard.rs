@@ -4,7 +4,6 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use event_listener::Event;
-use futures_lite::future::block_on;
 use proto::time::Timestamp;
 
 use crate::connecting::runtime::Runtime;
@@ -19,30 +18,21 @@ pub(crate) fn process_time() -> Timestamp {
     Timestamp::ZERO + ORIGIN.elapsed()
 }
 
-/// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at
-/// most one.
+/// A worker's time from asking for an image until its job has ended. A thread needs at most one.
 #[derive(Debug)]
-pub struct JobGuard {
+pub(crate) struct JobGuard {
     permit: JobPermit,
 }
 
 impl JobGuard {
     /// Waits while another worker has a suspect image, for some seconds at most.
-    pub fn begin() -> JobGuard {
-        block_on(JobGuard::begin_on(Runtime::Threads))
+    pub(crate) async fn begin(runtime: Runtime) -> JobGuard {
+        JobGuard { permit: wait_for(runtime, ExclusiveLock::begin).await }
     }
 
     /// Whether a job may run. For a suspect image it waits until all other guards are dropped, for some seconds at
     /// most. If another one has such an image already, the job must be given back untouched.
-    pub fn admits(&mut self, is_suspect: bool) -> bool {
-        block_on(self.admits_on(Runtime::Threads, is_suspect))
-    }
-
-    pub(crate) async fn begin_on(runtime: Runtime) -> JobGuard {
-        JobGuard { permit: wait_for(runtime, ExclusiveLock::begin).await }
-    }
-
-    pub(crate) async fn admits_on(&mut self, runtime: Runtime, is_suspect: bool) -> bool {
+    pub(crate) async fn admits(&mut self, runtime: Runtime, is_suspect: bool) -> bool {
         let is_admitted = wait_for(runtime, |lock, now| lock.admit(now, &mut self.permit, is_suspect)).await;
         if is_suspect {
             CHANGED.notify(usize::MAX);

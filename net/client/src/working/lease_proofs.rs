@@ -19,7 +19,7 @@ pub(super) struct LeaseProofs(BTreeMap<InboxSeq, u64>);
 impl LeaseProofs {
     /// If a place was leased before with another image, its job may still be running. So the next attempt to finish
     /// that place fits neither, and the image is leased once more.
-    pub fn note(&mut self, jobs: &[Job]) {
+    pub(crate) fn note(&mut self, jobs: &[Job]) {
         for &Job { proof: ImageProof { place, digest }, .. } in jobs {
             let known = self.0.entry(place).or_insert(digest);
             if *known != digest {
@@ -36,7 +36,7 @@ impl LeaseProofs {
     }
 
     /// Those for the places that the action finishes.
-    pub fn for_action(&self, action: &InboxAction) -> Vec<ImageProof> {
+    pub(crate) fn for_action(&self, action: &InboxAction) -> Vec<ImageProof> {
         let places = match action {
             InboxAction::Done { places } => &places[..],
             InboxAction::Lease { done, .. } => std::slice::from_ref(done),
@@ -46,7 +46,7 @@ impl LeaseProofs {
     }
 
     /// The cluster has heard them.
-    pub fn forget(&mut self, proofs: &[ImageProof]) {
+    pub(crate) fn forget(&mut self, proofs: &[ImageProof]) {
         for ImageProof { place, digest } in proofs {
             if self.0.get(place) == Some(digest) {
                 self.0.remove(place);

@@ -15,9 +15,9 @@ use super::content_type::content_type_of;
 /// The label in which a result or output has the id of its input.
 pub const INPUT_LABEL: &str = "input";
 /// The label in which an output has its number.
-pub const OUTPUT_LABEL: &str = "output";
+const OUTPUT_LABEL: &str = "output";
 /// The label that lists the pools from whose outputs an image descends. None of them makes outputs of it again.
-pub const OUTPUT_OF_LABEL: &str = "output_of";
+const OUTPUT_OF_LABEL: &str = "output_of";
 /// In place of a label's key, where labels are text: its value is the key of an inherited label that is left out.
 pub const REMOVE_KEY: &str = "@remove";
 /// The most outputs of one image.
@@ -178,7 +178,7 @@ impl Lineage {
 
 impl ResultChanges {
     /// Adds a label, or replaces the one of this key.
-    pub fn set_label(&mut self, key: &str, value: impl Display) {
+    pub(crate) fn set_label(&mut self, key: &str, value: impl Display) {
         self.labels.insert(key.to_owned(), value.to_string());
     }
 
@@ -207,12 +207,6 @@ impl ResultChanges {
         }
         Ok(())
     }
-}
-
-/// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows
-/// the image's sender and the result's type.
-pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
-    Lineage::new(input, "", name, inherited).describe(name, &ResultChanges::default(), None)
 }
 
 /// The stem, and the extension with its dot.

@@ -53,20 +53,20 @@ impl Default for PrefetchSizer {
 
 impl PrefetchSizer {
     /// How many to lease ahead; 0 if that does not pay.
-    pub fn images(&self) -> u32 {
+    pub(crate) fn images(&self) -> u32 {
         batch_of(self.images.min(self.images_max))
     }
 
     /// How many a folder leases at once.
-    pub fn stored(&self) -> u32 {
+    pub(crate) fn stored(&self) -> u32 {
         self.stored
     }
 
-    pub fn on_called(&mut self, now: Timestamp, jobs: u32) {
+    pub(crate) fn on_called(&mut self, now: Timestamp, jobs: u32) {
         self.call = Some((now, jobs));
     }
 
-    pub fn on_returned(&mut self, now: Timestamp) {
+    pub(crate) fn on_returned(&mut self, now: Timestamp) {
         let Some((began, jobs)) = self.call.take() else { return };
         let time = (now - began) / jobs;
         let mean = match self.job_time {
@@ -80,13 +80,13 @@ impl PrefetchSizer {
         self.images = images.min(self.images + 3 * jobs).min(LEASE_BATCH_IMAGES_MAX);
     }
 
-    pub fn on_stored(&mut self, now: Timestamp) {
+    pub(crate) fn on_stored(&mut self, now: Timestamp) {
         let Some((began, jobs)) = self.call.take() else { return };
         self.stored =
             ((STORED_BATCH_TIME * jobs).div_duration_f64(now - began) as u32).clamp(1, LEASE_BATCH_IMAGES_MAX);
     }
 
-    pub fn on_failed(&mut self) {
+    pub(crate) fn on_failed(&mut self) {
         self.images = 0;
     }
 }

@@ -20,21 +20,21 @@ pub(crate) struct RetryState {
 }
 
 impl RetryState {
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
-    pub fn recovery(&self, error: &ClientError) -> RetryDecision {
+    pub(crate) fn recovery(&self, error: &ClientError) -> RetryDecision {
         RetryDecision::for_error(error, self.is_endless, self.is_stopped())
     }
 
     /// Whether this error is no reason to end.
-    pub fn tolerates(&self, error: &ClientError) -> bool {
+    pub(crate) fn tolerates(&self, error: &ClientError) -> bool {
         self.recovery(error) != RetryDecision::Fail
     }
 
     /// Pauses before another try.
-    pub async fn wait(&mut self, runtime: Runtime, pool: &str, why: &str) {
+    pub(crate) async fn wait(&mut self, runtime: Runtime, pool: &str, why: &str) {
         if self.warned.is_none_or(|warned| warned.elapsed() >= WORKER_WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
             tracing::warn!(pool, "{why}; trying again");
@@ -42,7 +42,7 @@ impl RetryState {
         runtime.sleep(WORKER_PAUSE).await;
     }
 
-    pub fn on_success(&mut self, pool: &str) {
+    pub(crate) fn on_success(&mut self, pool: &str) {
         if self.warned.take().is_some() && !self.is_stopped() {
             tracing::warn!(pool, "the wait is over, and work goes on");
         }

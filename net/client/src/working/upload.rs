@@ -36,7 +36,7 @@ pub(crate) struct UploadSettings {
 
 impl OutcomeUpload {
     /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
-    pub fn new(job: &Job, outcome: &Outcome, settings: &UploadSettings) -> Result<OutcomeUpload, Fault> {
+    pub(crate) fn new(job: &Job, outcome: &Outcome, settings: &UploadSettings) -> Result<OutcomeUpload, Fault> {
         let outer = if settings.reveals_details { None } else { job.outer.as_deref() };
         let whole = Lineage::from_head(&job.head);
         let views = LineageViews { plain: outer.map(|outer| Lineage::from_head(outer).hidden(&whole)), whole };
@@ -84,19 +84,19 @@ impl OutcomeUpload {
     }
 
     /// The result, if there is nothing else.
-    pub fn into_result(self) -> Option<Image> {
+    pub(crate) fn into_result(self) -> Option<Image> {
         if self.outputs.is_empty() { self.result } else { None }
     }
 
     /// The number of the first output that is not accepted.
-    pub fn next_output(&self) -> Option<usize> {
+    pub(crate) fn next_output(&self) -> Option<usize> {
         self.outputs.keys().next().copied()
     }
 
     /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call
     /// is safe whatever became of this one: at worst it repeats a sealed output, and the input goes with the first
     /// result.
-    pub async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
+    pub(crate) async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
         while !self.outputs.is_empty() {
             self.send_some_outputs(sender).await?;
         }

@@ -30,11 +30,8 @@ use crate::working::background::SharedSession;
 pub use crate::working::content_type::{TYPE_BYTES, content_type_of};
 use crate::working::job::LeaseGrant;
 pub use crate::working::job::{Ending, Fault, Job};
-pub use crate::working::job_guard::JobGuard;
-pub use crate::working::lineage::{
-    DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, REMOVE_KEY, ResultChanges,
-    description_of_result,
-};
+use crate::working::job_guard::JobGuard;
+pub use crate::working::lineage::{DescribeError, INPUT_LABEL, Lineage, OUTPUTS_MAX, REMOVE_KEY, ResultChanges};
 pub use crate::working::outcome::{Outcome, Output};
 pub use crate::working::prefetch::Batching;
 use crate::working::retry::RetryState;

@@ -44,7 +44,7 @@ pub(super) struct LocationFile<'a> {
 }
 
 impl<'a> LocationFile<'a> {
-    pub fn new(directory: &'a Path, subject: LocationKind, path: &Path) -> LocationFile<'a> {
+    pub(crate) fn new(directory: &'a Path, subject: LocationKind, path: &Path) -> LocationFile<'a> {
         let ending = match subject {
             LocationKind::Folder => "folder",
             LocationKind::Drive => "drive",
@@ -55,12 +55,12 @@ impl<'a> LocationFile<'a> {
         }
     }
 
-    pub fn into_path(self) -> PathBuf {
+    pub(crate) fn into_path(self) -> PathBuf {
         self.file
     }
 
     /// `None` if there is no note, or if this user cannot enter the directory.
-    pub fn read(&self) -> io::Result<Option<FolderLocation>> {
+    pub(crate) fn read(&self) -> io::Result<Option<FolderLocation>> {
         let file = match File::open(&self.file) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(error) if error.kind() == ErrorKind::PermissionDenied && !self.file.exists() => return Ok(None),
@@ -72,7 +72,7 @@ impl<'a> LocationFile<'a> {
     }
 
     /// On return the note is durable, and counts as just used.
-    pub fn write(&self, location: &FolderLocation) -> io::Result<()> {
+    pub(crate) fn write(&self, location: &FolderLocation) -> io::Result<()> {
         let bytes = encode(location);
         if self.read().is_ok_and(|known| known.is_some_and(|known| encode(&known) == bytes)) {
             // A note that is read-only still does its job.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use proto::description::{Details, DetailsError};
+use proto::description::DetailsError;
 use proto::limits::NAME_BYTES_MAX;
 use proto::text_matching::normalized;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
@@ -28,16 +28,21 @@ pub(super) enum JsonLabelsError {
 pub(super) type LabelSink<'a> = &'a mut dyn FnMut(&str, &str) -> Result<(), DetailsError>;
 
 impl<'a> JsonMembers<'a> {
-    pub fn parse(text: &'a str) -> Result<JsonMembers<'a>, JsonLabelsError> {
+    pub(crate) fn parse(text: &'a str) -> Result<JsonMembers<'a>, JsonLabelsError> {
         serde_json::from_str(text).map_err(|error| no_number(text, &error).unwrap_or(JsonLabelsError::Json(error)))
     }
 
-    pub fn has(&self, key: &str) -> bool {
+    pub(crate) fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(own, _)| own == key)
     }
 
     /// Gives each label to `take`. A key of the outermost object stays as it is if it begins with `verbatim_prefix`.
-    pub fn walk(self, prefix: &str, verbatim_prefix: Option<char>, take: LabelSink<'_>) -> Result<(), JsonLabelsError> {
+    pub(crate) fn walk(
+        self,
+        prefix: &str,
+        verbatim_prefix: Option<char>,
+        take: LabelSink<'_>,
+    ) -> Result<(), JsonLabelsError> {
         for (key, value) in self.0 {
             let is_verbatim = verbatim_prefix.is_some_and(|verbatim_prefix| key.starts_with(verbatim_prefix));
             let key = if is_verbatim { key } else { format!("{prefix}{}", escaped(&key)) };
@@ -93,11 +98,6 @@ impl<'a> Visitor<'a> for JsonMembers<'a> {
         }
         Ok(self)
     }
-}
-
-/// The same as `Details::with_label`.
-pub fn merge_label(details: Details, key: &str, value: &str) -> Result<Details, DetailsError> {
-    details.with_label(key, value)
 }
 
 /// Writes each character that a label's key cannot have by its code point.

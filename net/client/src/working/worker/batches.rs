@@ -7,10 +7,10 @@ use crate::administering::chunk_reader::read_small;
 use crate::error::ClientError;
 
 /// Images that are asked for together. A node lets a key wait for twice as many.
-pub const READ_AHEAD: usize = 8;
+pub(crate) const READ_AHEAD: usize = 8;
 
 /// The next bytes of an image; `None` at its end.
-pub type ChunkResult = Result<Option<Vec<u8>>, ClientError>;
+pub(crate) type ChunkResult = Result<Option<Vec<u8>>, ClientError>;
 
 impl AsyncWorker {
     /// Reads the images in their order, up to an error, and while `give` returns true.

@@ -96,7 +96,7 @@ impl AsyncWorker {
                 WorkerAction::Ask(requests) => {
                     drop(guard.take());
                     if matches!(requests[0].action, InboxAction::Lease { .. }) && !matches!(goal, Goal::Take(..)) {
-                        guard = Some(JobGuard::begin_on(self.runtime).await);
+                        guard = Some(JobGuard::begin(self.runtime).await);
                     }
                     Box::pin(self.ask_all(requests)).await?;
                 }
@@ -121,8 +121,8 @@ impl AsyncWorker {
         if jobs[0].is_shared {
             self.session.wake_prefetcher()?;
         }
-        let mut guard = if let Some(guard) = guard { guard } else { JobGuard::begin_on(self.runtime).await };
-        let is_admitted = guard.admits_on(self.runtime, jobs[0].is_suspect).await && !self.retry.is_stopped();
+        let mut guard = if let Some(guard) = guard { guard } else { JobGuard::begin(self.runtime).await };
+        let is_admitted = guard.admits(self.runtime, jobs[0].is_suspect).await && !self.retry.is_stopped();
         let requests = self.session.step(|session, now| session.on_admission(now, jobs, is_admitted));
         if requests.is_empty() {
             self.session.keep_guard(guard);
