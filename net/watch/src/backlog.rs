@@ -13,28 +13,29 @@ use heliograph::files::sidecar::is_json;
 use crate::claims::FileClaim;
 use crate::stamp::{FileStamp, FileVersion, RelativePath};
 
-/// One of them.
+/// A file in the backlog.
 #[derive(Clone, Debug)]
 pub struct BacklogEntry {
     pub stamp: FileStamp,
-    /// The number of the scan at the time when it was last seen.
+    /// The number of the scan during which the file was last seen.
     pub scan: u32,
     /// When an event said that it was written to, unless a later one said that it was closed.
     pub written_at: Option<Instant>,
-    /// Why it is passed over, as the user was told.
+    /// Why the file is skipped, as the user was told.
     pub skip_reason: Option<String>,
     /// Whether it only waits for its removal.
     is_sent: bool,
     pub cache: InspectionCache,
-    /// Stand for the stamps that its own sidecar and a shared one had when they were last seen.
+    /// Hashes of the stamps that its own sidecar and a shared one had when they were last seen.
     sidecar_hashes: [u64; 2],
     stage: BacklogStage,
 }
 
-/// What was last read, and since when every reading gave that. Boxed, since most files of a large backlog have none.
+/// The version that was last read, and since when every read has given it. Boxed, since most files of a large backlog
+/// have none.
 pub type StableSince = Option<Box<(FileVersion, Instant)>>;
 
-/// What one examination of a file leaves for the next.
+/// What one inspection of a file leaves for the next.
 #[derive(Clone, Debug, Default)]
 pub struct InspectionCache {
     pub steady: StableSince,
@@ -47,16 +48,16 @@ enum BacklogStage {
     Until(Instant),
     Ready,
     Taken,
-    /// Nothing is to be done with it, and it is in no set.
+    /// The file is a sidecar. Nothing is to be done with it, and it is in no set.
     Sidecar,
 }
 
-/// Each file is in the set of its stage.
+/// The files that wait to be sent or removed. Each is also in the set of its stage.
 #[derive(Debug, Default)]
 pub struct Backlog {
     files: BTreeMap<RelativePath, BacklogEntry>,
     pausing: BTreeSet<(Instant, RelativePath)>,
-    /// By their time.
+    /// The files that have settled, ordered by their time.
     ready: BTreeSet<(i64, RelativePath)>,
     taken: BTreeSet<(i64, RelativePath)>,
     bytes: u64,
@@ -65,21 +66,22 @@ pub struct Backlog {
     sidecars: usize,
 }
 
-/// For a monitor.
+/// The size of the backlog, for the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BacklogCounts {
-    /// Without those that are passed over, or wait for their removal.
+    /// Excludes files that are skipped, or only wait for their removal.
     pub files: usize,
     pub bytes: u64,
     pub passed_over: usize,
     pub sent: usize,
     pub ready: usize,
-    /// Of the files that have settled.
+    /// The time of the oldest file that has settled.
     pub oldest_ns: Option<i64>,
 }
 
 impl Backlog {
-    /// A file was seen. If it is new or has changed, it waits until `due`. One that is taken is looked at when it comes back.
+    /// Records that a file was seen. If it is new or has changed, it waits until `due`. A file that the uploader has
+    /// taken is checked when it is put back.
     pub fn see(&mut self, name: &OsStr, stamp: FileStamp, scan: u32, due: impl FnOnce() -> Instant) {
         match self.files.get_mut(name) {
             Some(known) if known.stamp == stamp || known.stage == BacklogStage::Taken => known.scan = scan,
@@ -128,7 +130,7 @@ impl Backlog {
         }
     }
 
-    /// A file that was taken is a sidecar. It rests until it changes, or is woken.
+    /// Marks a file that was taken as a sidecar. It is ignored until it changes, or `wake` is called.
     pub fn keep_as_sidecar(&mut self, name: &OsStr) {
         self.change(name, |known| {
             known.stage = BacklogStage::Sidecar;
@@ -136,7 +138,7 @@ impl Backlog {
         });
     }
 
-    /// Has a file examined again if it is passed over, or rests as a sidecar.
+    /// Has a file inspected again if it is skipped, or marked as a sidecar.
     pub fn wake(&mut self, name: &OsStr) {
         self.change(name, |known| {
             if known.stage == BacklogStage::Sidecar || known.stage != BacklogStage::Taken && known.skip_reason.is_some()
@@ -146,7 +148,7 @@ impl Backlog {
         });
     }
 
-    /// Ends a file's pause; one that is unknown gets `stamp`. Returns false if it is taken.
+    /// Ends a file's wait. An unknown file is added with `stamp`. Returns false if the uploader has taken the file.
     pub fn make_ready(&mut self, name: &OsStr, stamp: FileStamp) -> bool {
         if self.is_taken(name) {
             return false;
@@ -187,7 +189,7 @@ impl Backlog {
         self.change(name, |known| known.is_sent = true);
     }
 
-    /// Ends the pause of all files that are passed over, or wait for their removal.
+    /// Ends the wait of all files that are skipped, or wait for their removal.
     pub fn reconsider(&mut self) {
         let pausing = self.pausing.iter().map(|(_, name)| name);
         let names: Vec<_> = pausing
@@ -203,7 +205,7 @@ impl Backlog {
         self.files.get(name).is_some_and(|known| known.stage == BacklogStage::Taken)
     }
 
-    /// The oldest file that has settled.
+    /// Takes the oldest file that has settled.
     pub fn take(&mut self, now: Instant) -> Option<(RelativePath, BacklogEntry)> {
         self.advance(now);
         let name = self.ready.first()?.1.clone();
@@ -211,14 +213,14 @@ impl Backlog {
         Some((name.clone(), self.files[&name].clone()))
     }
 
-    /// Lets files be taken whose time has come.
+    /// Marks the files whose wait is over as ready.
     pub fn advance(&mut self, now: Instant) {
         while let Some((_, name)) = self.pausing.first().filter(|(due, _)| *due <= now).cloned() {
             self.change(&name, |known| known.stage = BacklogStage::Ready);
         }
     }
 
-    /// A file that was taken waits again. Returns the fault that it had before.
+    /// Requeues a file that was taken. Returns the reason for which it was skipped before.
     pub fn put_back(&mut self, name: &OsStr, until: Instant, mut skip_reason: Option<String>) -> Option<String> {
         self.change(name, |known| {
             known.stage = BacklogStage::Until(until);
@@ -228,12 +230,12 @@ impl Backlog {
         skip_reason
     }
 
-    /// When the next pause ends.
+    /// When the next file's wait ends.
     pub fn next_due(&self) -> Option<Instant> {
         self.pausing.first().map(|(due, _)| *due)
     }
 
-    /// Those that this scan has missed.
+    /// The files that this scan has not seen.
     pub fn missed_by(&self, scan: u32) -> impl Iterator<Item = &RelativePath> {
         self.files.iter().filter(move |(_, known)| known.scan != scan).map(|(name, _)| name)
     }

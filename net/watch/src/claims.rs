@@ -1,7 +1,8 @@
 //! Keeps two watchers that remove files from sending the same one, whatever their users, journals and patterns are.
 //!
-//! A claim is a read lock on one byte of a directory, which nobody else holds. That needs no file, ends with the process, and does
-//! not meet the `flock` of a receiver. Claims that last are on `/`, since an open directory keeps its drive from being unmounted.
+//! A claim is a read lock on one byte of a directory, which nobody else holds. That needs no file, ends with the
+//! process, and does not meet the `flock` of a receiver. Claims that last are on `/`, since an open directory keeps its
+//! drive from being unmounted.
 
 use std::fs::File;
 use std::io;
@@ -12,13 +13,13 @@ use std::sync::Arc;
 use nix::fcntl::{FcntlArg, fcntl};
 use proto::checksum::crc64;
 
-/// The kernel goes through all locks of a directory for each new one.
+/// The most lasting claims. The kernel goes through all locks of a directory for each new one.
 const LASTING_MAX: usize = 4096;
 
 /// The claims of one watcher.
 pub struct FileClaims(Arc<File>);
 
-/// It ends when it is dropped.
+/// An advisory lock that reserves a file for this watcher. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct FileClaim {
     directory: Arc<File>,
@@ -36,7 +37,7 @@ impl FileClaims {
         Arc::strong_count(&self.0) > LASTING_MAX
     }
 
-    /// Claims something in a folder, unless another watcher has.
+    /// Claims the name `what` in a folder, unless another watcher has.
     pub fn take(&self, folder: &Path, what: &[u8]) -> io::Result<Option<FileClaim>> {
         let metadata = folder.metadata()?;
         // A claim may outlast its folder, whose numbers then go to another one.
@@ -47,7 +48,8 @@ impl FileClaims {
 }
 
 impl FileClaim {
-    /// For a file in flight. A watcher in another container sees it too, although it has another `/`.
+    /// Claims a file in flight by a lock on its own folder. A watcher in another container sees that too, although it
+    /// has another `/`.
     pub fn in_folder(folder: &Path, what: &[u8]) -> io::Result<Option<FileClaim>> {
         Ok(FileClaim::take(Arc::new(File::open(folder)?), what))
     }

@@ -6,7 +6,8 @@ use heliograph::connecting::actions::SessionFailure;
 use heliograph::{ClientError, Options, Sender};
 use proto::ids::ClusterId;
 
-/// Connects a watcher, at its start and after each outage. [`Options`] is one; write your own to name the sender or limit its rate.
+/// Connects a watcher, at its start and after each outage. [`Options`] is one; write your own to name the sender or
+/// limit its rate.
 pub trait Connector: Sync {
     /// Where and how to connect. They must have no idempotency key.
     fn options(&self) -> Options;
@@ -18,8 +19,8 @@ pub trait Connector: Sync {
         Sender::connect(options, name.as_deref().unwrap_or("helio"))
     }
 
-    /// Why the cluster takes no images, if a quick check shows it. Called before connecting, and after a few seconds without
-    /// progress. By default an outage is noticed only at the deadline of the options.
+    /// Why the cluster takes no images, if a quick check shows it. Called before connecting, and after a few seconds
+    /// without progress. By default an outage is noticed only at the deadline of the options.
     fn diagnose(&self) -> Option<Box<dyn std::error::Error + Send + Sync>> {
         None
     }
@@ -31,7 +32,7 @@ impl Connector for Options {
     }
 }
 
-/// The cluster that has admitted the watcher last. Each outage takes a new sender, which must not go to a foreign
+/// The cluster that last admitted the watcher. Each outage needs a new sender, which must not connect to a foreign
 /// cluster.
 #[derive(Default)]
 pub(crate) struct PinnedCluster(Mutex<Option<ClusterId>>);
@@ -45,7 +46,7 @@ impl PinnedCluster {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cluster);
     }
 
-    /// A sender to this cluster. It is to another one only if that has taken all addresses.
+    /// A sender to the pinned cluster. It connects to another cluster only if that has taken over all addresses.
     pub fn sender(&self, connector: &dyn Connector, receivers: &[String]) -> Result<Sender, ClientError> {
         if let Some(cluster) = self.get() {
             let sender = connector.sender()?;

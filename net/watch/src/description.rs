@@ -4,7 +4,8 @@ use std::time::SystemTime;
 
 use heliograph::{Description, Details, DetailsError};
 
-/// Adds a file's path, time and content type to the details `given` for all files. `warn` is told what has to be left out.
+/// Adds a file's path, time and content type to the details `given` for all files. `warn` is told what has to be left
+/// out.
 pub fn describe(
     name: &str,
     path: Option<&str>,

@@ -1,4 +1,5 @@
-//! Asks the cluster which inboxes `--to` stands for. Both the cluster and a receiver may be replaced while a watcher runs.
+//! Asks the cluster which inboxes `--to` stands for. Both the cluster and a receiver may be replaced while a watcher
+//! runs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use proto::timelines::{TimelinePosition, Timelines};
 use crate::error::Error;
 use crate::inboxes::{InboxSet, ReceiverInbox};
 
-/// An answer counts for this long, and a little longer for each receiver, since each takes a query.
+/// An answer is valid for this long, and a little longer for each receiver, since each takes a query.
 const FRESH: Duration = Duration::from_secs(1);
 const FRESH_PER_RECEIVER: Duration = Duration::from_millis(20);
 
-/// Where files go.
+/// The inboxes that the receivers' names currently stand for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResolvedReceivers {
     pub inboxes: InboxSet,
@@ -25,17 +26,17 @@ pub struct ResolvedReceivers {
     pub may_be_pool: bool,
     /// The inboxes to which the routes among the receivers lead.
     targets: BTreeSet<String>,
-    /// Whether this key may not see where one of them leads.
+    /// Whether this key may not see the targets of one of the routes.
     has_hidden_route: bool,
-    /// When each of them was changed last.
+    /// The log index of each route's last change.
     pub revisions: Arc<[LogIndex]>,
 }
 
-/// Asks one cluster, and no other that takes its address.
+/// Resolves the receivers at one cluster, and at no other that takes over its address.
 pub struct ReceiverLookup<'a> {
     client: Client,
     receivers: &'a [String],
-    /// From this key.
+    /// The receivers whose inboxes this key may not see.
     hidden: BTreeSet<&'a str>,
     answered_at: Option<Instant>,
     /// The newest timeline when the journal was last judged; 0 for none.
@@ -69,7 +70,7 @@ impl<'a> ReceiverLookup<'a> {
         })
     }
 
-    /// Whether the last answer still counts.
+    /// Whether the last answer is still valid.
     pub fn is_fresh(&self) -> bool {
         self.answered_at.is_some_and(|at| at.elapsed() < FRESH + FRESH_PER_RECEIVER * self.receivers.len() as u32)
     }

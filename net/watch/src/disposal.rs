@@ -14,16 +14,17 @@ use crate::pair_removal;
 use crate::removal::Removal;
 use crate::stamp::{FileStamp, RelativePath};
 
-/// A file that is passed over is tried again after this long, or when it changes.
+/// A skipped file is tried again after this long, or when it changes.
 pub const SKIP_RETRY_DELAY: Duration = Duration::from_secs(300);
-/// Deleting a file waits for the disk, often longer than sending it takes.
+/// The number of threads that remove files. Deleting a file waits for the disk, often longer than sending it takes.
 const REMOVERS: usize = 8;
 const QUEUE_FILES: usize = 64;
 
-/// Takes the files whose acceptance the journal proves.
+/// The queue of the removal threads. It takes only files whose acceptance the journal proves.
 pub type Removers = SyncSender<InspectedFile>;
 
-/// The threads end when the result is dropped. They unpark the caller when a held file has waited for a removal.
+/// Starts the removal threads, which end when the result is dropped. They unpark the caller when a held file has waited
+/// for a removal.
 pub fn start_removers<'s>(scope: &'s Scope<'s, '_>, shared: &'s SharedFiles<'s>, removal: &'s Removal) -> Removers {
     let (removers, queue) = sync_channel(QUEUE_FILES);
     let queue: Arc<Mutex<Receiver<InspectedFile>>> = Arc::new(Mutex::new(queue));
@@ -70,7 +71,7 @@ fn remove(shared: &SharedFiles<'_>, removal: &Removal, InspectedFile { name, ent
     }
 }
 
-/// Whatever is under that name now is judged anew. It stays claimed, since it may have been sent.
+/// Has whatever is under this name now inspected again. The name stays claimed, since the file may have been sent.
 pub fn reinspect(shared: &SharedFiles<'_>, name: &RelativePath) {
     let found = shared.path(name).symlink_metadata().ok().filter(Metadata::is_file);
     let mut files = shared.lock();
@@ -86,7 +87,8 @@ pub fn reinspect(shared: &SharedFiles<'_>, name: &RelativePath) {
     shared.refresh(name);
 }
 
-/// A file cannot be sent. If it is held and has lost its name, it must not block the next ones, and is given up.
+/// Skips a file that cannot be sent. If it is held and has lost its name, it is given up, so that it does not block the
+/// next ones.
 pub fn skip(shared: &SharedFiles<'_>, name: &RelativePath, pause: Duration, reason: String) {
     let held = shared.lock().held.taken(name);
     match held {
@@ -103,7 +105,7 @@ pub fn skip(shared: &SharedFiles<'_>, name: &RelativePath, pause: Duration, reas
     requeue(shared, name, pause, Some(reason));
 }
 
-/// The file waits again. A fault is reported once.
+/// Returns a file to the backlog. The reason for a skip is reported once.
 pub fn requeue(shared: &SharedFiles<'_>, name: &RelativePath, pause: Duration, reason: Option<String>) {
     let reported = shared.lock().backlog.put_back(name, Instant::now() + pause, reason.clone());
     if let Some(reason) = reason.filter(|reason| Some(reason) != reported.as_ref()) {

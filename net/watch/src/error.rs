@@ -1,4 +1,4 @@
-//! Why a watcher ends, or has to wait.
+//! The errors of a watcher.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What a watcher tells its program.
+//! The events that a watcher reports to its caller.
 
 use std::path::Path;
 
@@ -7,7 +7,8 @@ use proto::ids::ImageId;
 
 use crate::error::Error;
 
-/// What a watcher tells its program. Paths are absolute. A crash may lose or repeat an event, though never an image.
+/// An event that a watcher reports to its caller. Paths are absolute. A crash may lose or repeat an event, though never
+/// an image.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<'a> {
@@ -18,7 +19,7 @@ pub enum Event<'a> {
         folder: &'a Path,
         /// The directory of the journal.
         journal: &'a Path,
-        /// How many files it knows.
+        /// How many files the journal knows.
         files: usize,
     },
     /// New files are noticed from now on. The cluster may not have answered yet.
@@ -38,7 +39,7 @@ pub enum Event<'a> {
     AcceptedEarlier {
         /// The file.
         path: &'a Path,
-        /// Its id.
+        /// The id of its image.
         image: ImageId,
     },
     /// A file cannot be sent or removed. It stays, and is tried again later.
@@ -46,10 +47,10 @@ pub enum Event<'a> {
     PassedOver {
         /// The file.
         path: &'a Path,
-        /// Why, for people.
+        /// The reason, as a message for the user.
         reason: &'a str,
     },
-    /// The cluster takes no images, so the files wait. Comes for each failed attempt.
+    /// The cluster takes no images, so the files wait. Reported for each failed attempt.
     HeldUp(&'a Error),
     /// The cluster takes images again.
     Resumed,
@@ -66,12 +67,12 @@ pub enum Event<'a> {
     Notice {
         /// The file or directory that it concerns.
         path: Option<&'a Path>,
-        /// For people.
+        /// The message for the user.
         text: &'a str,
     },
 }
 
-/// The program's callback.
+/// The caller's callback for events.
 #[derive(Clone, Copy)]
 pub struct Events<'a>(pub &'a (dyn Fn(Event<'_>) + Sync));
 

@@ -35,20 +35,20 @@ pub const TICK: Duration = Duration::from_millis(10);
 pub struct SharedFiles<'a> {
     pub events: Events<'a>,
     pub root: PathBuf,
-    /// If files have sidecars.
+    /// Finds the images of a sidecar. `None` unless files have sidecars.
     pub siblings: Option<Siblings>,
     files: Mutex<FileState>,
 }
 
-/// No input or output happens while it is locked.
+/// What the watcher knows about its files. No I/O happens while it is locked.
 pub struct FileState {
-    /// As the journal has them, or will after its next commit.
+    /// The entries as the journal has them, or will after its next commit.
     pub entries: FileEntries,
     /// Entries that were removed. The journal keeps them until it is sure that the file cannot come back.
     pub leaving: FileEntries,
     /// Entries of files that came back from an interrupted removal under another name. The journal lacks them.
     pub renamed: Vec<RelativePath>,
-    /// Empty until the cluster has answered.
+    /// The receivers' inboxes. Empty until the cluster has answered.
     pub destination: ResolvedReceivers,
     /// Subfolders that are left out, because what is sent comes back there.
     pub receiving: BTreeSet<PathBuf>,
@@ -57,9 +57,9 @@ pub struct FileState {
     pub orphan_sidecars: OrphanSidecars,
     /// The folder that is watched, unless it is missing.
     pub identity: Option<FolderIdentity>,
-    /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
+    /// The uploader may take files from this time on. Until the first scan is over, the oldest file is unknown.
     pub opens_at: Option<Instant>,
-    /// When the last sync of its whole filesystem began.
+    /// When the last sync of the folder's whole filesystem began.
     pub synced_at: Option<Instant>,
     /// The number of the latest scan.
     pub scan: u32,
@@ -67,7 +67,7 @@ pub struct FileState {
     pub accepted: u64,
     /// Attempts to remove a file that failed.
     pub removal_failures: u64,
-    /// When the last one was accepted, in seconds since 1970.
+    /// When the last file was accepted, in seconds since 1970.
     pub success_s: u64,
     /// Whether the cluster takes no images.
     pub is_held_up: bool,
@@ -129,7 +129,7 @@ impl<'a> SharedFiles<'a> {
         self.root.join(name)
     }
 
-    /// Looks at one path. Returns what is there.
+    /// Updates the state of one path from the disk, and returns what is there.
     pub fn refresh(&self, name: &OsStr) -> Option<Metadata> {
         let found = fs::symlink_metadata(self.path(name));
         match &found {
@@ -174,7 +174,8 @@ impl<'a> SharedFiles<'a> {
         files.orphan_sidecars.is_left_over(path, sidecar.version.stamp, image, files.settle)
     }
 
-    /// A file that is to be sent was renamed into the folder. Returns false if too many are held already.
+    /// Holds open a file that is to be sent and was renamed into the folder. Returns false if too many are held
+    /// already.
     pub fn hold(&self, name: &OsStr, opened: SourceFile) -> bool {
         let is_held = {
             let files = &mut *self.lock();
@@ -210,7 +211,7 @@ impl<'a> SharedFiles<'a> {
         }
     }
 
-    /// The held file that is next under this name. One that was deleted or moved away is let go.
+    /// The next held file under this name. One that was deleted or moved away is closed instead.
     pub fn take_held(&self, name: &OsStr) -> Option<HeldFile> {
         let held = self.lock().held.take(name)?;
         if held.is_replaced {
@@ -224,13 +225,14 @@ impl<'a> SharedFiles<'a> {
         self.lock().held.take(name)
     }
 
-    /// Lets go of the held file that was examined last. Returns whether there was one, and it has lost its name.
+    /// Closes the held file that was inspected last. Returns whether there was one, and it has lost its name.
     pub fn release(&self, name: &OsStr) -> bool {
         let released = self.lock().held.release(name);
         released.is_some_and(|held| !self.path(name).symlink_metadata().is_ok_and(|found| held.is(&found)))
     }
 
-    /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from taking it.
+    /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from
+    /// taking it.
     pub fn has_used_sidecar(&self, name: &OsStr) -> bool {
         let spent = self.lock().entries.get(name).and_then(|entry| Some(entry.sidecar.as_ref()?.stamp));
         spent.is_some_and(|spent| {
@@ -276,12 +278,12 @@ impl<'a> SharedFiles<'a> {
 }
 
 impl FileState {
-    /// A regular file was seen.
+    /// Records that a regular file was seen.
     pub fn see(&mut self, name: &OsStr, metadata: &Metadata) {
         self.see_on(None, name, metadata);
     }
 
-    /// The same, on this mount. Without one, the mount on which it was seen earlier still counts.
+    /// As `see`, on this mount. With `None`, the mount on which the file was seen earlier still counts.
     pub fn see_on(&mut self, mount: Option<MountId>, name: &OsStr, metadata: &Metadata) {
         let stamp = FileStamp::from_metadata(metadata);
         if self.backlog.stamp_of(name) != Some(stamp) {
@@ -315,7 +317,7 @@ impl FileState {
         self.orphan_sidecars.see(path, stamp, self.scan, has_image);
     }
 
-    /// Lets files be taken whose time has come.
+    /// Marks the files whose wait is over as ready.
     pub fn advance(&mut self, now: Instant) {
         self.held.advance(&mut self.backlog);
         self.backlog.advance(now);
@@ -334,7 +336,7 @@ impl FileState {
         self.removes || entry.unconfirmed.is_some() || self.proof(entry) == DeliveryProof::Unsent
     }
 
-    /// If the destination is another one, every file is judged anew.
+    /// Sets the receivers' inboxes. If they have changed, every file is inspected again.
     pub fn set_destination(&mut self, destination: ResolvedReceivers) {
         if destination == self.destination {
             return;
@@ -344,7 +346,7 @@ impl FileState {
         self.reconsider();
     }
 
-    /// Takes back what the cluster had accepted in a past that it no longer has. Returns how many files that is.
+    /// Forgets the acceptances that the cluster has lost, as by a restore. Returns how many files that concerns.
     pub fn roll_back(&mut self, cluster: ClusterId, timelines: &Timelines) -> usize {
         let mut count = 0;
         for entry in self.entries.values_mut().chain(self.leaving.values_mut()) {
@@ -393,7 +395,7 @@ impl FileState {
     }
 }
 
-/// By the file's own time stamp.
+/// How long a file has been unchanged, by its own timestamp.
 pub fn unchanged_for(metadata: &Metadata) -> Duration {
     let changed = Duration::new(u64::try_from(metadata.ctime()).unwrap_or(0), metadata.ctime_nsec() as u32);
     UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(changed)

@@ -15,10 +15,11 @@ const LOCAL: [u32; 10] =
 /// These mounts show an outdated length for so many seconds by default, and reading stops at that length.
 const CACHE_SECONDS: [(&str, u64); 2] = [("fuse.rclone", 300), ("fuse.sshfs", 20)];
 
-/// The kinds that matter for sending.
+/// How far the attributes of a filesystem's files can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FilesystemKind {
-    /// The time of a change comes from this machine's clock, and nobody can set it. A file with the same stamp has the same bytes.
+    /// The time of a change comes from this machine's clock, and nobody can set it. A file with the same stamp has the
+    /// same bytes.
     Exact,
     /// The kernel knows all writers, but two files may have the same stamp.
     Local,

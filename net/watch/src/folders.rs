@@ -14,11 +14,12 @@ use crate::event::Events;
 
 /// The watched folder.
 pub struct WatchedFolder {
-    /// As the user named it, but absolute.
+    /// The path as the user named it, made absolute.
     pub named: PathBuf,
-    /// Without links.
+    /// The same path with all links resolved.
     pub root: PathBuf,
-    /// Where it is remembered. Receivers remember their folders elsewhere, and must not accept a change that a watcher accepts.
+    /// Where the folder's location is remembered. Receivers remember their folders elsewhere, and must not accept a
+    /// change that a watcher accepts.
     pub notes: PathBuf,
     /// `--move-to`, if it is in this folder and so changes with it.
     pub inner_target: Option<PathBuf>,
@@ -37,7 +38,7 @@ impl WatchedFolder {
         self.named.canonicalize().is_ok_and(|real| real != self.root)
     }
 
-    /// A folder to which its files are moved.
+    /// The target for moving this folder's files to `path`.
     pub fn target(&self, path: PathBuf) -> MoveTarget {
         MoveTarget { path, known: KnownFolders::at(self.notes.join("targets")) }
     }
@@ -60,7 +61,7 @@ impl WatchedFolder {
 }
 
 impl MoveTarget {
-    /// Fails if another folder has taken its place. Otherwise it is made if it is missing.
+    /// Opens the folder, and creates it if it is missing. Fails if another folder has taken its place.
     pub fn open(&self) -> io::Result<OpenFolder> {
         self.check()?;
         make_folder(&self.path).and_then(|()| self.known.open(&self.path)).map_err(|error| self.named_in(&error))
@@ -85,7 +86,7 @@ pub fn is_same_folder(one: &Path, other: &Path) -> bool {
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-/// Makes a folder with all above it, durably.
+/// Creates a folder and its parents, durably.
 pub fn make_folder(folder: &Path) -> io::Result<()> {
     let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
     make_folder(parent)?;

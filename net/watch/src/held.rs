@@ -19,21 +19,22 @@ use crate::sidecar::LoadedSidecar;
 use crate::source_file::SourceFile;
 use crate::stamp::{FileStamp, RelativePath, changed_apart};
 
-/// Files that are held, and sidecars with them. They also get at most a quarter of the process's descriptors.
+/// The most files that are held open, including their sidecars. They also get at most a quarter of the process's
+/// descriptors.
 const OPEN_MAX: u64 = 4096;
-/// A sidecar goes to the next image instead if it was written so many times closer to that.
+/// A sidecar goes to the next image instead if it was written this many times closer to that.
 const CLOSER_FACTOR: u32 = 4;
 
-/// One of them.
+/// A renamed file that is held open until it is sent.
 #[derive(Clone)]
 pub struct HeldFile {
-    /// Its attributes are those that it had just after the rename.
+    /// The open file, with the attributes that it had just after the rename.
     pub opened: Arc<SourceFile>,
     /// Whether another file has taken its name. Then this may be the only copy.
     pub is_replaced: bool,
     /// Of the sidecars that it had while it had its name, the one closest in time.
     pub sidecar: Option<Arc<LoadedSidecar>>,
-    /// Whether the uploader has examined it, so that the next outcome for its name is about it.
+    /// Whether the uploader has inspected it, so that the next outcome for its name is about it.
     is_taken: bool,
 }
 
@@ -54,9 +55,9 @@ impl HeldFile {
 
 /// Open descriptors of renamed files, in a queue for each name.
 pub struct HeldFiles {
-    /// None is empty, and all but the last of each are replaced.
+    /// No queue is empty, and all but the last file of each have been replaced.
     queues: BTreeMap<RelativePath, VecDeque<HeldFile>>,
-    /// Names whose oldest file is to be examined as soon as the uploader is done with that name.
+    /// Names whose oldest file is to be inspected as soon as the uploader is done with that name.
     due: BTreeSet<RelativePath>,
     count: usize,
     count_max: usize,
@@ -74,7 +75,8 @@ impl HeldFiles {
         HeldFiles { queues: BTreeMap::new(), due: BTreeSet::new(), count: 0, count_max, sidecars: VecDeque::new() }
     }
 
-    /// Holds a file that `backlog` has seen. Returns false if all places have files without a name.
+    /// Holds a file that `backlog` has seen. Returns false if the limit is reached, and all held files have lost their
+    /// names.
     pub fn add(&mut self, name: &OsStr, opened: SourceFile, backlog: &mut Backlog) -> bool {
         if self.queues.get(name).is_some_and(|queue| queue.iter().any(|held| held.is(&opened.metadata))) {
             return true;
@@ -108,7 +110,7 @@ impl HeldFiles {
         oldest.and_then(|(name, _)| self.remove(&name, 0)).is_some()
     }
 
-    /// This file has the name now, or has changed.
+    /// Records that this file has the name now, or has changed.
     pub fn on_seen(&mut self, name: &OsStr, metadata: &Metadata) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         // A scan may report what it saw before the last rename.
@@ -125,7 +127,7 @@ impl HeldFiles {
         self.queues.get(name)?.back().filter(|held| !held.is_replaced).cloned()
     }
 
-    /// The oldest file of a name, which is to be examined.
+    /// Takes the oldest file of a name, to inspect it.
     pub fn take(&mut self, name: &OsStr) -> Option<HeldFile> {
         let held = self.queues.get_mut(name)?.front_mut()?;
         held.is_taken = true;
@@ -141,12 +143,12 @@ impl HeldFiles {
         self.queues.get(name)?.front().filter(|held| held.is_taken).cloned()
     }
 
-    /// Lets go of the file that was taken, if there is one.
+    /// Closes the file that was taken, if there is one.
     pub fn release(&mut self, name: &OsStr) -> Option<HeldFile> {
         self.taken(name).and_then(|_| self.remove(name, 0))
     }
 
-    /// Lets go of a file that was deleted or moved away, unless it is known to be replaced.
+    /// Closes a file that was deleted or moved away, unless it is known to be replaced.
     pub fn withdraw(&mut self, name: &OsStr, gone: &HeldFile) {
         if self.present(name).is_some_and(|held| held.is(&gone.opened.metadata)) {
             self.remove(name, self.queues[name].len() - 1);
@@ -165,19 +167,19 @@ impl HeldFiles {
         Some(held)
     }
 
-    /// Has the oldest file of this name examined, whatever the backlog has planned.
+    /// Has the oldest file of this name inspected, whatever the backlog has planned.
     pub fn wake(&mut self, name: &OsStr) {
         if let Some((name, _)) = self.queues.get_key_value(name) {
             self.due.insert(name.clone());
         }
     }
 
-    /// Makes ready what was woken.
+    /// Marks the names that were woken as ready in the backlog.
     pub fn advance(&mut self, backlog: &mut Backlog) {
         self.due.retain(|name| !backlog.make_ready(name, self.queues[name][0].opened.stamp()));
     }
 
-    /// How many have no name any more.
+    /// How many held files have lost their names.
     pub fn count_replaced(&self) -> usize {
         self.queues.values().flatten().filter(|held| held.is_replaced).count()
     }

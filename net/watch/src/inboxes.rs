@@ -10,11 +10,11 @@ use proto::ids::{ClusterId, InboxId};
 pub struct ReceiverInbox {
     pub cluster: ClusterId,
     pub receiver: String,
-    /// It changes when the name is registered anew. A key that may only send is not told.
+    /// The inbox's id, which changes when the name is registered again. `None` for a key that may only send.
     pub id: Option<InboxId>,
 }
 
-/// Shared by many files. It is empty if nobody knows who got a file.
+/// The inboxes that got a file. Many files share one set. It is empty if they are unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InboxSet(pub Arc<BTreeSet<ReceiverInbox>>);
 
@@ -23,14 +23,16 @@ pub struct InboxSet(pub Arc<BTreeSet<ReceiverInbox>>);
 pub enum DeliveryProof {
     /// This cluster never got it.
     Unsent,
-    /// It was sent, but perhaps not to these receivers. It is neither sent again nor removed. The text says what is lacking.
+    /// It was sent, but perhaps not to these receivers. It is neither sent again nor removed. The text says what is
+    /// lacking.
     Lacking(&'static str),
     /// This cluster accepted it for all these receivers.
     Accepted,
 }
 
 impl InboxSet {
-    /// What it proves for `wanted` that these got a file. While `wanted` is still unknown, and so empty, no file counts as unsent.
+    /// What delivery to these inboxes proves for `wanted`. While `wanted` is still unknown, and so empty, no file
+    /// counts as unsent.
     pub fn proof_for(&self, wanted: &InboxSet) -> DeliveryProof {
         if self.0.is_empty() {
             DeliveryProof::Lacking("the journal does not say which cluster got it")
@@ -51,7 +53,7 @@ impl InboxSet {
         InboxSet(Arc::new(&*self.0 & &*other.0))
     }
 
-    /// Those of other clusters, if there are any.
+    /// The inboxes of other clusters than this one, if there are any.
     pub fn outside(&self, cluster: ClusterId) -> Option<InboxSet> {
         let others: BTreeSet<ReceiverInbox> = self.0.iter().filter(|inbox| inbox.cluster != cluster).cloned().collect();
         (!others.is_empty()).then(|| InboxSet(Arc::new(others)))

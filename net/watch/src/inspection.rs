@@ -29,24 +29,26 @@ use crate::source_file::{SourceFile, VerifiedFile};
 use crate::stamp::{FileVersion, RelativePath, changed_apart};
 use crate::truncation;
 
-/// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be lost.
+/// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be
+/// lost.
 const OPEN_BY_EVENTS: Duration = Duration::from_secs(120);
 /// A file that is open for writing is reported after this long without a change.
 const OPEN_REPORTED: Duration = Duration::from_secs(60);
 /// The kernel has written older files to the disk by itself.
 const MAYBE_UNSYNCED: Duration = Duration::from_secs(120);
-/// With so many files ready, one sync of their filesystem is faster than one for each.
+/// With this many files ready, one sync of their filesystem is faster than one for each.
 const SYNC_ALL_FILES: usize = 64;
-/// Where writers cannot be seen, one may stall for this long without losing bytes, or for so many settling times if that is longer.
+/// Where writers cannot be seen, one may stall for this long without losing bytes, or for `REMOVE_AFTER_SETTLES` times
+/// the settling time if that is longer.
 const REMOVE_AFTER: Duration = Duration::from_secs(15 * 60);
 const REMOVE_AFTER_SETTLES: u32 = 10;
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Examines the files of one folder.
+/// Inspects the files of one folder.
 pub struct FileInspector<'a> {
     shared: &'a SharedFiles<'a>,
     settings: &'a Settings,
-    /// If files are removed.
+    /// `None` unless files are removed after sending.
     claims: Option<FileClaims>,
     mappings: RefCell<Mappings>,
     has_reported_cache_time: Cell<bool>,
@@ -58,7 +60,7 @@ pub struct InspectedFile {
     pub name: RelativePath,
     /// Its present version, with what the journal knows about these very bytes.
     pub entry: FileEntry,
-    /// How much longer it must stay the same. After that it is examined again.
+    /// How much longer the file must stay unchanged before its removal. After that it is inspected again.
     pub removal_wait: Duration,
     _claim: Option<FileClaim>,
 }
@@ -122,7 +124,7 @@ impl<'a> FileInspector<'a> {
         }
     }
 
-    /// Judges a file that was taken from the backlog.
+    /// Inspects a file that was taken from the backlog.
     pub fn inspect(&self, name: &RelativePath, mut waiting: BacklogEntry, bytes_max: u64) -> FileVerdict {
         let was_claimed = waiting.cache.claim.is_some();
         let held = self.shared.take_held(name);
@@ -148,7 +150,8 @@ impl<'a> FileInspector<'a> {
         verdict
     }
 
-    /// A receiver writes its record before its first image, so no image is seen too early.
+    /// Detects a file in a folder that receives what this watcher sends. A receiver writes its record before its first
+    /// image, so no image is seen too early.
     fn detect_loop(&self, name: &RelativePath) -> Option<FileVerdict> {
         let is_subfolder = |folder: &Path| !folder.as_os_str().is_empty();
         let folder = Path::new(name).ancestors().skip(1).find(|folder| {
@@ -165,7 +168,8 @@ impl<'a> FileInspector<'a> {
         })
     }
 
-    /// `None` for an image. A JSON file that was sent as one stays one when its own sidecar has been removed.
+    /// The verdict on a sidecar; `None` for an image. A JSON file that was sent as an image stays one when its own
+    /// sidecar has been removed.
     fn judge_as_sidecar(&self, name: &RelativePath) -> Option<FileVerdict> {
         let siblings = self.shared.siblings.as_ref()?;
         let path = self.shared.path(name);
@@ -180,7 +184,7 @@ impl<'a> FileInspector<'a> {
         })
     }
 
-    /// The claim comes before the file is opened: whoever had it before has removed the file by then.
+    /// Claims a file before it is opened: a watcher that had the claim before has removed the file by then.
     fn claim(
         &self,
         name: &RelativePath,
@@ -205,7 +209,7 @@ impl<'a> FileInspector<'a> {
         Ok(FileVerdict::Wait(CLAIM_RETRY_DELAY))
     }
 
-    /// `Err` is a verdict that one of its steps has reached.
+    /// Runs the checks of a file. `Err` is a verdict that ends them early.
     fn judge(
         &self,
         name: &RelativePath,
@@ -224,7 +228,7 @@ impl<'a> FileInspector<'a> {
         };
         let sidecar = match sidecar {
             Err(verdict @ FileVerdict::Unsendable(_)) if known.is_none() => return Ok(verdict),
-            // A file that was sent needs none any more.
+            // A file that was sent needs no sidecar any more.
             sidecar => sidecar,
         };
         let present = sidecar.as_ref().ok().and_then(Option::as_ref);
@@ -294,7 +298,7 @@ impl<'a> FileInspector<'a> {
         self.prepare_upload(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(FileVerdict::Send)
     }
 
-    /// The file that is to be judged, if nobody writes to it.
+    /// Opens the file that is to be inspected, if nobody writes to it.
     fn open(
         &self,
         name: &RelativePath,
@@ -342,7 +346,7 @@ impl<'a> FileInspector<'a> {
         Ok(held.sidecar.clone().map(|reading| (reading, self.settings.settle)))
     }
 
-    /// An upload that broke off leaves a file that is closed, and has settled.
+    /// Checks for truncation: an upload that broke off leaves a file that is closed, and has settled.
     fn check_whole(&self, name: &RelativePath, opened: &SourceFile) -> Result<(), FileVerdict> {
         if !self.settings.allow_truncated
             && let Some(flaw) = truncation::find(opened, Path::new(name))?
@@ -515,7 +519,8 @@ fn check_sidecar_unused(known: &FileEntry, image: FileVersion, reading: &LoadedS
     Ok(())
 }
 
-/// A power cut could otherwise leave a part of the file, which would look like a new one. Not every filesystem can sync.
+/// Syncs a recent file. A power cut could otherwise leave a part of it, which would look like a new file. Not every
+/// filesystem can sync.
 fn make_durable(shared: &SharedFiles<'_>, opened: &SourceFile) {
     let mut files = shared.lock();
     let quiet = unchanged_for(&opened.metadata);

@@ -1,7 +1,7 @@
 //! The journal of a watched folder: which files were sent to whom, and under which id the others may have been.
 //!
-//! The file `journal` is a row of frames. Each is synced before the next is written, so only the last can be torn. Numbers are
-//! little-endian.
+//! The file `journal` is a sequence of frames. Each is synced before the next is written, so only the last can be torn.
+//! Numbers are little-endian.
 //!
 //! ```text
 //! frame    "HWJ1", length (8) and CRC-32 (4) of its records
@@ -10,11 +10,12 @@
 //!          7 inboxes    count (8), inbox...       8 output   file              9 sidecar     file, version
 //!         10 past       cluster (16), timeline, index (8 each)
 //! inbox    cluster (16), id or 0 (8), length (2), receiver
-//! file     length (2), path     version   bytes, time in ns, id, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
+//! file     length (2), path     version   bytes, time in ns, id, CRC-64 (8 each)
+//! track    name (16), session, sequence (8 each)
 //! ```
-//! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file. `output` names a
-//! folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one, in the same
-//! frame. So does `past`, which names the record that accepted it.
+//! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file.
+//! `output` names a folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one,
+//! in the same frame. So does `past`, which names the record that accepted it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
@@ -37,14 +38,14 @@ use crate::stamp::{FileStamp, FileVersion, RelativePath};
 
 const MAGIC: &[u8; 4] = b"HWJ1";
 const HEAD_BYTES: usize = 16;
-/// The journal is written anew when it has this many records more than twice its entries.
+/// The journal is compacted when it has this many records more than twice its entries.
 const SPARE_RECORDS: usize = 20_000;
 
 /// Why the journal in a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// Another watcher has it.
+    /// Another watcher has locked it.
     #[error("another process uses the journal in {path}: end it, or give this one its own --journal", path = printable_path(.0))]
     InUse(PathBuf),
     /// The file does not begin like a journal.
@@ -66,9 +67,9 @@ pub enum JournalError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileEntry {
     pub version: FileVersion,
-    /// Who got this version, if it was ever accepted.
+    /// The inboxes that got this version, if it was ever accepted.
     pub sent: Option<InboxSet>,
-    /// An attempt, until it is known to be accepted.
+    /// The last attempt to send it, until that is known to be accepted.
     pub unconfirmed: Option<Box<UnconfirmedAttempt>>,
     /// The sidecar that went with it, to all in `sent` and in the attempt in `unconfirmed`.
     pub sidecar: Option<Box<FileVersion>>,
@@ -88,7 +89,7 @@ impl FileEntry {
     }
 }
 
-/// The id under which a file was begun, and who has it if that was accepted.
+/// An attempt with an unknown outcome: its id, and the inboxes that have the file if it was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnconfirmedAttempt {
     pub track: Track,
@@ -97,7 +98,7 @@ pub struct UnconfirmedAttempt {
 
 pub type FileEntries = HashMap<RelativePath, FileEntry>;
 
-/// One entry of a watched folder's journal.
+/// One record of a watched folder's journal.
 #[derive(Clone, Debug)]
 pub enum JournalRecord<'a> {
     Begun(&'a OsStr, FileVersion, Track),
@@ -118,13 +119,13 @@ pub struct WatchJournal {
     folder: PathBuf,
     file: File,
     end: u64,
-    /// In the file and in `frame`.
+    /// The number of records, in the file and in `frame`.
     records: usize,
     /// Records that are not written yet.
     frame: Vec<u8>,
     tracks: BTreeMap<u128, Track>,
     success_s: u64,
-    /// Of the last such record.
+    /// The set that the last `inboxes` record names.
     inboxes: InboxSet,
     shared: BTreeSet<InboxSet>,
     outputs: BTreeSet<RelativePath>,
@@ -193,7 +194,7 @@ impl WatchJournal {
         &self.outputs
     }
 
-    /// An equal value that shares its memory with those of other files.
+    /// Interns a set of inboxes, so that files with equal sets share its memory.
     pub fn share(&mut self, inboxes: &InboxSet) -> InboxSet {
         let shared = self.shared.get(inboxes).unwrap_or(inboxes).clone();
         self.shared.insert(shared.clone());
@@ -221,13 +222,13 @@ impl WatchJournal {
         }
     }
 
-    /// It is durable after `commit`.
+    /// Buffers a record. It is durable after `commit`.
     pub fn add(&mut self, record: JournalRecord<'_>) {
         self.note(&record);
         record.encode(&mut self.frame);
     }
 
-    /// After a failure the process must end.
+    /// Writes and syncs the buffered records. After a failure the process must end.
     pub fn commit(&mut self) -> Result<(), JournalError> {
         if self.frame.is_empty() {
             return Ok(());
@@ -263,7 +264,7 @@ impl WatchJournal {
         self.add(JournalRecord::Success(self.success_s));
     }
 
-    /// See `begin_compaction`. After a failure the process must end.
+    /// Puts the journal of `begin_compaction` in place of the old one. After a failure the process must end.
     pub fn replace(&mut self) -> Result<(), JournalError> {
         let frame = std::mem::take(&mut self.frame);
         let new = self.folder.join("journal.new");
@@ -280,7 +281,7 @@ impl WatchJournal {
         replaced.map_err(|error| unusable(&self.folder, error))
     }
 
-    /// `None` if it is damaged.
+    /// Applies the records in `bytes` to the entries. `None` if they are damaged.
     fn replay(&mut self, bytes: &[u8], entries: &mut FileEntries) -> Option<()> {
         while let Some(mut records) = frame_at(&bytes[self.end as usize..]) {
             let length = HEAD_BYTES + records.len();
@@ -355,7 +356,8 @@ impl WatchJournal {
 
 impl Drop for WatchJournal {
     fn drop(&mut self) {
-        // Closing is not enough while another thread of the program starts a process, which shares the descriptor for a moment.
+        // Closing is not enough while another thread of the program starts a process, which shares the descriptor for a
+        // moment.
         let _ = self._lock.unlock();
     }
 }
@@ -471,7 +473,7 @@ fn frame_at(bytes: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::try_from(length).ok()?).filter(|records| crc32(records) == sum)
 }
 
-/// Names of tracks are secrets.
+/// Only the owner may read the file, since the names of tracks are secrets.
 fn create(path: &Path, is_emptied: bool) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(is_emptied).mode(0o600).open(path)
 }

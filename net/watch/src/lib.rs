@@ -1,4 +1,5 @@
-//! The watched folder: sends each file of a directory exactly once, now and as files appear. `helio send --watch` is built on it.
+//! The watched folder: sends each file of a directory exactly once, now and as files appear. `helio send --watch` is
+//! built on it.
 //!
 //! ```no_run
 //! use std::sync::atomic::AtomicBool;
@@ -19,8 +20,9 @@
 //! # Ok::<(), watch::Error>(())
 //! ```
 //!
-//! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
-//! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
+//! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by
+//! default, while the watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See
+//! docs/design/watching.md.
 //!
 //! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`] and [`may_hide_growth`] let a
 //! program that sends files once treat them as the watcher does.

@@ -1,5 +1,5 @@
-//! Finds writers that a lease misses. On a stacked filesystem such as overlayfs, a mapping holds the file of the layer
-//! below, and the lease is on the file above.
+//! Finds writers that a file lease (`F_SETLEASE`) misses. On a stacked filesystem such as overlayfs, a mapping holds
+//! the file of the layer below, and the lease is on the file above.
 //!
 //! `/proc` shows only some processes, so finding none proves nothing.
 
@@ -10,26 +10,26 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A file may wait this much longer than its mapping lasts.
+/// How long the list of mappings is cached. A file may wait this much longer than its mapping lasts.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The files that processes have mapped for writing.
 pub struct Mappings {
     age_max: Duration,
     read_at: Option<Instant>,
-    /// With their inodes.
+    /// The inode and path of each.
     files: Vec<(u64, PathBuf)>,
 }
 
 impl Mappings {
-    /// One reading serves many files. It is younger than `settle`, and so than the last change of a file that has
-    /// settled.
+    /// One read of `/proc` serves many files. It is younger than `settle`, and so than the last change of a file that
+    /// has settled.
     pub fn new(settle: Duration) -> Mappings {
         Mappings { age_max: settle.min(AGE_MAX), read_at: None, files: Vec::new() }
     }
 
-    /// Another mount shows the file under another path. Depending on the kernel, a mapping may show the numbers of
-    /// either layer.
+    /// Whether a process has mapped this file for writing. Another mount shows the file under another path. Depending
+    /// on the kernel, a mapping may show the numbers of either layer.
     pub fn have(&mut self, path: &Path, metadata: &Metadata) -> bool {
         if self.read_at.is_none_or(|at| at.elapsed() >= self.age_max) {
             self.files = of_all_processes();

@@ -1,4 +1,4 @@
-//! The file from which a monitor reads how a watcher is doing, in the text format of Prometheus.
+//! A watcher's metrics, which a monitor reads from a file in the text format of Prometheus.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ impl WatcherMetrics {
         self.file.path()
     }
 
-    /// As `write`, unless that was a moment ago.
+    /// As `write`, unless the file was written a moment ago.
     pub fn update(&mut self, shared: &SharedFiles<'_>, status: ScannerStatus) {
         if self.updated_at.elapsed() >= UPDATE_INTERVAL {
             self.write(shared, status);

@@ -12,9 +12,9 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-/// It is written this often without a change, too: its time shows that its writer lives.
+/// The file is written this often without a change, too: its time shows that its writer is alive.
 const WRITE_AGAIN: Duration = Duration::from_secs(30);
-/// So much is read of a file that is there already.
+/// This much of an existing file is read, to check that it holds only metrics.
 const CHECKED_BYTES: u64 = 64 << 10;
 
 /// A file for the textfile collector of Prometheus.
@@ -45,7 +45,7 @@ impl MetricsFile {
         })
     }
 
-    /// Without links.
+    /// The file's path, with all links resolved.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -103,7 +103,7 @@ fn partial(path: &Path) -> PathBuf {
     path.with_added_extension("tmp")
 }
 
-/// A reader sees the old text or the new one.
+/// Replaces the file atomically: a reader sees the old text or the new one.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let new = partial(path);
     fs::write(&new, text)?;

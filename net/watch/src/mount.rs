@@ -21,7 +21,7 @@ pub struct MountId(NonZeroU64);
 
 #[derive(Hash)]
 struct MountIds {
-    /// 0 before Linux 5.8.
+    /// The kernel's mount id; 0 before Linux 5.8.
     mount: u64,
     device: u64,
     inode: u64,

@@ -1,6 +1,6 @@
 //! Sidecars that were seen without an image. One that was left over from a failed shot must not label a later one.
 //!
-//! They outlast a restart in the file `orphan-sidecars` beside the journal, so that earlier releases can still read that.
+//! They outlast a restart in the file `lone-sidecars` beside the journal, so that earlier releases can still read that.
 //!
 //! ```text
 //! file   entry...        entry   CRC-64 of the path, length, time in ns (8 each, little-endian)
@@ -19,14 +19,14 @@ use crate::stamp::FileStamp;
 const FILE: &str = "lone-sidecars";
 /// An orphan sidecar may be this much older than its image, or as much as files settle if that is longer.
 const LEAD_MAX: Duration = Duration::from_mins(10);
-/// So many are remembered, and so many wait for the search for their images.
+/// At most this many orphans are remembered, and as many suspects wait for the search for their images.
 const COUNT_MAX: usize = 100_000;
 
 /// The persistent set of sidecars that were seen without their image. Paths are relative to the watched folder.
 #[derive(Default)]
 pub struct OrphanSidecars {
     known: HashMap<u64, Orphan>,
-    /// Sidecars that seem to be alone.
+    /// Sidecars that seem to have no image.
     suspects: Vec<(PathBuf, FileStamp)>,
     is_unsaved: bool,
 }
@@ -49,7 +49,7 @@ impl OrphanSidecars {
         Ok(OrphanSidecars { known, ..OrphanSidecars::default() })
     }
 
-    /// A sidecar was seen. `has_image` is asked unless it is known to be alone.
+    /// Records that a sidecar was seen. `has_image` is asked unless it is a known orphan.
     pub fn see(&mut self, path: &Path, stamp: FileStamp, scan: u32, has_image: impl FnOnce() -> bool) {
         match self.known.get_mut(&key_of(path)) {
             Some(orphan) if orphan.content == content_of(stamp) => orphan.scan = scan,
@@ -62,7 +62,7 @@ impl OrphanSidecars {
         std::mem::take(&mut self.suspects)
     }
 
-    /// No image has this sidecar.
+    /// Records that no image has this sidecar.
     pub fn add(&mut self, path: &Path, stamp: FileStamp, scan: u32) {
         if self.known.len() < COUNT_MAX {
             self.known.insert(key_of(path), Orphan { content: content_of(stamp), scan });
@@ -70,7 +70,7 @@ impl OrphanSidecars {
         }
     }
 
-    /// Forgets those that have changed or gone, since this scan has missed them.
+    /// Forgets the orphans that this scan has not seen, since they have changed or gone.
     pub fn end_scan(&mut self, scan: u32) {
         let count = self.known.len();
         self.known.retain(|_, orphan| orphan.scan == scan);
@@ -105,7 +105,7 @@ fn key_of(path: &Path) -> u64 {
     crc64(path.as_os_str().as_encoded_bytes())
 }
 
-/// Without `change_id`: `chmod` is no change.
+/// The parts of a stamp that show a change of content. It leaves out `change_id`, since `chmod` is no change.
 fn content_of(stamp: FileStamp) -> [u64; 2] {
     [stamp.bytes, stamp.modified_ns.cast_unsigned()]
 }

@@ -16,7 +16,7 @@ use crate::siblings::{Siblings, is_same_name};
 use crate::sidecar::LoadedSidecar;
 use crate::stamp::FileStamp;
 
-/// Images that share a sidecar take turns, or each would leave it to the other.
+/// Striped locks. Images that share a sidecar are removed one at a time, or each would leave the sidecar to the other.
 static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 
 /// As `Removal::remove`. A shared sidecar goes with the last of its images.

@@ -15,16 +15,16 @@ use crate::error::{Error, LabelError};
 pub struct PathLabels {
     text: String,
     fields: Vec<LabelField>,
-    /// For folded paths. In one, each field takes as much as it can; in the other, as little. If they disagree, the
-    /// path is ambiguous.
+    /// Two expressions for folded paths: in one every field is greedy, in the other lazy. If they disagree, the path is
+    /// ambiguous.
     readings: [Regex; 2],
 }
 
-/// It has a group in the expression, and after that one for each of its `words`.
+/// A field of the pattern. It has a capture group in the expression, and after that one for each of its `words`.
 #[derive(Clone, Debug)]
 struct LabelField {
     key: String,
-    /// What its choices have between their wildcards.
+    /// The literal text between the wildcards of its choices.
     words: Vec<String>,
 }
 
@@ -133,7 +133,7 @@ impl PathLabels {
 }
 
 impl LabelField {
-    /// Returns its expression.
+    /// Adds one alternative of the field, and returns its regular expression.
     fn add_choice(&mut self, choice: &str) -> String {
         let mut expression = String::new();
         for part in choice.split_inclusive(['*', '?']) {

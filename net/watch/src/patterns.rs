@@ -1,5 +1,5 @@
-//! `--include` and `--exclude`. What was typed may have several readings, and each of them counts: a pattern or a plain name, one
-//! item or a list, a path below the directory or one that leads through it.
+//! The glob patterns of `--include` and `--exclude`. What was typed may have several interpretations, and each of them
+//! counts: a pattern or a plain name, one item or a list, a path below the directory or one that leads through it.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ impl Patterns {
         Ok(Patterns { include: parse(INCLUDE, include, &directory)?, exclude: parse(EXCLUDE, exclude, &directory)? })
     }
 
-    /// `path` is below the directory. Folders can only be excluded.
+    /// Whether an entry is wanted. `path` is relative to the directory. Folders can only be excluded.
     pub fn allow(&self, path: &Path, is_folder: bool) -> bool {
         if self.include.is_empty() && self.exclude.is_empty() {
             return true;
@@ -44,7 +44,7 @@ impl Patterns {
         !match_all(&self.exclude, &path) && is_included
     }
 
-    /// Those that have matched nothing in any call of `allow`, each with its flag.
+    /// The patterns that have matched nothing in any call of `allow`, each with its flag.
     pub fn unmatched(&self) -> Vec<String> {
         let all = self.include.iter().chain(&self.exclude);
         all.filter(|pattern| !pattern.has_matched.get()).map(|pattern| pattern.shown.clone()).collect()
@@ -127,7 +127,8 @@ fn below(text: &str, directory: &Path) -> Option<String> {
     Some(path.strip_prefix(start).ok()?.to_str()?.to_owned())
 }
 
-/// `globset` matches bytes, so `?` and `[ä]` would each stand for half a letter. This is its expression for whole letters.
+/// `globset` matches bytes, so `?` and `[ä]` would each stand for half a letter. This is its expression for whole
+/// letters.
 fn expression_of(glob: &str) -> Result<String, String> {
     let glob = GlobBuilder::new(glob).literal_separator(true).build().map_err(|error| error.to_string())?;
     let mut rest = glob.regex().trim_start_matches("(?-u)");

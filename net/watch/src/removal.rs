@@ -1,6 +1,8 @@
-//! `--remove` and `--move-to`. A name may lead to another file at any moment, so a file is first renamed, and then looked at.
+//! Deletes or moves files that were sent (`--remove`, `--move-to`). A name may lead to another file at any moment, so a
+//! file is first renamed, and then looked at.
 //!
-//! Meanwhile it is `.heliograph-leaving-TAG-NAME`. That name proves nothing to a later run, which gives the file its own name back.
+//! Meanwhile it is `.heliograph-leaving-TAG-NAME`. That name proves nothing to a later run, which gives the file its
+//! own name back.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
@@ -24,10 +26,11 @@ use crate::stamp::{FileStamp, FileVersion};
 
 const ASIDE: &str = ".heliograph-leaving-";
 const TAG_BYTES: usize = 17;
-/// Of a name in the usual filesystems.
+/// The longest file name in the usual filesystems.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Shared by those who have a file aside. What is aside when nobody holds it was left by an earlier run.
+/// Read-locked by each thread that has a file under its temporary name. Such a file was left by an earlier run if
+/// nobody holds the lock.
 static WORKING: RwLock<()> = RwLock::new(());
 
 /// What happens to a file that was sent.
@@ -122,7 +125,8 @@ fn finish(aside: &Path, tag: &str, version: FileVersion, moving: Option<Move>) -
     fs::remove_file(aside).map(|()| true)
 }
 
-/// Reads the file, unless its attributes are proof enough. A share may give a renamed file another inode and time.
+/// Whether the open file is the version that was sent. Reads it, unless its attributes are proof enough. A share may
+/// give a renamed file another inode and time.
 fn is_version(opened: &SourceFile, tag: &str, version: FileVersion) -> io::Result<bool> {
     match opened.filesystem {
         FilesystemKind::Exact => Ok(tag_of(&opened.metadata) == tag),
@@ -134,7 +138,8 @@ fn has_bytes_of(opened: &SourceFile, version: FileVersion) -> io::Result<bool> {
     Ok(opened.stamp().bytes == version.stamp.bytes && opened.version()?.checksum == version.checksum)
 }
 
-/// If an earlier run has left the file at `path` aside, it gets its name back, or a similar one. Returns its former and its new path.
+/// If an earlier run has left the file at `path` aside, it gets its name back, or a similar one. Returns its former and
+/// its new path.
 pub fn recover(root: &Path, path: &Path) -> io::Result<Option<(PathBuf, PathBuf)>> {
     let rest = path.file_name().unwrap_or_default().as_bytes().strip_prefix(ASIDE.as_bytes());
     let Some(name) = rest.and_then(|rest| rest.get(TAG_BYTES..)).map(OsStr::from_bytes) else { return Ok(None) };
@@ -158,13 +163,14 @@ pub fn tag_in(path: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(tag).into_owned())
 }
 
-/// Renaming keeps it.
+/// The tag in a file's temporary name. Renaming the file does not change it.
 pub fn tag_of(metadata: &Metadata) -> String {
     let parts = [metadata.ino(), metadata.len(), FileStamp::from_metadata(metadata).modified_ns.cast_unsigned()];
     format!("{:016x}-", crc64(parts.map(u64::to_le_bytes).as_flattened()))
 }
 
-/// `cat.png`, and then `cat~TIME.png` by the file's time: a camera may use one name a million times.
+/// The names to try: `cat.png`, and then `cat~TIME.png` by the file's time, since a camera may use one name a million
+/// times.
 pub fn names_for(wanted: &Path, metadata: &Metadata) -> impl Iterator<Item = PathBuf> {
     let stem = wanted.file_stem().unwrap_or_default().as_bytes();
     let end = wanted.extension().map_or_else(Vec::new, |end| [b".", end.as_bytes()].concat());
@@ -189,7 +195,7 @@ fn move_beside(from: &Path, wanted: &Path) -> io::Result<PathBuf> {
     Err(ErrorKind::AlreadyExists.into())
 }
 
-/// The same on another filesystem, durably. A copy that an earlier run has made is enough.
+/// As `move_beside`, but copies to another filesystem, durably. A copy that an earlier run has made is enough.
 fn copy_beside(source: &SourceFile, version: FileVersion, wanted: &Path) -> io::Result<()> {
     let folder = wanted.parent().unwrap_or(wanted);
     let taken = names_for(wanted, &source.metadata).map_while(|name| SourceFile::new(&name).ok());

@@ -11,14 +11,14 @@ use crate::filesystem::FilesystemKind;
 use crate::removal;
 use crate::source_file::SourceFile;
 
-/// So many open files may wait in the queue of events. Further ones are opened when their event is taken.
+/// At most this many open files wait in the queue of events. Further ones are opened when their event is taken.
 const QUEUED_MAX: usize = 64;
-/// More than are ever being removed at once.
+/// The most tags that are remembered: more than files are ever being removed at once.
 const TAGS_MAX: usize = 64;
 
-/// A file has got a new name.
+/// A file that was just renamed.
 pub struct Renamed {
-    /// With its place among the `QUEUED_MAX`.
+    /// The open file, with a token that counts it towards `QUEUED_MAX`.
     opened: Option<(SourceFile, Arc<()>)>,
 }
 
@@ -33,7 +33,7 @@ impl Renamed {
 #[derive(Default)]
 pub struct Renames {
     queued: Arc<()>,
-    /// Of the files that were last set aside for their removal.
+    /// The tags of the files that were last renamed for their removal.
     tags: VecDeque<String>,
 }
 

@@ -36,13 +36,13 @@ const SCAN_PAUSE_FACTOR: u32 = 100;
 /// An event, and the file that it has brought into the folder.
 type FolderEvent = (Event, Option<Renamed>);
 
-/// For a monitor.
+/// The state of the scanner, for the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ScannerStatus {
     /// How often the folder was unmounted or replaced.
     pub changes: u64,
     pub scans: u64,
-    /// What the last one took.
+    /// How long the last scan took.
     pub scan_time: Duration,
     pub unmatched_patterns: usize,
     /// Whether another folder has taken the place of `--move-to`.
@@ -66,7 +66,7 @@ pub struct FolderScanner<'a> {
     walk: FolderWalk,
     scan: Option<FullScan>,
     scan_at: Instant,
-    /// When to look whether it is still the same folder.
+    /// When to check whether the path still leads to the same folder.
     identity_check_at: Instant,
     status: ScannerStatus,
 }
@@ -74,12 +74,12 @@ pub struct FolderScanner<'a> {
 /// A walk through all of the folder.
 struct FullScan {
     began: Instant,
-    /// Of this thread, when it began.
+    /// The CPU time of this thread when the scan began.
     processor_time: Duration,
 }
 
 impl<'a> FolderScanner<'a> {
-    /// The folder was replaced `changes` times so far.
+    /// `changes` is how often the folder was replaced so far.
     pub fn new(
         shared: &'a SharedFiles<'a>,
         source: WatchedFolder,
@@ -300,7 +300,7 @@ impl<'a> FolderScanner<'a> {
         self.attach(identity);
     }
 
-    /// Nothing that was seen in another folder says anything about this one.
+    /// Switches to another folder. Nothing that was seen in the former one says anything about it.
     fn attach(&mut self, identity: Option<FolderIdentity>) {
         let mut files = self.shared.lock();
         files.identity = identity;

@@ -12,7 +12,8 @@ use proto::name::check_receiver;
 use crate::error::Error;
 use crate::path_labels::PathLabels;
 
-/// Begin with [`Settings::new`], and change the fields that you need. docs/watching.md explains them by their flags.
+/// The settings of a watcher. Begin with [`Settings::new`], and change the fields that you need. docs/watching.md
+/// explains them by their flags.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
@@ -26,9 +27,10 @@ pub struct Settings {
     pub after_sending: AfterSending,
     /// Labels and content type of every image.
     pub details: Details,
-    /// Makes further labels of each file's path. A file that does not fit is passed over.
+    /// Derives further labels from each file's path. A file that does not fit is skipped.
     pub labels_from_path: Option<PathLabels>,
-    /// Each file waits for its [sidecar](heliograph::files::sidecar), is sent with what that says, and is removed with it.
+    /// Each file waits for its [sidecar](heliograph::files::sidecar), is sent with what that says, and is removed with
+    /// it.
     pub sidecars: bool,
     /// Only these fields of a camera's sidecar are sent. Removing the sidecar loses the others.
     pub sidecar_fields: Option<SidecarFields>,
@@ -46,9 +48,11 @@ pub struct Settings {
     pub settle: Duration,
     /// Time between two scans. By default 5 s, or longer for a large directory.
     pub scan_every: Option<Duration>,
-    /// Remove a file only when it has not changed for this long. By default 15 minutes where its writers cannot be seen.
+    /// Remove a file only when it has not changed for this long. By default 15 minutes where its writers cannot be
+    /// seen.
     pub remove_after: Option<Duration>,
-    /// Treat the directory as a share that may show a file's old length for this long. By default the type of its mount decides.
+    /// Treat the directory as a share that may show a file's old length for this long. By default the type of its mount
+    /// decides.
     pub cache_time: Option<Duration>,
     /// Send files again for which the journal does not prove that these receivers got them.
     pub resend_unproven: bool,

@@ -1,6 +1,7 @@
 //! Finds the images of a sidecar, also those that are left out or still have a temporary name.
 //!
-//! Listing the folder for each sidecar would take quadratic time. So the few extensions that were ever seen are tried instead.
+//! Listing the folder for each sidecar would take quadratic time. So the few extensions that were ever seen are tried
+//! instead.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -11,13 +12,13 @@ use std::{fs, io};
 
 use heliograph::files::sidecar;
 
-/// With more, the folder is listed after all.
+/// With more endings than this, the folder is listed after all.
 const ENDINGS_MAX: usize = 256;
 /// Programs write under such names, and rename the file when it is complete.
 const TEMPORARY_ENDS: [&str; 9] =
     [".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".download", ".swp", "~"];
 
-/// What has followed the stems of names: `.jpg`, `.raw.part`.
+/// The endings that were seen after the stems of names, such as `.jpg` and `.raw.part`.
 #[derive(Default)]
 pub struct Siblings(Mutex<BTreeSet<OsString>>);
 

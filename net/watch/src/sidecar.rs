@@ -19,18 +19,18 @@ use crate::stamp::FileVersion;
 pub struct LoadedSidecar {
     pub path: PathBuf,
     pub opened: SourceFile,
-    /// Of the very bytes that become labels.
+    /// The version of the very bytes that become labels.
     pub version: FileVersion,
     bytes: Vec<u8>,
 }
 
-/// Adds the sidecar of `file` to what [`describe`](crate::describe) has made of the details `given`. A camera's sidecar adds
-/// labels. An archive's replaces all that was not given, if it is for this file's bytes. Links are followed.
+/// Adds the sidecar of `file` to what [`describe`](crate::describe) has made of the details `given`. A camera's sidecar
+/// adds labels. An archive's replaces all that was not given, if it is for this file's bytes. Links are followed.
 pub fn add_sidecar(described: &Description, given: &Details, file: &Path) -> Result<Description, LabelError> {
     add_sidecar_fields(described, given, file, None)
 }
 
-/// The same, with only these fields of a camera's sidecar.
+/// As [`add_sidecar`], with only these fields of a camera's sidecar.
 pub fn add_sidecar_fields(
     described: &Description,
     given: &Details,
@@ -44,7 +44,7 @@ pub fn add_sidecar_fields(
 }
 
 impl LoadedSidecar {
-    /// Of one that is too large, it reads only enough to show that.
+    /// Reads a sidecar. If it is too large, only enough is read to show that.
     pub fn new(path: &Path) -> io::Result<LoadedSidecar> {
         if path.is_symlink() {
             return Err(io::Error::other("it is a symbolic link; put the file itself there"));

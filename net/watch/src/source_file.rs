@@ -29,7 +29,7 @@ pub struct SourceFile {
 }
 
 impl SourceFile {
-    /// Follows no link, and does not wait for a pipe that has taken the place of the file.
+    /// Opens a file. It follows no link, and does not wait for a pipe that has taken the place of the file.
     pub fn new(path: &Path) -> io::Result<SourceFile> {
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
         SourceFile::from_file(file)
@@ -68,7 +68,7 @@ impl SourceFile {
         Ok(has_more || FileStamp::from_metadata(&self.file.metadata()?) != self.stamp())
     }
 
-    /// Reads all of it.
+    /// Reads the whole file, to compute its version.
     pub fn version(&self) -> io::Result<FileVersion> {
         let mut buffer = vec![0; READ_BYTES.min(self.length() as usize)];
         let mut checksum = CRC64_EMPTY;
@@ -101,7 +101,7 @@ impl ImageSource for SourceFile {
 pub struct VerifiedFile {
     opened: SourceFile,
     expected: u64,
-    /// Of the bytes so far.
+    /// The length and checksum of the bytes that were read so far.
     read: Mutex<Fingerprint>,
 }
 

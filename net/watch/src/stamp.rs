@@ -9,13 +9,13 @@ use std::time::Duration;
 /// A path below the watched folder.
 pub type RelativePath = Arc<OsStr>;
 
-/// On `FilesystemKind::Exact` a file stays the same while this does. The reverse does not hold: `chmod` changes `change_id`, and so may
-/// mounting again.
+/// A file's attributes. On `FilesystemKind::Exact` a file is unchanged while its stamp is. The reverse does not hold:
+/// `chmod` changes `change_id`, and so may mounting again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStamp {
     pub bytes: u64,
     pub modified_ns: i64,
-    /// Stands for the inode and the time of its last change.
+    /// A digest of the inode and the time of its last change.
     pub change_id: u64,
 }
 

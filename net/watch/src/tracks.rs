@@ -1,7 +1,8 @@
 //! Gives each image an id that was never used for another, and finds out what became of earlier ones.
 //!
-//! A track is free, or belongs to a file that is under way or in doubt. Only tracks that this process opened become free again:
-//! a copy of the journal on another machine must never use the same id for another file.
+//! A track is a session that never expires and carries one image at a time. It is free, or belongs to a file that is
+//! under way or in doubt. Only tracks that this process opened become free again: a copy of the journal on another
+//! machine must never use the same id for another file.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use heliograph::{ClientError, SendError, Sender, Track};
 
 use crate::journal::{JournalRecord, WatchJournal};
 
-/// What an image is to do.
+/// What to do with an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendAction {
     Send(Track),
@@ -22,13 +23,13 @@ pub enum SendAction {
 /// Allocates the ids by which the cluster recognises a file that is sent again.
 #[derive(Default)]
 pub struct TrackPool {
-    /// Each with its next id.
+    /// The unused tracks, each with its next id.
     free: Vec<Track>,
     own: BTreeSet<u128>,
 }
 
 impl TrackPool {
-    /// A way for each image, given the id under which it was begun before. Asks the cluster at most twice.
+    /// The action for each image, given the id of its earlier attempt, if any. Asks the cluster at most twice.
     pub fn find(
         &mut self,
         sender: &Sender,
@@ -65,7 +66,7 @@ impl TrackPool {
         Ok(attempts.iter().map(action).collect())
     }
 
-    /// The image on this track was accepted. Returns whether the track is used again.
+    /// Releases a track whose image was accepted. Returns whether the track is used again.
     pub fn release(&mut self, track: Track) -> bool {
         let is_own = self.own.contains(&track.name);
         if is_own {
@@ -74,7 +75,7 @@ impl TrackPool {
         is_own
     }
 
-    /// Closes all that are neither free nor `held` by a file. The journal must have no uncommitted record.
+    /// Closes all tracks that are neither free nor `held` by a file. The journal must have no uncommitted record.
     pub fn close_others(&mut self, sender: &Sender, journal: &mut WatchJournal, mut held: BTreeSet<u128>) {
         held.extend(self.free.iter().map(|track| track.name));
         for track in journal.tracks().filter(|track| !held.contains(&track.name)).collect::<Vec<_>>() {
@@ -84,7 +85,7 @@ impl TrackPool {
         }
     }
 
-    /// None is free any more. The next connection may lead to another cluster.
+    /// Stops using the free tracks, since the next connection may lead to another cluster.
     pub fn give_up(&mut self) {
         *self = TrackPool::default();
     }

@@ -1,7 +1,7 @@
 //! Sends the files of the backlog, in rounds that share one sync of the journal.
 //!
 //! ```text
-//! outcomes, and ids for the next files --> journal --sync--> accepted files are reported and removed, the next ones are sent
+//! outcomes, and ids for the next files --> journal --sync--> report and remove accepted files, send the next ones
 //! ```
 
 use std::collections::{BTreeSet, VecDeque};
@@ -37,21 +37,21 @@ use crate::settings::Settings;
 use crate::stamp::RelativePath;
 use crate::tracks::{SendAction, TrackPool};
 
-/// Each holds an open file, its folder and a track.
+/// The most images in flight. Each holds an open file, its folder and a track.
 const IN_FLIGHT_MAX: usize = 256;
-/// A round takes no further file after so many bytes, so that reading and sending overlap.
+/// A round takes no further file after this many bytes, so that reading and sending overlap.
 const ROUND_BYTES: u64 = 16 << 20;
-/// After a failure of the cluster the next try waits this long, and twice as long each time up to the maximum.
+/// The first delay of the exponential backoff after a failure of the cluster. It doubles up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// The maximum while there is no connection: such a try sends no bytes.
+/// The longest backoff while there is no connection: such a try sends no bytes.
 const CONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The cluster is looked at after this long without progress.
+/// The cluster's health is checked after this long without progress.
 const DIAGNOSE_AFTER: Duration = Duration::from_secs(3);
 const OPEN_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Deleted files leave the journal in batches.
 const FORGET_EVERY: Duration = Duration::from_millis(500);
-/// Entries of files that vanished while nobody watched. They may be on a drive that comes back.
+/// The most entries of files that vanished while nobody watched. They may be on a drive that comes back.
 const UNSEEN_ENTRIES_MAX: usize = 1_000_000;
 
 /// The uploader: it sends the backlog's files, and records their outcomes in the journal.
@@ -68,13 +68,13 @@ pub struct FolderUploader<'a> {
     backoff: Option<UploadBackoff>,
     /// The connection is to be made anew.
     needs_reconnect: bool,
-    /// Perhaps.
+    /// Whether some tracks may be idle.
     has_idle_tracks: bool,
-    /// Perhaps: files that wait for a route to change.
+    /// Whether some files may be waiting for a route to change.
     has_unrouted: bool,
-    /// Of the sender, at the last lookup.
+    /// How many connections the sender had made at the last lookup.
     connections: u64,
-    /// The same for the cluster.
+    /// The cluster's newest log entry at the last lookup.
     present: Option<TimelinePosition>,
     forgot_at: Instant,
     progressed_at: Instant,
@@ -88,13 +88,13 @@ struct InFlightFile {
     pending: PendingImage,
 }
 
-/// A file that was sent, until the journal says so.
+/// A file that was sent, until the journal has recorded that.
 struct SentFile {
     file: InspectedFile,
     accepted: Option<(Description, Receipt)>,
 }
 
-/// The cluster takes no images. One at a time is tried, the oldest first.
+/// The backoff while the cluster takes no images. One file at a time is tried, the oldest first.
 struct UploadBackoff {
     pause: Duration,
     until: Instant,
@@ -187,7 +187,7 @@ impl<'a> FolderUploader<'a> {
         Ok((sender, lookup))
     }
 
-    /// Learns the destination. A cluster that does not answer is reported long before the query times out.
+    /// Resolves the receivers. A cluster that does not answer is reported long before the query times out.
     fn look_up(&mut self, lookup: &mut ReceiverLookup<'_>) -> Result<(), Error> {
         let (alive, ended) = channel::<()>();
         let (mut destination, timelines, present) = thread::scope(|scope| {
@@ -277,7 +277,7 @@ impl<'a> FolderUploader<'a> {
         }
     }
 
-    /// They come in the order in which the images were sent.
+    /// Collects the outcomes of finished images, in the order in which they were sent.
     fn take_outcomes(&mut self, cluster: ClusterId, waker: &Waker) -> bool {
         let count = self.in_flight.len();
         while let Some(file) = self.in_flight.front_mut()
@@ -304,7 +304,7 @@ impl<'a> FolderUploader<'a> {
         self.in_flight.len() < count
     }
 
-    /// The files to send next, and whether any was looked at.
+    /// The files to send next, and whether any was inspected.
     fn take_files(&mut self, sender: &Sender) -> (Vec<FileUpload>, bool) {
         let mut uploads = Vec::new();
         let mut bytes = 0;
@@ -325,7 +325,7 @@ impl<'a> FolderUploader<'a> {
         (uploads, has_taken)
     }
 
-    /// How many more may be under way now.
+    /// How many more images may be in flight now.
     fn free_slots(&self) -> usize {
         let now = Instant::now();
         let window = match &self.backoff {
@@ -336,7 +336,7 @@ impl<'a> FolderUploader<'a> {
         window.saturating_sub(self.in_flight.len())
     }
 
-    /// Until a file may be due.
+    /// The time until the next file may be due.
     fn idle_time(&self) -> Duration {
         let now = Instant::now();
         let files = self.shared.lock();
@@ -431,7 +431,7 @@ impl<'a> FolderUploader<'a> {
         }
     }
 
-    /// A route has refused the file. `revisions` were known when it was sent.
+    /// Handles a file that a route has refused. `revisions` are those that the routes had when it was sent.
     fn on_unrouted(&mut self, name: &RelativePath, revisions: &[LogIndex], reason: &str) {
         self.resume();
         self.has_unrouted = true;
@@ -440,7 +440,7 @@ impl<'a> FolderUploader<'a> {
         skip(self.shared, name, pause, format!("passed over: {reason}"));
     }
 
-    /// Without a receipt, an earlier attempt was accepted.
+    /// Records an acceptance. Without a receipt, an earlier attempt was accepted.
     fn on_accepted(&mut self, upload: FileUpload, track: Track, inboxes: &InboxSet, receipt: Option<Receipt>) {
         let FileUpload { mut file, description, sidecar, .. } = upload;
         if receipt.is_some() && !file.entry.has_sidecar(sidecar) {
@@ -463,7 +463,7 @@ impl<'a> FolderUploader<'a> {
         self.done.push(done);
     }
 
-    /// Adds a file's entry to the journal, if it is news. Returns the id that the path had before.
+    /// Adds a file's entry to the journal, if it has changed. Returns the id that the path had before.
     fn record(&mut self, InspectedFile { name, entry, .. }: &InspectedFile) -> Option<Track> {
         if self.shared.lock().leaving.contains_key(name) {
             self.forget();
@@ -484,7 +484,7 @@ impl<'a> FolderUploader<'a> {
         }
     }
 
-    /// Each file keeps its id: nobody knows for sure what became of it.
+    /// Handles files whose attempt has failed. Each keeps its id, since its outcome is not known for sure.
     fn on_failed(&mut self, names: &[&RelativePath], error: SendError) {
         let mut is_held_up = false;
         for name in names {
@@ -513,7 +513,7 @@ impl<'a> FolderUploader<'a> {
         }
     }
 
-    /// The journal has the file as sent. This is the only way to its removal.
+    /// Finishes a file that the journal has as sent. This is the only way to its removal.
     fn finish(&mut self, SentFile { file, accepted }: SentFile) {
         if let Some((description, receipt)) = accepted {
             let path = &self.shared.path(&file.name);
@@ -543,7 +543,8 @@ impl<'a> FolderUploader<'a> {
         }
     }
 
-    /// Takes deleted files out of the journal. If their deletion were lost in a power cut after that, they would be sent again.
+    /// Takes deleted files out of the journal. If their deletion were lost in a power cut after that, they would be
+    /// sent again.
     fn forget(&mut self) {
         let leaving = std::mem::take(&mut self.shared.lock().leaving);
         let folders: BTreeSet<&Path> = leaving.keys().filter_map(|name| Path::new(name).parent()).collect();
@@ -584,7 +585,7 @@ impl<'a> FolderUploader<'a> {
         Ok(())
     }
 
-    /// Finds a cause sooner than a time-out would.
+    /// Checks the cluster's health, which finds a cause sooner than a timeout would.
     fn diagnose_cluster(&mut self) {
         if let Some(finding) = self.connector.diagnose() {
             self.back_off(&Error::Diagnosed(finding));

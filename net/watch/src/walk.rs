@@ -13,28 +13,28 @@ use crate::siblings::final_name;
 
 /// Entries that one step looks at.
 const STEP_ENTRIES: usize = 256;
-/// So many paths are reported, each once.
+/// At most this many paths are reported, each once.
 const REPORTED_MAX: usize = 1000;
 const SYSTEM_NAMES: [&str; 6] =
     ["lost+found", "System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", "@eaDir"];
 
-/// Which entries count.
+/// Decides which entries of the folder are to be sent.
 pub struct PathFilter {
     pub is_recursive: bool,
     pub has_hidden: bool,
     pub patterns: Patterns,
-    /// What this command writes itself, and its key.
+    /// The files that this command writes itself, and its key file.
     pub ignored: Vec<PathBuf>,
 }
 
 impl PathFilter {
-    /// Also asks about the folders above it.
+    /// Whether a path is allowed, and so are all folders above it.
     pub fn allow_with_parents(&self, path: &Path, is_folder: bool) -> bool {
         let mut folders = path.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
         self.allow(path, is_folder) && folders.all(|folder| self.allow(folder, true))
     }
 
-    /// Whether it is left out for the dot with which its name begins.
+    /// Whether a path is left out because its name begins with a dot.
     pub fn hide(&self, path: &Path) -> bool {
         !self.has_hidden && path.file_name().unwrap_or_default().as_encoded_bytes().starts_with(b".")
     }
@@ -56,13 +56,13 @@ impl PathFilter {
 pub struct FolderWalk {
     folders: BTreeSet<PathBuf>,
     open: Option<(PathBuf, ReadDir)>,
-    /// Of the open folder.
+    /// The mount of the folder that is being listed.
     mount: Option<MountId>,
     reported: HashSet<PathBuf>,
 }
 
 impl FolderWalk {
-    /// It is listed with all folders in it. The empty path is the watched folder.
+    /// Queues a folder for listing, with all folders in it. The empty path is the watched folder.
     pub fn add(&mut self, folder: PathBuf) {
         self.folders.insert(folder);
     }

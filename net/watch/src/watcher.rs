@@ -33,11 +33,12 @@ use crate::walk::PathFilter;
 /// Two watchers that start at the same moment may both miss the claim on their folder.
 const CLAIM_TRIES: usize = 5;
 
-/// Watches until `stop` is set. Fails if it cannot start, or the journal cannot be written. It waits for a cluster that is away or full.
+/// Watches until `stop` is set. Fails if it cannot start, or the journal cannot be written. It waits for a cluster that
+/// is away or full.
 ///
-/// After `stop` it finishes the images that are under way; during an outage that lasts until the client's deadline. On return the
-/// journal is free, no file is touched and no event follows. It is safe to end the process sooner: the next run finds out what was
-/// accepted.
+/// After `stop` it finishes the images that are under way; during an outage that lasts until the client's deadline. On
+/// return the journal is free, no file is touched and no event follows. It is safe to end the process sooner: the next
+/// run finds out what was accepted.
 ///
 /// Several threads call `on_event`, perhaps at once, and wait for it.
 pub fn run(
@@ -58,7 +59,8 @@ pub fn run(
     Ok(())
 }
 
-/// Also ends when a link leads to another directory, which may have another journal. Returns the new count of such `changes`.
+/// Watches one directory. It also ends when a link leads to another directory, which may have another journal. Returns
+/// the new count of such `changes`.
 fn watch(
     connector: &dyn Connector,
     settings: &Settings,
@@ -210,7 +212,7 @@ fn root_of(path: &Path) -> Result<PathBuf, Error> {
     fs::read_dir(path).and_then(|_| path.canonicalize()).map_err(|error| Error::Folder(path.to_owned(), error))
 }
 
-/// Makes the directory. It may lie in the watched one, which then leaves it out.
+/// Creates the journal's directory. It may lie in the watched one, which then leaves it out.
 fn journal_directory(place: &JournalPlace, root: &Path) -> Result<PathBuf, Error> {
     let path = match place {
         JournalPlace::In(path) => path,

@@ -7,7 +7,7 @@ use proto::time::WallTime;
 
 use crate::error::Error;
 
-/// Receives what an operation finds on its way, in the order in which it does.
+/// Receives the notices and the progress of an operation, in the order in which they arise.
 pub trait Observer: Sync {
     fn on_notice(&self, notice: Notice<'_>);
 
@@ -46,7 +46,7 @@ pub enum Notice<'a> {
         flag: &'a str,
         text: &'a str,
     },
-    /// How the times of a query were understood.
+    /// How the times of a query were interpreted.
     TimeRanges {
         name: &'a str,
         query: &'a Query,
@@ -59,7 +59,7 @@ pub enum Notice<'a> {
         inbox: &'a str,
         is_history_off: bool,
     },
-    /// The filters cannot see the details of its images.
+    /// The filters cannot see the details of this inbox's images.
     SealedInbox {
         inbox: &'a str,
     },
@@ -121,7 +121,7 @@ pub enum Notice<'a> {
     },
 
     // Erasures.
-    /// In an inbox or an archive.
+    /// What is about to be erased in an inbox or an archive.
     ToErase {
         name: &'a str,
         images: u64,
@@ -161,7 +161,7 @@ pub enum Notice<'a> {
     SeveralStagesInArchive {
         archive: &'a str,
     },
-    /// Earlier replays have made them.
+    /// Images are left out because they are copies that earlier replays have made.
     CopiesLeftOut {
         name: &'a str,
         images: u64,

@@ -16,12 +16,12 @@ use crate::error::{Error, Remainder};
 use crate::inboxes::history::PagedSearch;
 use crate::observer::{Notice, Observer, Task, TaskObserver};
 
-/// So many images are compared with the index at a time.
+/// This many images are compared with the index at a time.
 const STEP_IMAGES: usize = 8192;
-/// What is in memory at a time, unless one image is larger.
+/// The limit of a batch in memory, unless one image is larger.
 const BATCH_IMAGES: usize = 256;
 const BATCH_BYTES: u64 = 16 << 20;
-/// A day is merged at so many small files, since each step opens them all.
+/// A day is merged when it has this many small files, since each step opens them all.
 const FILES_MIN: usize = 100;
 
 /// What has become of the images of the history.
@@ -29,11 +29,11 @@ const FILES_MIN: usize = 100;
 pub struct RefillReport {
     pub refilled: u64,
     pub bytes: u64,
-    /// The archive had their rows and objects.
+    /// Images whose rows and objects the archive had already.
     pub present: u64,
-    /// By the cluster, or by the archive's lists.
+    /// Images that were erased in the cluster, or that the archive's erasure lists name.
     pub erased: u64,
-    /// The cluster has lost their bytes, or the store refuses them. Each gets a notice.
+    /// Images whose bytes the cluster has lost, or that the store refuses. Each gets a notice.
     pub failed: u64,
     /// Index files that could not be read. Their images count as absent.
     #[serde(skip)]
@@ -108,7 +108,7 @@ impl Refill<'_> {
         Ok(())
     }
 
-    /// Those that lack a row or an object. A copy of an archive can have either without the other.
+    /// The images that lack a row or an object. A copy of an archive can have either without the other.
     fn absent_of(&mut self, images: Vec<RetainedImage>) -> Result<Vec<RetainedImage>, Error> {
         let seconds = || images.iter().map(|image| image.row.object.accepted_s());
         let Some((first, last)) = seconds().min().zip(seconds().max()) else { return Ok(images) };

@@ -1,7 +1,7 @@
 //! Writes files with secrets: private, whole or not at all, and durable on return.
 //!
-//! A symbolic link stays, and the file that it leads to is written. One that leads nowhere is an error, since the key may be on
-//! a drive that is not mounted.
+//! A symbolic link stays, and the file that it leads to is written. One that leads nowhere is an error, since the key
+//! may be on a drive that is not mounted.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-/// Copies that `backup` makes of one file.
+/// The most copies that `backup` makes of one file.
 const COPIES_MAX: u32 = 10_000;
 
 /// A file that is on the disk, but does not have its name yet. Dropping it removes it.
@@ -28,7 +28,8 @@ impl StagedFile {
         Ok(StagedFile { file, target })
     }
 
-    /// Gives it its name, unless another file has that: then the draft is returned. Either file's name is durable afterwards.
+    /// Gives the file its name, unless another file has that: then the staged file is returned. Either file's name is
+    /// durable afterwards.
     pub fn create(self) -> io::Result<Option<StagedFile>> {
         let StagedFile { file, target } = self;
         let unused = match file.persist_noclobber(&target) {
@@ -41,13 +42,14 @@ impl StagedFile {
         Ok(unused.map(|file| StagedFile { file, target }))
     }
 
-    /// Gives it its name, in place of any file that has it.
+    /// Gives the file its name, in place of any file that has it.
     pub fn replace(self) -> io::Result<()> {
         self.file.persist(&self.target)?;
         sync_parent(&self.target)
     }
 
-    /// As `replace`, and the owner and group that could read the former file can read this one, if this user may arrange that.
+    /// As `replace`, and the owner and group that could read the former file can read this one, if this user may
+    /// arrange that.
     pub fn renew(self) -> io::Result<()> {
         if let Ok(former) = fs::metadata(&self.target) {
             let file = self.file.as_file();

@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("For new users", &["demo", "completions", "manual"]),
 ];
 
-/// clap has no groups of subcommands. Those that a build lacks are left out.
+/// Groups the commands in the help, which clap cannot do. Those that a build lacks are left out.
 pub fn grouped(helio: Command) -> Command {
     let header = *helio.get_styles().get_header();
     let literal = *helio.get_styles().get_literal();

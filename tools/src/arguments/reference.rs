@@ -73,7 +73,7 @@ impl ReferenceArguments {
 }
 
 impl ImageReference<'_> {
-    /// The newest `count` images that it means, each with all receivers that the key may know of.
+    /// The newest `count` images that the reference means, each with all receivers that the key may know of.
     pub fn look_up(self, client: &mut Client, count: usize) -> Result<Vec<FoundImage>, Failure> {
         let mut query = Query::everywhere();
         query.is_backwards = true;
@@ -94,7 +94,7 @@ impl ImageReference<'_> {
         Ok(client.find_first(&query, count)?)
     }
 
-    /// For a reference that leads to no image.
+    /// The failure for a reference that leads to no image.
     pub fn unknown(self) -> Failure {
         let what = match self {
             ImageReference::Id(image) => format!("image {image}"),

@@ -61,7 +61,7 @@ fn create(arguments: &ArchiveArguments, address: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is written below a bare mount point is hidden once its volume is back.
+/// Refuses a folder below a bare mount point: what is written there is hidden once its volume is back.
 fn check_mounted(location: &ArchiveLocation) -> Result<(), Error> {
     let ArchiveLocation::Folder(path) = location else { return Ok(()) };
     node::unmounted_volume(path).map_or(Ok(()), |volume| {
@@ -120,7 +120,7 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     }
 }
 
-/// Afterwards, `options` name the cluster of the first worker.
+/// Opens the workers. Afterwards, `options` name the cluster of the first one.
 fn open_workers(
     arguments: &ArchiveArguments,
     options: &mut Options,
@@ -151,7 +151,7 @@ fn open_workers(
     Ok(workers)
 }
 
-/// With --follow, only what looks like a mistake is final.
+/// Opens the archive. With --follow, only an error that looks like a mistake is final.
 fn open_archive(
     arguments: &ArchiveArguments,
     address: &Path,

@@ -31,10 +31,10 @@ use crate::terminal::limit_changes::{self, LimitStart, note_grace};
 use crate::terminal::notices::{self, Stderr, warn_if_outdated};
 use crate::terminal::table::Table;
 
-/// Between two looks at how far a drain is.
+/// How often the progress of a drain is polled.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What may still name a removed node. The cluster can see none of it.
+/// Tells the operator what may still name a removed node. The cluster can see none of it.
 const AFTER_REMOVAL: &str = "\
 If its machine is retired, see to these (docs/replacing-machines.md):
   - Run `systemctl disable --now heliograph` there before you delete its data, or it may form a second cluster.
@@ -268,7 +268,8 @@ fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
     }
 }
 
-/// If no other node takes copies, no image counts as lacking one, although this node may have the only one.
+/// Checks that another node takes copies. Otherwise no image counts as lacking one, although this node may have the
+/// only one.
 fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
     let takes_copies =
         |member: &Arc<Member>| member.node != node && member.weight > 0 && !status.gone.contains(&member.node);

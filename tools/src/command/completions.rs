@@ -1,4 +1,4 @@
-//! `helio completions`.
+//! `helio completions`: prints a script for shell completion.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! `helio console`: gets the holder of a key into the console, wherever the nodes serve HTTP.
+//! `helio console`: signs the user in to the web console with their key, wherever the nodes serve HTTP.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -14,7 +14,7 @@ use crate::server::gateways;
 use crate::terminal::exit::{Failure, refusal_of};
 use crate::terminal::notices;
 
-/// How often it looks whether it is to end.
+/// How often the command checks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
@@ -52,7 +52,7 @@ pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
     if has_code { sign_out(&arguments.nodes, signer, &code) } else { Ok(()) }
 }
 
-/// Returns whether the link has the code.
+/// Prints the link, and returns whether it has a sign-in code.
 fn print_link(url: &str, options: &Options, code: &SignInKey) -> Result<bool, Failure> {
     let Some(key) = &options.key else {
         say!("{url}/");
@@ -87,7 +87,7 @@ fn sign_out(nodes: &Nodes, options: Options, code: &SignInKey) -> Result<(), Fai
     }
 }
 
-/// Only the key that made a link can end it, and its file may be replaced meanwhile.
+/// Pins the key as it is now. Only the key that made a link can end it, and its file may be replaced meanwhile.
 fn with_present_key(mut options: Options) -> Result<Options, ClientError> {
     if let Some(key @ KeySource::File(path)) = &options.key {
         let text = read_key_file(path).map_err(|error| ClientError::KeyUnusable { key: key.clone(), error })?;

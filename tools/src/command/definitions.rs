@@ -1,4 +1,4 @@
-//! `helio definitions`: what operators have set up in a cluster, as a file.
+//! `helio definitions`: exports a cluster's configuration to a file, or applies such a file.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -84,7 +84,7 @@ fn warn_if_unoptimised() {
     }
 }
 
-/// Keeps the cluster for visitors with a browser.
+/// Keeps the cluster running for visitors with a browser.
 fn stay(cluster: &mut LocalCluster, photographs: &[Photograph], interrupt: &Arc<AtomicBool>) -> Result<(), Problem> {
     let options = cluster.options(Routing::Any, TIMEOUT);
     let gateway = gateways::open("", options.clone(), cluster.folder().to_owned())
@@ -119,7 +119,7 @@ fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBo
     })
 }
 
-/// A photograph on its way.
+/// A photograph that was submitted, and is not accepted yet.
 struct InFlightPhotograph {
     photograph: usize,
     number: usize,
@@ -221,7 +221,7 @@ impl<'a> Demo<'a> {
         self.cluster.options(Routing::Any, TIMEOUT)
     }
 
-    /// The running nodes take turns.
+    /// The node through which a photograph is sent: round robin over those that run.
     fn node_for(&self, photograph: usize) -> u64 {
         let running = self.cluster.running();
         running[photograph % running.len()]

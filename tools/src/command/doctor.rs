@@ -205,7 +205,7 @@ fn nearest(data: &Path) -> Option<Metadata> {
     data.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok())
 }
 
-/// Root can read every key file, but the node's user must be able to.
+/// Checks that the node's user can read the key file. Root can read every file, so its own access proves nothing.
 fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<MachineIssue> {
     let key = fs::metadata(path).ok()?;
     let user = nearest(&config.data)?;

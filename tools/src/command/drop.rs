@@ -19,7 +19,7 @@ use crate::terminal::consent::require_consent;
 use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::notices::Stderr;
 
-/// Images that are deleted between two moves of the progress bar.
+/// Images that are deleted between two updates of the progress bar.
 const STEP_IMAGES: usize = 16_384;
 
 #[derive(Args, Debug)]
@@ -172,7 +172,8 @@ fn retained_upto(
     Ok(PagedSearch::new(query).total(client)?.0)
 }
 
-/// Says what --yes would delete. History alone is no failure unless it was named: scripts ask this way whether images wait.
+/// Says what --yes would delete. Retained images alone are no failure unless they were named: scripts ask this way
+/// whether images wait.
 fn preview(
     client: &mut Client,
     arguments: &DropArguments,
@@ -202,7 +203,8 @@ fn preview(
     Err(Failure::new(Cause::Refused, text))
 }
 
-/// Returns how many images and bytes. If the receiver takes some meanwhile, the bytes are an estimate.
+/// Deletes waiting images, and returns their number and bytes. If the receiver takes some meanwhile, the bytes are an
+/// estimate.
 fn delete_waiting(
     client: &mut Client,
     inbox: &InboxStatus,
@@ -322,7 +324,7 @@ pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The cluster would refuse a route or its target, too, but only after the names before it are gone.
+/// Refuses routes and their targets. The cluster would, too, but only after the names before them are gone.
 fn check_routes(client: &mut Client, names: &[String]) -> Result<(), Failure> {
     let obstacle = |status: &RouteStatus| {
         let route = &status.route.name;

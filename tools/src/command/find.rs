@@ -26,7 +26,7 @@ use crate::terminal::table::Table;
 
 /// A longer list is printed as several tables.
 const ROWS_MAX: u64 = 1000;
-/// A search of one inbox leaves out the first column.
+/// The table's header. A search of one inbox leaves out the first column.
 const HEAD: [&str; 9] = ["inbox", "place", "image", "state", "accepted", "from", "name", "bytes", "labels"];
 
 #[derive(Args, Debug)]

@@ -15,7 +15,7 @@ use crate::server::gateways;
 use crate::server::listeners::ListenOptions;
 use crate::terminal::exit::{Cause, Failure};
 
-/// How often a gateway looks whether it is to end.
+/// How often a gateway checks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
@@ -97,7 +97,8 @@ impl SizeArguments {
 
 /// Runs until stopped.
 pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
-    // Huge pages help a node's disk. Here they would only round up the memory of each thread. A failure costs nothing else.
+    // Huge pages help a node's disk. Here they would only round up the memory of each thread. A failure costs nothing
+    // else.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let config = NodeConfig { http_names: arguments.http_names.clone(), ..arguments.sizes.config() };
     config.check_gateway_sizes().map_err(|error| Failure::new(Cause::Usage, error))?;

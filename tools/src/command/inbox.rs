@@ -25,7 +25,8 @@ use crate::process::signals::{self, SecondSignal};
 use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::notices;
 
-/// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more images.
+/// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more
+/// images.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Shortest wait. Images that have already arrived are always taken.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -116,7 +117,7 @@ struct ReceiveCounts {
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let route = || routes::lookup(&mut Client::new(connect::options(&arguments.nodes).ok()?).ok()?, name).ok()?;
-    // Asked only after a refusal, since --follow may start during an outage.
+    // This is asked only after a refusal, since --follow may start during an outage.
     receive_all(arguments).map_err(|failure| {
         let is_route =
             failure.cause == Cause::Refused && route().is_some_and(|route| !route.has_inbox && !route.is_hidden);
@@ -199,7 +200,7 @@ fn open(arguments: &InboxArguments, options: &Options) -> Result<OpenedInbox, Cl
     }
 }
 
-/// Stored images are acknowledged, whatever ended the receiving.
+/// Acknowledges the stored images, whatever ended the receiving.
 fn finish(inbox: &mut DirectoryInbox, outcome: Result<(), ClientError>) -> Result<(), Failure> {
     let is_flushed = inbox.flush(FLUSH_TIMEOUT);
     if matches!(outcome, Err(ClientError::TimedOut { .. })) && inbox.is_connected() {
@@ -263,7 +264,8 @@ fn report_unstored(arguments: &InboxArguments, pool: &PoolDirectory) -> Result<(
     Err(Failure::new(cause, format!("some images were not stored: {reason}; see `helio peek {name} --failed`")))
 }
 
-/// Receives images until interrupted. Without --follow it also ends when none came for a while and the home has no more.
+/// Receives images until interrupted. Without --follow it also ends when none came for a while and the home has no
+/// more.
 fn receive(
     arguments: &InboxArguments,
     stop: &AtomicBool,
@@ -362,7 +364,7 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
     );
 }
 
-/// A script may compute a time that is already over.
+/// Parses a time that is left. A script may compute one that is already over.
 fn time_left(text: &str) -> Result<f64, String> {
     if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { proto::units::seconds(text) }
 }

@@ -1,4 +1,4 @@
-//! `helio keys`: who may use a cluster.
+//! `helio keys`: creates, lists and revokes the keys with which a cluster is used.
 
 mod arguments;
 mod client_files;
@@ -220,7 +220,8 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
 struct Revocation {
     name: String,
     changes: Vec<ClusterChange>,
-    /// Nothing shows that it is a key of this cluster. It is revoked all the same: nodes may still trust a former authority.
+    /// Nothing shows that it is a key of this cluster. It is revoked all the same: nodes may still trust a former
+    /// authority.
     is_foreign: bool,
 }
 
@@ -277,7 +278,7 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
     ))
 }
 
-/// For the key in a file. `own` is the administrator's, and `known` are the cluster's grants.
+/// The revocation of the key in a file. `own` is the administrator's key, and `known` are the cluster's grants.
 fn revocation_of(path: &Path, own: &Credentials, known: &[KnownKey]) -> Result<Revocation, Failure> {
     let unusable = |error: &dyn std::fmt::Display| Failure::new(Cause::Usage, format!("{}: {error}", path.display()));
     let credentials = Credentials::load(path).map_err(|error| unusable(&error))?;

@@ -1,4 +1,4 @@
-//! `helio link`: the clusters to which this one sends images.
+//! `helio link`: manages the links to the clusters to which this one sends images.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::notices::{Stderr, warn_if_outdated};
 use crate::terminal::table::Table;
 
-/// While images wait, their rate is measured for so long.
+/// While images wait, their rate is measured for this long.
 const RATE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand, Debug)]

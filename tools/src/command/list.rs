@@ -18,7 +18,8 @@ use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::notices::Stderr;
 use crate::terminal::table::Table;
 
-/// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into memory.
+/// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into
+/// memory.
 const ROWS_MAX: usize = 10_000;
 
 #[derive(Args, Debug)]

@@ -33,7 +33,7 @@ pub fn run(command: &LogCommand) -> Result<(), Failure> {
     }
 }
 
-/// The warnings come last, so that they do not scroll away.
+/// Prints a log with `print`. The warnings come last, so that they do not scroll away.
 fn show(path: &Path, print: impl FnOnce(&mut LogFolder) -> io::Result<()>) -> Result<(), Failure> {
     let mut log = LogFolder::from_path(path)?;
     printed(print(&mut log))?;

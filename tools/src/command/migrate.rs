@@ -1,7 +1,8 @@
-//! `helio migrate`: reads a stopped cluster of format 1, and sends what waits there to a running one, as an ordinary client.
+//! `helio migrate`: reads a stopped cluster of format 1, and sends what waits there to a running one, as an ordinary
+//! client.
 //!
-//! Each inbox is migrated by itself (`transfer`), several at a time. So an image for three receivers becomes three images, and a
-//! receiver that is refused stops nobody else.
+//! Each inbox is migrated by itself (`transfer`), several at a time. So an image for three receivers becomes three
+//! images, and a receiver that is refused stops nobody else.
 
 pub(super) mod arguments;
 
@@ -79,7 +80,7 @@ fn check_gaps(old: &OldCluster, is_allowed: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns why inboxes are unfinished.
+/// Migrates all inboxes. Returns the errors of those that are unfinished.
 fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &MigrationReport<'_>) -> Result<Vec<Error>, Error> {
     let paths: Vec<&Path> = old.paths().map(PathBuf::as_path).collect();
     let source = StoppedCluster {

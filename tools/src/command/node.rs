@@ -63,8 +63,8 @@ pub fn run(arguments: &NodeArguments) -> Result<(), Failure> {
     startup::run(config, stop)
 }
 
-/// Standard input is a pipe from the process that started the node. It closes when that process ends. Then the node
-/// exits at once, since nobody waits for a clean stop.
+/// Exits when standard input closes. That is a pipe from the process that started the node, and closes when it ends.
+/// The node then exits at once, since nobody waits for a clean stop.
 fn end_with_parent() {
     thread::spawn(|| {
         let mut byte = [0u8; 1];

@@ -1,4 +1,4 @@
-//! `helio register`.
+//! `helio register`: creates inboxes and pools, or changes their rules.
 
 use std::path::{Path, PathBuf};
 
@@ -84,7 +84,7 @@ fn refuse_keep_for(_: &str) -> Result<String, &'static str> {
 }
 
 impl RegisterArguments {
-    /// Whether they say more than names and keys.
+    /// Whether the arguments set more than names and keys.
     fn has_rules(&self) -> bool {
         self.pool || self.rules.change() != Rules::default()
     }
@@ -233,7 +233,7 @@ fn explain_retention(
 #[derive(Default)]
 struct Registered {
     inbox: InboxId,
-    /// Its kind and its rules.
+    /// The inbox's kind and its rules, in words.
     words: Vec<String>,
     postponed: Option<PostponedLimits>,
 }

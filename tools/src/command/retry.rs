@@ -37,7 +37,7 @@ pub struct RetryArguments {
     pub json: bool,
 }
 
-/// Revives the images.
+/// Returns the failed images to the pool's queue.
 pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_monitor, mut client) = connect::monitored(&arguments.nodes, &Stderr)?;

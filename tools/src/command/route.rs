@@ -1,4 +1,4 @@
-//! `helio route`: names to which senders send, and whose rules choose the inboxes.
+//! `helio route`: manages routes, which are names whose rules choose the inboxes of an image.
 
 mod add;
 mod dry_run;

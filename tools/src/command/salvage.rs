@@ -1,6 +1,7 @@
 //! `helio salvage`: gets the waiting images out of whatever is left of stopped nodes. It only reads their files.
 //!
-//! `inspect::salvage` finds them. They go into a `folder`, unless `migrate::transfer` sends them; `report` tells.
+//! `inspect::salvage` finds them. They go into a `folder`, unless `admin::migration` sends them; `report` prints the
+//! outcome.
 
 mod folder;
 mod report;

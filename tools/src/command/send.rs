@@ -1,4 +1,5 @@
-//! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency key.
+//! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency
+//! key.
 
 mod arguments;
 mod frames;
@@ -93,7 +94,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
 /// One run of the command.
 struct SendRun<'a, 't> {
     arguments: &'a SendArguments,
-    /// By the user, for all images.
+    /// The details that the user gave for all images.
     given: Details,
     sender: &'a Sender,
     keys: Option<IdempotencyKeys<'a>>,
@@ -179,7 +180,7 @@ impl SendRun<'_, '_> {
         Ok(OpenedImage { source, description })
     }
 
-    /// Waits for the oldest images until at most `count` are under way.
+    /// Waits for the oldest images until at most `count` are in flight.
     fn drain_to(&mut self, count: usize) {
         while self.in_flight.len() > count {
             let InFlightImage { image, description, pending, reserved } =

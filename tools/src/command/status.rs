@@ -1,4 +1,4 @@
-//! `helio status`.
+//! `helio status`: prints the state of the nodes, and the cluster's health.
 
 use std::collections::BTreeMap;
 
@@ -191,7 +191,7 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
     }
 }
 
-/// The last line begins with the state, and has the worst problem.
+/// Prints the last line, which begins with the state, and has the worst issue.
 fn print_verdict(health: &Health) {
     let mut refused = health.refused.iter().map(|refused| format!("{}; {}", refused.reason(), refused.remedy()));
     let worst = match health.troubles.first() {
@@ -208,7 +208,7 @@ fn print_verdict(health: &Health) {
     say!("{}{}", health.state.word(), worst.unwrap_or_default());
 }
 
-/// Whether a line of its own has said it already, with more detail.
+/// Whether a line of its own has reported this issue already, with more detail.
 fn is_remarked(issue: &HealthIssue) -> bool {
     use HealthIssue::{CountsAsDown, FewCopies, KeyExpires, LateScrub, LinkFails, Silent, Slow};
     matches!(

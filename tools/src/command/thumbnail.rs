@@ -1,4 +1,4 @@
-//! `helio thumbnail`: the process in which a gateway decodes one image. See `gateway::Decoder`.
+//! `helio thumbnail`: the process in which a gateway decodes one image. See `gateway::ThumbnailDecoder`.
 
 use std::io::{self, Read, Write};
 
@@ -48,7 +48,7 @@ pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
     }
 }
 
-/// Bounds this process, and lets a node on the same machine go first.
+/// Limits this process's resources, and lets a node on the same machine go first.
 fn confine() -> io::Result<()> {
     for (resource, most) in
         [(Resource::Data, MEMORY_BYTES_MAX), (Resource::Cpu, PROCESSOR_SECONDS_MAX), (Resource::Core, 0)]

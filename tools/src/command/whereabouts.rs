@@ -1,4 +1,4 @@
-//! `helio where`: asks the running cluster what has become of an image.
+//! `helio where`: asks the running cluster for an image's delivery status.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +71,8 @@ pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
     images.iter().rev().try_for_each(|image| show(&mut client, image, &mut shown))
 }
 
-/// A sender's file has a longer path than its image, and a receiver's has the place in front of its name.
+/// Finds the images of a local file. A sender's file has a longer path than its image, and a receiver's has the place
+/// in front of its name.
 fn match_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<FoundImage>, Failure> {
     let file = path.rsplit('/').next().unwrap_or(path);
     let received = file.split_once('-').filter(|(digits, _)| digits.len() == 12);
@@ -102,7 +103,7 @@ fn match_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec
     Ok(images)
 }
 
-/// A result may outlive its input, whose id it has as a label.
+/// Points out the results of an image. A result may outlive its input, whose id it has as a label.
 fn note_results(client: &mut Client, input: ImageId) -> Result<(), Failure> {
     let mut query = Query::everywhere();
     query.details = details::from_labels(&[format!("input={input}")])?;

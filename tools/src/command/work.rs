@@ -25,7 +25,7 @@ use crate::workers::subprocess::results::{self, UnusableResult};
 use crate::workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
 use crate::workers::subprocess::{child, supervisor};
 
-/// How long a worker waits for an image before it looks whether it should end.
+/// How long a worker waits for an image before it checks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same without --follow.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -117,7 +117,7 @@ struct JobRunner<'a> {
     worker: Worker,
     stop: &'a AtomicBool,
     guard: &'a ProcessGuard,
-    /// The command was started once, so it is not mistyped.
+    /// Whether the command has started once, so that it is not mistyped.
     has_run: &'a AtomicBool,
 }
 
@@ -125,7 +125,7 @@ impl JobRunner<'_> {
     fn run(&mut self) -> Result<(), Failure> {
         let JobRunner { arguments, stop, .. } = *self;
         let show = |job: &Job, ending: &Ending| show(arguments, stop, job, ending);
-        // An error is none of a single image, so the others would meet it, too.
+        // Such an error is not about a single image, so the other jobs would meet it, too.
         let halt = |_: &Failure| stop.store(true, Ordering::Release);
         let ended = self.work_on_all(&show).inspect_err(halt);
         ended.and(self.worker.settle(&show).map_err(|error| send_failure(&error)))
@@ -157,7 +157,8 @@ impl JobRunner<'_> {
         Ok(())
     }
 
-    /// With --follow, only what looks like a mistake at the start is final. A script may be missing or busy while it is replaced.
+    /// With --follow, only what looks like a mistake at the start is final. A script may be missing or busy while it is
+    /// replaced.
     fn on_local_error(&self, failure: Failure, kind: ErrorKind) -> Result<(), Failure> {
         let is_mistake =
             matches!(kind, ErrorKind::NotFound | ErrorKind::PermissionDenied) && !self.has_run.load(Ordering::Relaxed);
@@ -169,7 +170,7 @@ impl JobRunner<'_> {
         Ok(())
     }
 
-    /// `None` if `show` hears the ending once it is committed.
+    /// Runs one job. Returns `None` if `show` gets its end later, once that is committed.
     fn work_on(&mut self, job: &mut Job, show: Show<'_>) -> Result<Option<Ending>, JobError> {
         let scratch = ScratchFolder::new()?;
         let mut download = DownloadFile(Ok(scratch.create("partial")?));
@@ -229,7 +230,7 @@ impl JobRunner<'_> {
         }
     }
 
-    /// For a reason that says nothing about the image.
+    /// Fails a job for a reason that says nothing about the image.
     fn fail(&mut self, job: &Job, reason: &str) -> Result<Option<Ending>, JobError> {
         Ok(Some(self.worker.fail_with_summary(job, Fault::Failed(reason.to_owned()), reason)?))
     }
@@ -262,10 +263,10 @@ fn show(arguments: &WorkArguments, stop: &AtomicBool, job: &Job, ending: &Ending
     );
 }
 
-/// Why a job has no ending.
+/// Why a job has no `Ending`.
 enum JobError {
     Fatal(Failure),
-    /// The image is still leased.
+    /// An error on this machine. The image is still leased.
     Local(Failure, ErrorKind),
 }
 
@@ -275,7 +276,7 @@ impl From<ClientError> for JobError {
     }
 }
 
-/// Of the temporary folder.
+/// An I/O error here concerns the temporary folder.
 impl From<io::Error> for JobError {
     fn from(error: io::Error) -> JobError {
         JobError::Local(Failure::new(Cause::File, text_of_unwritten(&error)), error.kind())

@@ -2,7 +2,7 @@
 
 use proto::ids::{Holder, NodeId};
 
-/// The nodes among `holders`, each once, as "n1 n3".
+/// Formats the nodes among `holders`, each once, as "n1 n3".
 pub fn node_names(holders: &[Holder]) -> String {
     let mut nodes: Vec<NodeId> = holders.iter().map(|holder| holder.address.node).collect();
     nodes.sort_unstable();

@@ -1,4 +1,4 @@
-//! What several commands print or save.
+//! Formatting and file output that several commands share.
 
 pub mod holders;
 pub mod new_file;

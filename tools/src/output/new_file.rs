@@ -1,4 +1,4 @@
-//! A copy of an image. It has its name only once it is whole and durable, and replaces no file.
+//! Saves a copy of an image. It has its name only once it is whole and durable, and replaces no file.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -9,7 +9,7 @@ use admin::secret_file::sync_parent;
 use heliograph::files::permissions::DraftPermissions;
 use tempfile::NamedTempFile;
 
-/// Dropping it removes it.
+/// A file that does not have its final name yet. Dropping it removes it.
 pub struct NewFile {
     partial: NamedTempFile,
     drafts: DraftPermissions,
@@ -27,14 +27,15 @@ impl NewFile {
         self.partial.as_file_mut()
     }
 
-    /// Gives it a name in its folder. Fails with `AlreadyExists` if that is taken.
+    /// Gives the file a name in its folder. Fails with `AlreadyExists` if that is taken.
     pub fn publish(self, path: &Path) -> io::Result<()> {
         let (file, partial) = self.partial.into_parts();
         self.drafts.finish(&file)?;
         file.sync_all()?;
         nix::unistd::close(file)?; // Some shares report a failed write only here.
         if let Err(refused) = partial.persist_noclobber(path) {
-            // Filesystems such as exFAT through FUSE can only rename by replacing. So the name is claimed first, if it is free.
+            // Filesystems such as exFAT through FUSE can only rename by replacing. So the name is claimed first, if it
+            // is free.
             File::create_new(path)?;
             refused.path.persist(path)?;
         }

@@ -27,7 +27,8 @@ pub fn json_of_route(route: &Route) -> Value {
     json!({ "name": route.name, "rules": Value::from_iter(route.rules.iter().map(json_of_rule)), "default": route.default })
 }
 
-/// Empty unless the sender named a route. A record has the positions of rules; `helio trace` knows their numbers.
+/// Describes the routes of a record; empty unless the sender named one. A record has the positions of rules;
+/// `helio trace` knows their numbers.
 pub fn text_suffix(ready: &Ready) -> String {
     let Some(routed) = &ready.routed else { return String::new() };
     let names = matches_of(routed).map(|(name, positions)| {

@@ -61,7 +61,7 @@ fn run_child(is_node: bool) -> io::Result<u8> {
     }
 }
 
-/// This process ends with its child, so the id still means that child.
+/// Kills a node that does not end in time. This process ends with its child, so the id still means that child.
 fn kill_if_frozen(node: Pid) {
     thread::sleep(NODE_STOP_TIMEOUT);
     // It may just have ended.

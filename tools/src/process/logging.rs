@@ -3,7 +3,7 @@
 //! A thread of its own writes it, so that a terminal, pipe or disk that accepts no more lines neither blocks nor ends a
 //! node. Lines that cannot be written are lost and counted. The next line that can be written says how many.
 //!
-//! Lines of the audit trail pass every filter, and have room in the queue that other lines cannot take.
+//! Lines of the audit trail pass every filter, and have capacity in the queue that other lines cannot take.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::terminal::exit::{Cause, Failure};
 
-/// Lines that wait to be written.
+/// The most lines that wait to be written.
 const LINES_MAX: u64 = 4096;
-/// Further ones of the audit trail. A node that catches up writes a whole trail at once.
+/// Further capacity for lines of the audit trail. A node that catches up writes a whole trail at once.
 const AUDIT_LINES_MAX: u64 = 2 * audit::EVENTS_MAX as u64;
 /// Time until the next attempt to write after a failure, if no new line comes.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -39,9 +39,9 @@ pub struct Logging {
 
 #[derive(Default)]
 struct LineCounts {
-    /// At most LINES_MAX + AUDIT_LINES_MAX; this bounds the queue.
+    /// The lines in the queue: at most LINES_MAX + AUDIT_LINES_MAX.
     waiting: AtomicU64,
-    /// Since the last report.
+    /// The lines that were lost since the last report.
     lost: AtomicU64,
 }
 
@@ -78,7 +78,7 @@ impl Drop for Logging {
     }
 }
 
-/// Takes one event in each call of `write`.
+/// Queues lines for the writing thread. Each call of `write` is one event.
 #[derive(Clone)]
 struct LogWriter {
     queue: Sender<Vec<u8>>,
@@ -159,7 +159,7 @@ mod tests {
 
     use super::{LogWriter, write};
 
-    /// A disk with room for `free_bytes` bytes. After `full` refused writes it has room again.
+    /// A disk with `free_bytes` of free space. After `full` refused writes it has space again.
     struct Disk {
         free_bytes: usize,
         full: u32,

@@ -52,8 +52,8 @@ fn after_duplicate_window() -> std::io::Result<Arc<AtomicBool>> {
     Ok(is_over)
 }
 
-/// From now on, every signal that would end the process sets the flag instead, however often it comes. SIGKILL and the faults of
-/// the processor are left out. So is SIGHUP under `nohup`.
+/// From now on, every signal that would end the process sets the flag instead, however often it comes. SIGKILL and the
+/// faults of the processor are left out. So is SIGHUP under `nohup`.
 pub fn on_any_end() -> Result<Arc<AtomicBool>, Failure> {
     use libc::{
         SIGABRT, SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGPWR, SIGQUIT, SIGSTKFLT, SIGSYS, SIGTRAP, SIGUSR1, SIGUSR2,

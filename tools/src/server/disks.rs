@@ -14,10 +14,10 @@ use node::MountState;
 
 use crate::terminal::exit::{Cause, Failure};
 
-/// Users name it in `--log`.
+/// The log target, which users name in `--log`.
 const LOG_TARGET: &str = "server::disks";
 
-/// A start that waited for ever would hold up the boot, and an upgrade of the package.
+/// The longest wait for the disks. A start that waited for ever would hold up the boot, and an upgrade of the package.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Time between two attempts. systemd refuses to start a unit more than five times in ten seconds.
 const PAUSE: Duration = Duration::from_millis(2500);
@@ -89,7 +89,8 @@ fn has_unit(folder: &Path) -> Result<bool, Failure> {
         && output.lines().any(|line| line.starts_with("FragmentPath=/")))
 }
 
-/// What the program prints. It reports its own errors, and the next attempt sees what it has achieved.
+/// Runs a program, and returns what it prints. It reports its own errors, and the next attempt sees what it has
+/// achieved.
 fn run(program: &str, arguments: &[&str], folder: &Path) -> Result<String, Failure> {
     let mut command = Command::new(program);
     // The service's variables are not meant for root's programs.

@@ -14,16 +14,16 @@ use crate::server::sizes::GatewaySizing;
 use crate::server::{metrics, refusals};
 use crate::terminal::exit::{Cause, Failure};
 
-/// Users name it in `--log`.
+/// The log target, which users name in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway";
 
-/// A gateway in a process of its own. Of `config`, only the sizes and `http_names` count.
+/// Starts a gateway in a process of its own. Of `config`, only the sizes and `http_names` are used.
 pub fn standalone(port: &ListenOptions<'_>, config: &NodeConfig, options: Options) -> Result<RunningGateway, Failure> {
     refusals::start_forwarding(options.clone());
     start_standalone(port, config, gateway(options, std::env::temp_dir(), config.http_names.clone()))
 }
 
-/// A gateway at `address`, or at one of the usual ports.
+/// Starts a gateway at `address`, or at one of the usual ports.
 pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<RunningGateway, Failure> {
     start_standalone(
         &ListenOptions { address, ..ListenOptions::default() },
@@ -32,7 +32,7 @@ pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<RunningGa
     )
 }
 
-/// The gateway of a node, unless it is to have none.
+/// Starts the gateway of a node, unless it is to have none.
 pub fn for_node(config: &NodeConfig) -> Result<Option<RunningGateway>, Failure> {
     if !config.has_gateway() {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Where a gateway listens, and with which certificates. What would expose images to other machines is refused.
+//! Opens a gateway's ports, and loads its certificates. It refuses what would expose images to other machines.
 
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::Path;
@@ -13,17 +13,17 @@ use crate::terminal::exit::{Cause, Failure};
 
 /// Ports that are tried if the user names none.
 pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
-/// In place of an address.
+/// Given in place of an address, it turns a listener off.
 pub(crate) const OFF: &str = "off";
 
-/// What the user says about a gateway's port.
+/// The user's options for a gateway's ports.
 #[derive(Default)]
 pub struct ListenOptions<'a> {
-    /// Empty for one of `PORTS`.
+    /// The address for HTTP; empty for one of `PORTS`.
     pub address: &'a str,
     pub certificate: Option<&'a Path>,
     pub private_key: Option<&'a Path>,
-    /// Empty for none.
+    /// The address for S3; empty for none.
     pub s3: &'a str,
     pub s3_secret: Option<&'a Path>,
     pub s3_domains: &'a [String],
@@ -50,7 +50,8 @@ impl<'a> ListenOptions<'a> {
         }
     }
 
-    /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are taken.
+    /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are
+    /// taken.
     pub(crate) fn open(
         &self,
         options: &Options,

@@ -75,7 +75,7 @@ struct Scrape {
     condition: NodeCondition,
     health: Health,
     repair: Option<RepairEstimate>,
-    /// No other node was asked.
+    /// Whether only this node was asked.
     is_partial: bool,
     key_until_ms: Option<u64>,
     inboxes: Option<InboxMetrics>,
@@ -220,7 +220,7 @@ fn drives(page: &mut DescriptorEncoder<'_>, drives: &[DriveStatus]) -> fmt::Resu
     Ok(())
 }
 
-/// Its name gets the ending `_total`.
+/// Writes a counter. Its name gets the suffix `_total`.
 fn counter(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> fmt::Result {
     page.encode_descriptor(name, help, None, MetricType::Counter)?.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }

@@ -23,7 +23,7 @@ pub fn remedy(directory: &Path) -> Option<String> {
     ))
 }
 
-/// With its owner.
+/// A file that this user may not open, with its owner.
 fn closed_file(path: &Path, user: u32, depth: usize) -> Option<(PathBuf, u32)> {
     let owner = fs::metadata(path).ok()?.uid();
     if owner != user && access(path, Access::READ_OK | Access::WRITE_OK) == Err(Errno::ACCESS) {

@@ -8,10 +8,10 @@ use node::NodeConfig;
 use proto::ids::{ClusterId, NodeId};
 use sd_notify::NotifyState;
 
-/// Users name it in `--log`.
+/// The log target, which users name in `--log`.
 const LOG_TARGET: &str = "helio::command::service";
 
-/// Time between two questions whether the node answers.
+/// How often the node is polled until it answers.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one answer may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,8 +21,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two reports of why a node does not answer. Recovery may take long, so it is waited for.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Says that the node is ready once it answers clients and knows the leader, so that nodes can be restarted one after the other. A new
-/// cluster forms only when all of its nodes run, so its nodes do not wait. Does nothing if nobody asked for that.
+/// Says that the node is ready once it answers clients and knows the leader, so that nodes can be restarted one after
+/// the other. A new cluster forms only when all of its nodes run, so its nodes do not wait. Does nothing if nobody
+/// asked for that.
 pub fn notify_when_ready(config: &NodeConfig) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;

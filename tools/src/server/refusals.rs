@@ -7,13 +7,13 @@ use std::time::Duration;
 use heliograph::Options;
 use heliograph::connecting::in_process::InProcessNode;
 
-/// Users name it in `--log`.
+/// The log target, which users name in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway::refusals";
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Goes on until the process ends.
+/// Starts forwarding the counts, until the process ends.
 pub fn start_forwarding(options: Options) {
     // It has no address, so it only counts.
     let counter = InProcessNode::announce(Vec::new(), || Err(ErrorKind::NotFound.into()));

@@ -5,20 +5,20 @@ use gateway::{GatewaySettings, GatewaySizes};
 use heliograph::Options;
 use node::NodeConfig;
 
-/// Users name it in `--log`.
+/// The log target, which users name in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway::sizes";
 
-/// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
-/// nodes.
+/// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of
+/// the connections to nodes.
 const DESCRIPTORS_STANDALONE: u64 = 3;
-/// The same beside a node, which needs most of them itself and ends if it gets none for its log.
+/// The same for a gateway beside a node. The node needs most descriptors itself, and ends if it gets none for its log.
 const DESCRIPTORS_WITH_NODE: u64 = 16;
 
-/// What one gateway gets.
+/// The resources that one gateway gets.
 #[derive(Clone, Copy, Debug)]
 pub struct GatewaySizing {
     pub sizes: GatewaySizes,
-    /// As far as the limit of open files allows.
+    /// The most connections, as far as the limit of open files allows.
     pub connections_max: usize,
     connections_wanted: usize,
     waiting_descriptors: usize,
@@ -37,7 +37,8 @@ impl GatewaySizing {
         GatewaySizing { waiting_descriptors: count(sizing.descriptors / DESCRIPTORS_WITH_NODE), ..sizing }
     }
 
-    /// For a gateway without a node. It leaves half of the memory to the kernel, for sockets and files. Raises the limit of open files.
+    /// For a gateway without a node. It leaves half of the memory to the kernel, for sockets and files. Raises the
+    /// limit of open files.
     pub fn standalone(config: &NodeConfig) -> GatewaySizing {
         let capacity = config.resources();
         GatewaySizing::fitted(

@@ -6,7 +6,7 @@ use super::exit::{Cause, Failure};
 
 const ANSWER_BYTES_MAX: u64 = 1024;
 
-/// A job in the background has a terminal too, but reading it would stop the job.
+/// Whether the user can be asked. A job in the background has a terminal too, but reading it would stop the job.
 pub fn has_terminal() -> bool {
     let is_background = rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     io::stdin().is_terminal() && io::stderr().is_terminal() && !is_background

@@ -1,4 +1,5 @@
-//! Exit codes: one per cause, so that scripts need not read texts. The same list is in `helio --help` and docs/commands.md.
+//! Exit codes: one per cause, so that scripts need not read texts. The same list is in `helio --help` and
+//! docs/commands.md.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -38,7 +39,8 @@ pub enum Cause {
     File = 10,
     /// `log verify`: the last round was never finished.
     TornWrite = 11,
-    /// `log verify`: entries are missing that may have been acknowledged. `migrate`, `salvage`: accepted images may be unknown.
+    /// `log verify`: entries are missing that may have been acknowledged. `migrate`, `salvage`: accepted images may be
+    /// unknown.
     Uncertain = 12,
     /// `log verify`: entries that were durable are missing or damaged; `snapshot inspect`: a snapshot is.
     Corrupt = 13,
@@ -58,7 +60,7 @@ pub enum Cause {
     Interrupted = 130,
 }
 
-/// For `helio --help`.
+/// The list of exit codes in `helio --help`.
 pub const EXIT_CODES: &str = "\
 Exit codes:
    0  done; for `send`: all images accepted
@@ -115,12 +117,13 @@ pub fn note(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{}", printable_lines(text));
 }
 
-/// Whatever a message quotes, it cannot control the terminal. Only whoever quotes can tell a name's line breaks from ours.
+/// Escapes control characters, so that nothing a message quotes can control the terminal. Line breaks stay: only the
+/// caller that quotes a name can tell its line breaks from ours.
 pub fn printable_lines(text: fmt::Arguments<'_>) -> String {
     text.to_string().split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }
 
-/// As after `| head`.
+/// Whether the reader of standard output has gone, as after `| head`.
 pub fn is_output_closed() -> bool {
     let output = io::stdout();
     let mut watched = [PollFd::new(&output, PollFlags::empty())];
@@ -233,7 +236,7 @@ impl From<archive::Error> for Failure {
     }
 }
 
-/// For the client-only program.
+/// The failure of the client-only program for a command that it lacks.
 #[cfg(not(feature = "engine"))]
 pub fn needs_full_program() -> Failure {
     let text = "this build has only the commands of a client: use the full program, as on a node's machine";
@@ -266,7 +269,7 @@ pub fn watch_failure(error: &watch::Error) -> Failure {
     Failure::new(cause, error)
 }
 
-/// With what the cluster refused a request, or the whole connection.
+/// The refusal with which the cluster answered a request, or the whole connection.
 pub fn refusal_of(error: &ClientError) -> Option<Refusal> {
     match error {
         ClientError::Refused { refusal, .. } | ClientError::Session(SessionFailure::Refused { refusal, .. }) => {

@@ -33,7 +33,7 @@ pub fn confirm(loss: DeletionEstimate, is_confirmed: bool) -> Result<LimitStart,
     Ok(LimitStart::AfterGrace)
 }
 
-/// Follows a change that was postponed.
+/// Tells the user when a postponed change begins.
 pub fn note_grace(begins_in: Duration) {
     let minutes = counted(begins_in.as_secs().div_ceil(60), "more minute");
     note!(

@@ -162,7 +162,7 @@ pub fn print_time_ranges(name: &str, query: &Query) {
     }
 }
 
-/// For commands that show what one node knows, and succeed without a leader.
+/// Warns if the node has no leader. For commands that show what one node knows, and succeed without a leader.
 pub fn warn_if_outdated(client: &mut Client) {
     if pages::is_outdated(client) {
         note!("helio: the node that answers has no leader, so this may be out of date; see `helio status`");

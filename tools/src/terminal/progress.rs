@@ -14,7 +14,7 @@ pub struct ProgressMeter {
 }
 
 impl ProgressMeter {
-    /// A line is like "3 of 9 NOUNs VERB".
+    /// Lines of progress have the form "3 of 9 NOUNs VERB".
     pub fn new(total: u64, noun: &str, verb: &str) -> ProgressMeter {
         let bar = ProgressBar::new(total).with_finish(ProgressFinish::AndClear);
         ProgressMeter { bar, goal: format!("{} {verb}", counted(total, noun)), printed_at: Instant::now() }

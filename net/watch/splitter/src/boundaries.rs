@@ -1,4 +1,5 @@
-//! Where a part of a multipart stream ends. Nothing else looks past that, so no frame reaches into the next part.
+//! Finds the boundaries between the parts of a multipart stream. Nothing else looks past one, so no frame reaches into
+//! the next part.
 //!
 //! ```text
 //! line break, boundary, "--" after the last part, blanks, line break
@@ -12,18 +13,18 @@ use crate::stream::StreamView;
 
 /// Parts may be nested, and a camera may choose another boundary when it is asked again.
 const KNOWN_MAX: usize = 4;
-/// A shorter one would occur in images by chance.
+/// A shorter boundary would occur in images by chance.
 const BOUNDARY_BYTES_MIN: usize = 3;
 const BLANKS_MAX: usize = 4096;
 
-/// Offsets count from the stream's start.
+/// The known boundary strings, and how far the search for them has come. Offsets count from the stream's start.
 #[derive(Default)]
 pub struct Boundaries {
-    /// The one in use comes first.
+    /// The boundary in use comes first.
     known: Vec<Vec<u8>>,
-    /// The bytes before it are certainly in the present part.
+    /// The bytes before this offset are certainly in the present part.
     part_upto: u64,
-    /// The first one stays known, whatever the parts hold.
+    /// The first boundary of the stream. It stays known, whatever the parts hold.
     outermost: Option<Vec<u8>>,
     next: Option<Delimiter>,
     /// How far the stream had come at the last search, and whether it had ended.
@@ -55,7 +56,7 @@ impl Boundaries {
         }
     }
 
-    /// Whether the input begins with one, whatever follows.
+    /// Whether the input begins with a known boundary, whatever follows.
     pub fn is_at(&self, input: StreamView<'_>) -> Option<bool> {
         self.known.iter().try_fold(false, |is_at, known| Some(is_at || input.has(0, known)?))
     }

@@ -1,5 +1,5 @@
-//! What the segments of a JPEG say about other images: Exif, JFXX and Photoshop thumbnails, the Multi-Picture Format
-//! of CIPA DC-007, and gain maps. Editors leave such segments behind, so none of it is certain.
+//! Parses what the segments of a JPEG say about other images: Exif, JFXX and Photoshop thumbnails, the Multi-Picture
+//! Format of CIPA DC-007, and gain maps. Editors leave such segments behind, so none of it is certain.
 
 use memchr::memmem;
 
@@ -12,11 +12,11 @@ const ISO_GAIN_MAP: &[u8] = b"urn:iso:std:iso:ts:21496:-1\0";
 /// Photoshop's resource 1036 has so many bytes before its thumbnail.
 const PHOTOSHOP_HEAD_BYTES: usize = 40;
 
-/// Offsets count from the JPEG's start.
+/// The thumbnails and secondary images that a JPEG announces. Offsets count from the JPEG's start.
 #[derive(Default)]
 pub struct EmbeddedImages {
     pub thumbnails: Vec<usize>,
-    /// The images after its end.
+    /// The images that follow the JPEG's end marker.
     pub further: Vec<SecondaryImage>,
     has_index: bool,
     has_secondary_marker: bool,
@@ -30,12 +30,12 @@ pub struct SecondaryImage {
 }
 
 impl EmbeddedImages {
-    /// Whether it says that it belongs to another image.
+    /// Whether the JPEG says that it belongs to another image.
     pub fn is_secondary(&self) -> bool {
         self.has_secondary_marker && !self.has_index && self.further.is_empty()
     }
 
-    /// A segment with its marker, which may be cut. Adding it again changes nothing.
+    /// Parses a segment, given with its marker, which may be truncated. Adding it again changes nothing.
     pub fn add(&mut self, offset: usize, segment: &[u8]) {
         let data = &segment[4..];
         let thumbnail = match segment[1] {
@@ -86,7 +86,7 @@ impl Tiff<'_> {
         self.number(self.field(second, THUMBNAIL_OFFSET)? + 8, 4)
     }
 
-    /// `base` is its own offset.
+    /// The secondary images that a Multi-Picture index lists. `base` is the offset of the index itself.
     fn further(&self, base: usize) -> Option<Vec<SecondaryImage>> {
         let field = self.field(self.number(4, 4)?, MP_ENTRIES)?;
         let entries = self.number(field + 8, 4)?;

@@ -21,11 +21,11 @@ const RESTART_INTERVAL: u8 = 0xdd;
 
 pub struct JpegScanner {
     pub embedded: EmbeddedImages,
-    /// May be past the bytes that have come.
+    /// The scan position. It may be past the bytes that have arrived.
     at: usize,
-    /// The last one, from its marker on.
+    /// The last segment, from its marker on.
     segment: Range<usize>,
-    /// That one is not cut.
+    /// Whether that segment is known not to be truncated.
     is_checked: bool,
     is_in_scan: bool,
     has_pixels: bool,
@@ -51,7 +51,7 @@ impl Default for JpegScanner {
 }
 
 impl JpegScanner {
-    /// The input begins with FF D8.
+    /// Scans on towards the end of the image. The input begins with FF D8.
     pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
         // The length of a cut segment leads past the start of the next frame.
         Some(if input.decided(self.is_whole(input))? { Ok(self.at + 2) } else { Err(self.segment.start + 2) })
@@ -147,7 +147,7 @@ fn kind_of(input: StreamView<'_>, at: usize) -> Option<([u8; 2], [u8; 4])> {
     Some((input.array(at)?, input.array(at + 4)?))
 }
 
-/// With its marker.
+/// The length of a segment, including its marker.
 fn segment_bytes(input: StreamView<'_>) -> Option<usize> {
     Some(2 + usize::from(u16::from_be_bytes(input.array(2)?).max(2)))
 }

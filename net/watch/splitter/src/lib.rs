@@ -47,19 +47,19 @@ pub enum StreamPiece {
     Frame(Format, Vec<u8>),
     /// A frame that is cut or damaged. Its bytes follow as skipped ones.
     Broken(Format),
-    /// The stream begins with something else.
+    /// The stream begins with something other than a frame.
     Foreign,
     Skipped(SkippedRun),
 }
 
-/// Holds one unfinished frame, and the next one if that might belong to it. The pieces do not depend on how the bytes
-/// were divided among calls of `push`.
+/// Splits a byte stream into frames. It buffers one unfinished frame, and the next one if that might belong to it. The
+/// pieces do not depend on how the bytes were divided among calls of `push`.
 #[derive(Default)]
 pub struct Splitter {
     buffer: Vec<u8>,
-    /// The bytes before it are done with.
+    /// The buffered bytes before this index are consumed.
     start: usize,
-    /// Of `start` in the stream.
+    /// The offset of `start` in the stream.
     offset: u64,
     is_ended: bool,
     has_begun: bool,
@@ -78,9 +78,9 @@ enum FrameScanner {
 /// What the last broken JPEG has announced.
 #[derive(Default)]
 struct BrokenJpeg {
-    /// Offsets in the stream.
+    /// The offsets of its thumbnails in the stream.
     thumbnails: Vec<u64>,
-    /// Of its further images.
+    /// The lengths of its secondary images.
     lengths: Vec<usize>,
 }
 

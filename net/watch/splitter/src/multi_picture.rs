@@ -1,4 +1,4 @@
-//! A JPEG with the further images that it announces, such as a gain map or a second view.
+//! Finds the end of a JPEG together with the secondary images that it announces, such as a gain map or a second view.
 //!
 //! An editor may have removed those. So the next image belongs to it only if it has the announced length, or says
 //! so itself. Otherwise it may be the next frame.
@@ -10,11 +10,11 @@ use crate::stream::{JPEG_START, PADDING, PNG_START, ScanResult, StreamView};
 #[derive(Default)]
 pub struct MultiPictureJpeg {
     first: JpegScanner,
-    /// Further images.
+    /// How many secondary images were taken.
     taken: usize,
-    /// Of the last one that is taken.
+    /// The end of the last image that was taken.
     end: usize,
-    /// Of the next one, or of the search for it.
+    /// The offset of the next image, or of the search for it.
     at: usize,
     next: JpegScanner,
 }

@@ -1,13 +1,13 @@
-//! The text around the frames of a multipart stream (RFC 2046), and what network cameras make of it.
+//! Parses the text around the frames of a multipart stream (RFC 2046), and what network cameras make of it.
 //!
-//! Cameras leave out `PartContent-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
+//! Cameras leave out `Content-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
 
 use memchr::{memchr2, memchr2_iter, memmem};
 
 use crate::boundaries::Boundaries;
 use crate::stream::{JPEG_START, PNG_START, StreamView};
 
-/// Of a header, and of all text before the first boundary.
+/// The longest header, and the most text before the first boundary.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 const LINE_BYTES_MAX: usize = 4096;
 
@@ -31,7 +31,7 @@ enum PartPosition {
 /// What the headers say about a part's body.
 #[derive(Default)]
 pub struct PartContent {
-    /// Such as a camera's events, or what precedes the first and follows the last boundary.
+    /// Whether the body is text, such as a camera's events, or what precedes the first and follows the last boundary.
     pub is_text: bool,
     pub is_base64: bool,
 }
@@ -127,7 +127,7 @@ impl Multipart {
 
 /// The length of the text at the start, if a first boundary follows it; otherwise 0.
 ///
-/// That text may have lines of dashes, too. The boundary is the last one before a `PartContent-` header or a frame.
+/// That text may have lines of dashes, too. The boundary is the last one before a `Content-` header or a frame.
 pub fn preamble_bytes(input: StreamView<'_>) -> Option<usize> {
     let mut candidates = Vec::new();
     let mut at = 0;
@@ -150,13 +150,13 @@ pub fn preamble_bytes(input: StreamView<'_>) -> Option<usize> {
     Some(candidates.iter().find(|(_, line)| line == boundary).map_or(0, |(at, _)| *at))
 }
 
-/// Also the continuation of one.
+/// Whether a line is a header, or the continuation of one.
 fn is_header(line: &[u8]) -> bool {
     let after_name = line.iter().find(|byte| **byte == b':' || **byte < b' ');
     matches!(line.first(), Some(b' ' | b'\t')) || after_name == Some(&b':')
 }
 
-/// Up to a line break or a frame.
+/// The next header line, which ends at a line break or a frame.
 fn header_line(input: StreamView<'_>) -> Option<&[u8]> {
     let text = &input.bytes[..input.bytes.len().min(TEXT_BYTES_MAX)];
     let line = &text[..memchr2(b'\r', b'\n', text).unwrap_or(text.len())];
@@ -168,7 +168,7 @@ fn header_line(input: StreamView<'_>) -> Option<&[u8]> {
     (line.len() < input.bytes.len() || input.is_ended).then_some(line)
 }
 
-/// Up to a frame, or the first byte that no text in UTF-8 has.
+/// The next line of text, which ends at a frame, or at the first byte that no text in UTF-8 has.
 fn text_line(input: StreamView<'_>) -> Option<&[u8]> {
     for (at, byte) in input.bytes.iter().enumerate() {
         if at == LINE_BYTES_MAX || !matches!(byte, b'\t' | b' '..0xf8) || input.has(at, PNG_START)? {

@@ -1,4 +1,4 @@
-//! Where a PNG ends: after its signature come chunks (length, type, data, CRC-32), the last of which is IEND.
+//! Finds the end of a PNG. After its signature come chunks (length, type, data, CRC-32), the last of which is IEND.
 
 use proto::checksum::crc32;
 

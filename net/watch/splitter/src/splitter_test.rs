@@ -1,4 +1,4 @@
-//! Streams of made-up images, in random reads. `HELIO_SEED` chooses other ones.
+//! Tests with generated streams, divided into reads at random. `HELIO_SEED` chooses other streams.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use proto::checksum::crc32;
@@ -55,7 +55,7 @@ impl Maker {
         parts.iter().fold(b"\xff\xd8".to_vec(), |all, part| [&all, self.oddity(), part].concat())
     }
 
-    /// It has a second scan.
+    /// A progressive JPEG, with a second scan.
     fn progressive(&mut self) -> Vec<u8> {
         let mut jpeg = self.jpeg(&[]);
         let find = |marker: &[u8]| memchr::memmem::find(&jpeg, marker).unwrap();

@@ -1,6 +1,6 @@
 //! A view of a stream whose bytes may not all have arrived, and the types for skipped bytes.
 
-/// A frame that has not ended after so many bytes ends the command.
+/// The longest frame. One that has not ended after this many bytes ends the command.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
 pub const JPEG_START: &[u8] = b"\xff\xd8\xff";
 pub const JPEG_END: &[u8] = b"\xff\xd9";
@@ -8,7 +8,7 @@ pub const PNG_START: &[u8] = b"\x89PNG\r\n\x1a\n";
 /// What cameras and scripts put between frames.
 pub const PADDING: &[u8] = b"\0\xff\r\n\t ";
 
-/// The length of a whole image. Of a broken one, how many bytes are certainly its own.
+/// `Ok` is the length of a whole image. `Err` says how many bytes certainly belong to a broken one.
 pub type ScanResult = Result<usize, usize>;
 
 /// Bytes that are in no frame. Padding and the headers of parts do not count.
@@ -27,7 +27,7 @@ pub enum SkipReason {
     Broken,
     /// It may be an image in another format, or the rest of one.
     Unknown,
-    /// A few bytes after a frame. They are `Unknown`, unless the next frame has a `Trailer`.
+    /// A few bytes after a frame. They count as `Unknown`, unless the next frame has a `Trailer`.
     MaybeTrailer,
     /// What the camera appends to every frame.
     Trailer,
@@ -66,7 +66,7 @@ impl<'a> StreamView<'a> {
         Some(if self.has(0, b"\r\n")? { 2 } else { usize::from(self.has(0, b"\n")?) })
     }
 
-    /// What needs more bytes is false once the stream has ended.
+    /// Resolves an answer that needs more bytes to false, once the stream has ended.
     pub fn decided(self, answer: Option<bool>) -> Option<bool> {
         answer.or(self.is_ended.then_some(false))
     }

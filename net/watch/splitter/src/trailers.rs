@@ -3,7 +3,7 @@
 use crate::stream::{SkipReason, SkippedRun, StreamView};
 
 const TRAILER_BYTES_MAX: u64 = 4096;
-/// Two trailers may differ by so much, since numbers in a text grow longer.
+/// The lengths of two trailers may differ by this much, since numbers in a text grow longer.
 pub const TRAILER_GROWTH_BYTES_MAX: u64 = 8;
 /// How GIF, WebP, TIFF, PGM and PPM begin. Such an image is no trailer.
 const OTHER_FORMATS: [&[u8]; 6] = [b"GIF8", b"RIFF", b"II*\0", b"MM\0*", b"P5\n", b"P6\n"];
@@ -11,7 +11,7 @@ const BMP_HEAD_BYTES: usize = 10;
 
 #[derive(Default)]
 pub struct Trailers {
-    /// While a trailer may begin there.
+    /// The end of the last frame, while a trailer may still begin there.
     frame_end: Option<u64>,
     /// The lengths of what followed the last frame, and the one before it.
     last: Option<u64>,
@@ -54,7 +54,7 @@ impl Trailers {
             || self.before.is_some_and(|before| before.abs_diff(bytes) <= TRAILER_GROWTH_BYTES_MAX)
     }
 
-    /// A run that has ended. If it is a trailer, it includes the padding with which that begins.
+    /// Classifies a run of skipped bytes that has ended. A trailer includes the padding with which it begins.
     pub fn judge(&mut self, run: SkippedRun) -> SkippedRun {
         let Some(bytes) = self.length_of(run) else {
             self.on_other();

@@ -9,7 +9,7 @@ use proto::limits::IMAGE_BYTES_MAX;
 
 use crate::error::{Error, LabelError};
 
-/// `Display` is for people, with the remedy. It follows the name of the input.
+/// Why an input cannot be sent. `Display` is for people, with the remedy, and is printed after the input's name.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {
     #[error(transparent)]

@@ -1,11 +1,11 @@
 //! `--idempotency-key`: finds out whether an image was accepted before, and else under which key it is sent.
 //!
-//! The cluster remembers one image for each key, so each image has a key of its own: `KEY/NUMBER/STEM`. The stem is the image's
-//! path below the directory that the user named. Images with one stem share the numbers from 1 on. Which image has which number is
-//! never inferred from their order, since files come and go between two runs: the cluster is asked.
+//! The cluster remembers one image for each key, so each image has a key of its own: `KEY/NUMBER/STEM`. The stem is the
+//! image's path below the directory that the user named. Images with one stem share the numbers from 1 on. Which image
+//! has which number is never inferred from their order, since files come and go between two runs: the cluster is asked.
 //!
-//! A stem has as many numbers for new images as the command has images with it. If all of those stand for something else, a file
-//! was changed or the key was used for other files, and the image is refused.
+//! A stem has as many numbers for new images as the command has images with it. If all of those stand for something
+//! else, a file was changed or the key was used for other files, and the image is refused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,11 +15,11 @@ use proto::refusal::Refusal;
 
 use super::image::InputImage;
 
-/// Keys are opened so many images before they are needed, since each takes a commit.
+/// Keys are opened this many images before they are needed, since each takes a commit.
 pub const IMAGES_AHEAD: usize = 32;
-/// At most so many keys are opened ahead.
+/// The most keys that are opened ahead.
 const KEYS_AHEAD_MAX: usize = 2 * IMAGES_AHEAD;
-/// One that was opened longer ago is opened again: the cluster may have forgotten it, or another process used it.
+/// A key that was opened longer ago is opened again: the cluster may have forgotten it, or another process used it.
 const KEY_FRESH: Duration = Duration::from_secs(10);
 
 /// Asks whether a key stands for the image.
@@ -32,10 +32,10 @@ pub enum KeyLookup {
     New(OpenKey, ReservedNumber),
 }
 
-/// The number that an image has taken.
+/// The number of a stem that an image has reserved.
 pub struct ReservedNumber(u64);
 
-/// The keys of one command.
+/// The idempotency keys of one command.
 pub struct IdempotencyKeys<'a> {
     opener: KeyOpener<'a>,
     stems: BTreeMap<String, StemNumbers>,
@@ -48,24 +48,25 @@ struct KeyOpener<'a> {
     ahead: BTreeMap<String, (PendingKey, Instant)>,
 }
 
-/// What is known about the numbers of one stem. Those that this command's images have are in neither list.
+/// What is known about the numbers of one stem. Those that this command's images have are in neither `taken` nor
+/// `free`.
 #[derive(Default)]
 struct StemNumbers {
-    /// Of this command.
+    /// How many images of this command have the stem.
     images: u64,
     /// Every number up to here was looked at.
     asked_upto: u64,
-    /// Or is being opened.
+    /// Every number up to here was looked at, or its key is being opened.
     ahead_upto: u64,
-    /// No later one is in use.
+    /// Whether no later number is in use.
     is_complete: bool,
-    /// By an image that was not recognised yet.
+    /// Numbers in use by an image that was not recognised yet.
     taken: Vec<KeyNumber>,
-    /// Ascending, <= images.
+    /// Unused numbers: ascending, <= images.
     free: VecDeque<KeyNumber>,
 }
 
-/// A number of a stem, with its key if that may still be as it was at that moment.
+/// A number of a stem, with its open key while that may still be up to date.
 #[derive(Clone, Copy)]
 struct KeyNumber {
     number: u64,
@@ -103,13 +104,13 @@ impl<'a> IdempotencyKeys<'a> {
         Ok(KeyLookup::New(key, ReservedNumber(number.number)))
     }
 
-    /// An image was not accepted. Its number goes to the next, which leaves no gap.
+    /// Returns the number of an image that was not accepted. The next image gets it, which leaves no gap.
     pub fn give_back(&mut self, image: &InputImage, ReservedNumber(number): ReservedNumber) {
         let free = &mut self.numbers(&image.inner_path).free;
         free.insert(free.partition_point(|other| other.number < number), KeyNumber { number, opened: None });
     }
 
-    /// Asks under the numbers of one stem.
+    /// Looks for the image under the numbers of one stem.
     fn search(&mut self, stem: &str, recall: Recall<'_>) -> Result<Option<Receipt>, SendError> {
         let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
         for at in 0..numbers.taken.len() {
@@ -141,7 +142,7 @@ impl<'a> IdempotencyKeys<'a> {
 }
 
 impl StemNumbers {
-    /// A search asks for all numbers of a stem, so those past `asked` are opened as far as there is room.
+    /// A search asks for all numbers of a stem, so those past `asked` are opened as far as the limit allows.
     fn open_ahead(&mut self, opener: &mut KeyOpener<'_>, stem: &str, asked: u64) {
         self.ahead_upto = self.ahead_upto.max(asked);
         while self.ahead_upto < self.images && opener.open_ahead(self.ahead_upto + 1, stem) {
@@ -151,7 +152,7 @@ impl StemNumbers {
 }
 
 impl KeyOpener<'_> {
-    /// Whether there was room. A failure shows when the key is needed.
+    /// Begins to open a key, and returns whether the limit allowed that. A failure shows when the key is needed.
     fn open_ahead(&mut self, number: u64, stem: &str) -> bool {
         if self.ahead.len() >= KEYS_AHEAD_MAX {
             self.ahead.retain(|_, (_, opened)| opened.elapsed() < KEY_FRESH);

@@ -15,10 +15,10 @@ use crate::description::describe;
 use crate::filesystem::may_hide_growth;
 use crate::sidecar::add_sidecar_fields;
 
-/// What a line of output is about. It is shown with its whole path.
+/// Identifies an image in a line of output. It is shown with its whole path.
 #[derive(Clone)]
 pub struct ImageName {
-    /// The image's name; for what was never chosen, its path.
+    /// The image's name, or the path of an input that was never selected.
     pub name: String,
     /// The local file, unless it is standard input.
     pub path: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub struct ImageName {
 }
 
 impl ImageName {
-    /// For good news, where the name is enough if it is clear.
+    /// The short form for reports of success: only the name, if that is unambiguous.
     pub fn brief(&self) -> String {
         if self.is_name_clear { printable(&self.name).into_owned() } else { self.to_string() }
     }
@@ -40,11 +40,12 @@ impl Display for ImageName {
 }
 
 pub struct InputImage {
-    /// Has the name that receivers see.
+    /// Includes the name that receivers see.
     pub subject: ImageName,
     /// The path that receivers see.
     pub relative_path: Option<String>,
-    /// Its path below the directory that the user named, or its name. Unlike `relative_path`, it does not depend on other arguments.
+    /// Its path below the directory that the user named, or its name. Unlike `relative_path`, it does not depend on
+    /// other arguments.
     pub inner_path: String,
     pub data: InputData,
 }
@@ -53,7 +54,7 @@ pub struct InputImage {
 pub enum InputData {
     /// In a file, which had this stamp when it was last looked at.
     File(PathBuf, ObservedFile),
-    /// They came from standard input.
+    /// In memory, read from standard input.
     Memory(Arc<Vec<u8>>),
 }
 
@@ -66,7 +67,7 @@ impl InputImage {
         }
     }
 
-    /// The source of its bytes, once nobody seems to write them any more. `warn` gets what the user should know.
+    /// Opens the source of its bytes, once nobody seems to write them any more. `warn` gets what the user should know.
     pub fn open(
         &mut self,
         writers: &mut WriterCheck,
@@ -105,7 +106,8 @@ impl InputImage {
         matches!(&self.data, InputData::File(path, stamp) if matches!(stamp.newer(path), Ok(Some(_))))
     }
 
-    /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and sidecar say.
+    /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and
+    /// sidecar say.
     pub fn description(
         &self,
         from_flags: &Details,

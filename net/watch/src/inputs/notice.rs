@@ -7,14 +7,14 @@ use super::image::ImageName;
 /// Something that the user should know, and that keeps no other image from being sent.
 #[derive(Clone, Copy)]
 pub enum InputNotice<'a> {
-    /// It looks like a sidecar, but sidecars were not asked for.
+    /// A file looks like a sidecar, but sidecars were not asked for.
     JsonSentAsImage {
         path: &'a Path,
     },
     OrphanSidecar {
         path: &'a Path,
     },
-    /// `pattern` begins with its flag.
+    /// A pattern has matched nothing. `pattern` begins with its flag.
     UnmatchedPattern {
         pattern: &'a str,
     },
@@ -30,7 +30,7 @@ pub enum InputNotice<'a> {
     NotRegular {
         path: &'a Path,
     },
-    /// Follows the notices about the directory's entries.
+    /// Sums up what a directory has left out, after the notices about its entries.
     LeftOutOfDirectory {
         directory: &'a Path,
         counts: LeftOut,
@@ -44,7 +44,7 @@ pub enum InputNotice<'a> {
         image: &'a ImageName,
     },
     StdinIsTerminal,
-    /// Standard input has them, and they become one image.
+    /// Standard input has several frames, which become one image.
     SeveralFrames,
 }
 
@@ -54,6 +54,6 @@ pub struct LeftOut {
     pub hidden_files: u64,
     pub empty_folders: u64,
     pub special_files: u64,
-    /// By the patterns to include or exclude.
+    /// Left out by `--include` or `--exclude`.
     pub unwanted: u64,
 }

@@ -1,7 +1,7 @@
-//! Which images the arguments of `helio send` name: files, the files of directories, standard input.
+//! Selects the images that the arguments of `helio send` name: files, the files of directories, standard input.
 //!
-//! Paths are those that `cp -r` would make in a new directory. A file has its name. A directory that is the only argument stands for
-//! its contents; beside other arguments it keeps its name, unless it is written as `DIR/.`.
+//! Paths are those that `cp -r` would make in a new directory. A file has its name. A directory that is the only
+//! argument stands for its contents; beside other arguments it keeps its name, unless it is written as `DIR/.`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
@@ -25,9 +25,9 @@ use crate::patterns::Patterns;
 /// The argument that means standard input, as everywhere.
 const STDIN: &str = "-";
 
-/// So much of standard input is searched for a second frame.
+/// This much of standard input is searched for a second frame.
 const DETECTOR_BYTES_MAX: u64 = 64 << 20;
-/// So much of standard input is read before the cluster is asked for its limit.
+/// This much of standard input is read before the cluster is asked for its limit.
 const UNASKED_BYTES_MAX: u64 = 1 << 20;
 const READ_BYTES: usize = 64 << 10;
 
@@ -39,7 +39,8 @@ pub type OnNotice<'a> = &'a dyn Fn(InputNotice<'_>);
 /// An image, or what cannot be sent and why.
 pub type Selected = Result<InputImage, (ImageName, Box<InputError>)>;
 
-/// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
+/// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that
+/// change.
 pub fn choose(
     options: &InputOptions<'_>,
     ask_limit: AskLimit<'_>,
@@ -96,7 +97,8 @@ pub fn choose(
     Ok(chosen)
 }
 
-/// Also those that the user named, as `*` does. Reports each that belongs to none of the images.
+/// Removes sidecars from the selection, also those that the user named, as `*` does. Reports each that belongs to none
+/// of the images.
 fn leave_out_sidecars(chosen: &mut Vec<Selected>, on_notice: OnNotice<'_>) -> Result<(), InputError> {
     let is_sidecar = |path: &Path| sidecar::is_sidecar(path) && path.is_file();
     let sidecars: Vec<_> = chosen.extract_if(.., |choice| path_of(choice).is_some_and(is_sidecar)).collect();
@@ -117,11 +119,11 @@ fn path_of(choice: &Selected) -> Option<&Path> {
     subject.path.as_deref()
 }
 
-/// The way through one directory of the command line.
+/// The traversal of one directory from the command line.
 struct DirectoryWalk<'a> {
     options: &'a InputOptions<'a>,
     patterns: &'a Patterns,
-    /// Of every path: empty, or the directory's name and '/'.
+    /// The prefix of every path: empty, or the directory's name and '/'.
     prefix: String,
     chosen: Vec<Selected>,
     left_out: LeftOut,
@@ -315,7 +317,7 @@ struct FrameDetector {
 }
 
 impl FrameDetector {
-    /// `None` once the search is over.
+    /// Feeds the next bytes to the detector. Returns `None` once the search is over.
     fn search(mut self, next: &[u8], on_notice: OnNotice<'_>) -> Option<FrameDetector> {
         self.splitter.push(next);
         while let Some(piece) = self.splitter.take_piece() {

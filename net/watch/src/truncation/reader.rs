@@ -5,7 +5,7 @@ use std::io;
 use heliograph::ImageSource;
 
 const WINDOW_BYTES: u64 = 64 << 10;
-/// With the next bound, this keeps a hostile file from holding up the others for more than about a second.
+/// With `SPARE_LOADS`, this keeps a hostile file from holding up the others for more than about a second.
 const READS_MAX: u64 = 8 << 20;
 /// Windows that may be loaded beyond one pass through the file.
 const SPARE_LOADS: u64 = 1 << 16;
@@ -70,7 +70,7 @@ impl<'a> WindowedReader<'a> {
         Ok(&self.peek(at, count)?[..count as usize])
     }
 
-    /// An unsigned one of up to 8 bytes.
+    /// Reads an unsigned integer of up to 8 bytes.
     pub fn number(&mut self, order: ByteOrder, at: u64, bytes: u64) -> Result<u64, WalkError> {
         let digits = self.exact(at, bytes)?.iter();
         let append = |number: u64, digit: &u8| number << 8 | u64::from(*digit);

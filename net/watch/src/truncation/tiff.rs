@@ -23,7 +23,7 @@ pub struct Tiff {
 }
 
 pub struct Ifd {
-    /// By their tags.
+    /// The directory's entries, by tag.
     pub fields: BTreeMap<u64, IfdEntry>,
     next: u64,
 }
@@ -78,7 +78,8 @@ impl Tiff {
         Ok(Tiff { order, first, base, word_bytes })
     }
 
-    /// It has a count, entries, and the next offset. An entry has tag, type, count, and values or their offset.
+    /// Reads an image file directory (IFD): a count, entries, and the next offset. An entry has tag, type, count, and
+    /// values or their offset.
     pub fn directory(&self, reader: &mut WindowedReader<'_>, offset: u64) -> Result<Ifd, WalkError> {
         let Tiff { order, base, word_bytes, .. } = *self;
         let count_bytes = if word_bytes == 8 { 8 } else { 2 };
@@ -112,7 +113,7 @@ impl Tiff {
     }
 }
 
-/// Readers pass over a type that they do not know.
+/// The size of a value of this type. Readers skip a type that they do not know.
 fn bytes_of_type(kind: u64) -> Option<u64> {
     match kind {
         1 | 2 | 6 | 7 => Some(1),

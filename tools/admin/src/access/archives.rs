@@ -9,14 +9,14 @@ use super::connect::Nodes;
 use crate::error::{AccessError, Error};
 use crate::observer::{Notice, Observer};
 
-/// Of `nodes`, only the timeout counts.
+/// Opens an archive. Of `nodes`, only the timeout is used.
 pub fn open(address: &Path, intent: OpenMode, nodes: &Nodes) -> Result<Archive, archive::Error> {
-    // They pay in a node. Here each thread that waits for a request would hold several.
+    // Huge pages pay off in a node. Here each thread that waits for a request would hold several.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     Archive::open(&ArchiveLocation::parse(address.as_os_str())?, intent, nodes.deadline())
 }
 
-/// The rows that fit, and are among `latest` if that is given.
+/// Searches for the rows that match, and are among `latest` if that is given.
 pub fn search<'a>(
     archive: &'a Archive,
     query: &Query,
@@ -65,7 +65,7 @@ pub fn check_damage(damage: &Damage, observer: &dyn Observer) -> Result<(), Erro
     Err(AccessError::IndexUnreadable { files: damage.len() as u64 }.into())
 }
 
-/// Says what a search could not see.
+/// Reports what a search could not see.
 pub fn check_search(search: &IndexSearch<'_>, observer: &dyn Observer) -> Result<(), Error> {
     if search.has_hidden() {
         observer.on_notice(Notice::SealedInArchive);

@@ -49,7 +49,7 @@ impl Nodes {
     }
 }
 
-/// Whether bytes have moved on a slow line since the last call.
+/// Tells whether bytes have moved on a slow connection since the last call.
 type TrafficProbe = Box<dyn FnMut() -> bool + Send>;
 
 /// As long as this value lives, it tells the user why a command makes no progress.
@@ -82,7 +82,8 @@ impl StallMonitor {
         let _ = self.progress.send(None);
     }
 
-    /// From now on, bytes that move on the line of `sender` are progress, too. A check would only crowd that line, and time out.
+    /// From now on, bytes that move on the connection of `sender` count as progress, too. A health check would only
+    /// compete with them, and time out.
     pub fn follow(&self, sender: &heliograph::Sender) {
         let _ = self.progress.send(Some(Box::new(sender.watch_transfer())));
     }
@@ -147,7 +148,7 @@ pub fn options(nodes: &Nodes) -> Result<Options, Error> {
     Ok(options)
 }
 
-/// More than a century is as good as for ever, and still fits into the clock.
+/// Parses `--timeout`. More than a century is as good as for ever, and still fits into the clock.
 fn parse_timeout(text: &str) -> Result<u64, String> {
     if text == "never" {
         return Ok(u32::MAX.into());
@@ -155,7 +156,7 @@ fn parse_timeout(text: &str) -> Result<u64, String> {
     proto::units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
 }
 
-/// The key file that the user named, or has where it belongs. An empty name means none.
+/// The key file that the user named, or else the one at the default path. An empty name means none.
 pub fn key_file(nodes: &Nodes) -> Option<PathBuf> {
     if let Some(path) = &nodes.key {
         return (!path.as_os_str().is_empty()).then(|| path.clone());
@@ -176,7 +177,8 @@ pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Error> {
     Ok(folder.ok_or(AccessError::NoHomeForSealKey)?.join(format!("{receiver}.seal-key")))
 }
 
-/// The file with a receiver's private keys: the one that `--seal-key` names, or else the usual one, which need not exist.
+/// The file with a receiver's private keys: the one that `--seal-key` names, or else the usual one, which need not
+/// exist.
 pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Error> {
     match named {
         Some(path) if !path.exists() => Err(AccessError::SealKeyMissing { path: path.to_owned() }.into()),
@@ -198,7 +200,8 @@ pub fn pinned_options(nodes: &Nodes) -> Result<Options, Error> {
     check_pin(nodes, FirstUse::Remember)
 }
 
-/// The same, but only on a machine that administers the cluster. A camera goes on with one that was rebuilt.
+/// As `pinned_options`, but only on a machine that administers the cluster. A camera goes on with a cluster that was
+/// rebuilt.
 pub fn pinned_options_if_known(nodes: &Nodes) -> Result<Options, Error> {
     check_pin(nodes, FirstUse::Ignore)
 }
@@ -212,7 +215,8 @@ fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Error> {
     }
 }
 
-/// As `pinned_options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
+/// As `pinned_options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in
+/// vain.
 pub fn verified_options(nodes: &Nodes) -> Result<Options, Error> {
     Ok(heliograph::choose_cluster(pinned_options(nodes)?, None))
 }
@@ -227,7 +231,7 @@ pub fn monitored(nodes: &Nodes, observer: &'static dyn Observer) -> Result<(Stal
     monitored_for(nodes, None, observer)
 }
 
-/// The same, for a command about `receiver` whose first question does not name it.
+/// As `monitored`, for a command about `receiver` whose first request does not name it.
 pub fn monitored_for(
     nodes: &Nodes,
     receiver: Option<&String>,

@@ -3,7 +3,7 @@
 //! A node that starts without its volume forms an empty cluster with the same keys. Erasing or revoking there would
 //! succeed, and change nothing in the real one.
 //!
-//! A note is a file with the cluster's id. It is named after the address and, with a key, the CRC-64 of its authority:
+//! A pin is a file with the cluster's id. It is named after the address and, with a key, the CRC-64 of its authority:
 //! nobody gets new keys by accident. Each has a file of its own, so that processes need no lock.
 
 use std::fs;
@@ -17,15 +17,15 @@ use tempfile::NamedTempFile;
 
 use crate::error::{AccessError, Error};
 
-/// What a command does at addresses that have no note.
+/// What a command does at addresses that have no pin.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FirstUse {
     Remember,
     Ignore,
 }
 
-/// Names the known cluster in the options. Fails if only others answer. A cluster that the user has named is an order,
-/// and changes no note.
+/// Sets the pinned cluster in the options. Fails if only others answer. A cluster that the user has named overrides the
+/// pins, and changes none.
 pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Result<Options, Error> {
     let is_unusable = folder.exists() && !folder.is_dir();
     if options.cluster != ClusterId::UNKNOWN || is_unusable {
@@ -62,7 +62,7 @@ pub(super) fn parse_id(text: &str) -> Option<ClusterId> {
     u128::from_str_radix(text, 16).ok().filter(|&id| id != 0 && text.len() == 32).map(ClusterId)
 }
 
-/// One for each address, whether it exists or not.
+/// The path of the pin for each address, whether it exists or not.
 fn pin_files(folder: &Path, options: &Options) -> Vec<PathBuf> {
     let credentials = options.key.as_ref().and_then(|key| key.load().ok());
     let authority = credentials.as_ref().and_then(|credentials| credentials.authorities().first());

@@ -1,4 +1,4 @@
-//! The definitions that a cluster has.
+//! Reads the definitions that a cluster has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -15,27 +15,29 @@ use crate::error::{ApplyError, Error};
 use crate::inboxes::{history, pages};
 use crate::settings;
 
-/// Between two looks at a cluster that forms.
+/// The polling interval while a cluster forms.
 const FORMING_PAUSE: Duration = Duration::from_millis(100);
 
-/// It has every change that was confirmed before it was read. Postponed limits count as begun.
+/// A cluster's definitions, with every change that was confirmed before they were read. Postponed limits count as
+/// begun.
 pub struct CurrentDefinitions {
     pub cluster: ClusterId,
-    /// It is a new cluster of 0.6.0, and chooses its defaults when a founder is back that failed in its first second.
+    /// Whether this is a new cluster of 0.6.0 in which a founder failed in its first second. It chooses its defaults
+    /// when that node is back.
     pub awaits_founder: bool,
     pub settings: ClusterSettings,
     pub retain_ms: u64,
     pub nodes: usize,
-    /// Without those that leave.
+    /// The number of nodes, without those that are leaving.
     pub staying_nodes: usize,
-    /// Also receivers behind links, but no outboxes.
+    /// Includes receivers behind links, but no outboxes.
     pub inboxes: BTreeMap<String, InboxDefinition>,
     /// The inboxes that have ever had an image.
     pub used: BTreeSet<String>,
-    /// Also removed ones.
+    /// Includes links that were removed.
     pub links: BTreeMap<String, Link>,
     pub routes: BTreeMap<String, RouteStatus>,
-    /// Without sign-ins and revoked tokens.
+    /// Excludes sign-ins and revoked tokens.
     pub keys: BTreeMap<KeyId, KeyDefinition>,
     pub sign_ins: usize,
     pub has_postponed_limits: bool,
@@ -56,7 +58,7 @@ pub struct KeyDefinition {
 }
 
 impl CurrentDefinitions {
-    /// Fails without a leader, or without an administrator's key.
+    /// Reads the definitions. Fails without a leader, or without an administrator's key.
     pub fn read(client: &mut Client, timeout: Duration) -> Result<CurrentDefinitions, Error> {
         // Only administrators may ask this. The other lists would silently leave out what a key may not see.
         client.links()?;
@@ -132,8 +134,8 @@ impl CurrentDefinitions {
     }
 }
 
-/// A new cluster chooses its retention and its limits a moment after it has formed. A plan that was made earlier would
-/// skip the settings that only seem to be there.
+/// Waits until a new cluster has chosen its retention and its limits, a moment after it has formed. A plan that was
+/// made earlier would skip the settings that only seem to be there.
 fn wait_for_defaults(client: &mut Client, timeout: Duration) -> Result<(), Error> {
     let began = Instant::now();
     while client.status()?.is_enabling {
@@ -145,7 +147,7 @@ fn wait_for_defaults(client: &mut Client, timeout: Duration) -> Result<(), Error
     Ok(())
 }
 
-/// All ways to retain nothing become one.
+/// Maps all ways to retain nothing to one value.
 pub fn normalize_retention(retention: Option<Retention>) -> Option<Retention> {
     retention.map(|retention| if retention.is_off() { Retention::OFF } else { retention })
 }

@@ -23,7 +23,7 @@ use crate::routing::conditions::Conditions;
 use crate::settings::SettingFlags;
 use crate::text::utc_time;
 
-/// Each entry has the offset of its table in the file.
+/// The definitions that a file asks for. Each entry has the offset of its table in the file.
 #[derive(Default)]
 pub struct DesiredDefinitions {
     path: PathBuf,
@@ -48,7 +48,7 @@ pub struct DesiredInbox {
     pub offset: usize,
     pub is_pool: Option<bool>,
     pub seal: Option<String>,
-    /// A change.
+    /// A change of the inbox's rules, not the complete set.
     rules: Rules,
     retention: RetentionArguments,
 }
@@ -56,7 +56,7 @@ pub struct DesiredInbox {
 pub struct DesiredRoute {
     pub offset: usize,
     default: Option<Vec<String>>,
-    /// Number 0: the file gives none.
+    /// A rule has the number 0 if the file gives it none.
     rules: Vec<RouteRule>,
 }
 
@@ -88,7 +88,7 @@ impl DesiredDefinitions {
         }
     }
 
-    /// Names the file and the line.
+    /// An error that names the file, and the line at this offset.
     pub fn error_at(&self, offset: usize, cause: impl Into<Error>) -> Error {
         let line = self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
         Error::AtLine { path: self.path.clone(), line, cause: Box::new(cause.into()) }
@@ -163,7 +163,7 @@ impl DesiredLink {
 }
 
 impl DesiredInbox {
-    /// The inbox afterwards. Its kind and its public key cannot be pruned.
+    /// The inbox after this definition is applied. Its kind and its public key cannot be pruned.
     pub fn applied_to(&self, before: &InboxDefinition, prunes: bool) -> InboxDefinition {
         let rules = if prunes { Rules::default() } else { before.rules };
         let retention = before.retention.filter(|_| !prunes);
@@ -204,7 +204,8 @@ impl DesiredInbox {
 }
 
 impl DesiredRoute {
-    /// The route afterwards. A rule with a number replaces the rule of that number. Applying it twice changes nothing.
+    /// The route after this definition is applied. A rule with a number replaces the rule of that number. Applying it
+    /// twice changes nothing.
     pub fn applied_to(&self, before: &Route, has_inbox: bool, prunes: bool) -> Route {
         let mut route = before.clone();
         let mut named = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Definitions as TOML: sorted, one field a line, and without anything that differs between two exports.
+//! Formats definitions as TOML: sorted, one field a line, and without anything that differs between two exports.
 //!
 //! No secret may get here: a link's `key` and `access` are such. A key's id is a hash, which admits nobody.
 
@@ -157,12 +157,12 @@ fn unless_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| quoted(text))
 }
 
-/// TOML's integers are signed.
+/// Formats a count. TOML's integers are signed.
 fn count(number: u64) -> String {
     if i64::try_from(number).is_ok() { number.to_string() } else { quoted(&number.to_string()) }
 }
 
-/// In the largest unit that is exact.
+/// Formats a size in the largest unit that is exact.
 fn size(bytes: u64) -> String {
     let units = [(40, 'T'), (30, 'G'), (20, 'M'), (10, 'K')];
     let unit = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);
@@ -181,12 +181,12 @@ fn list(texts: &[String]) -> String {
     format!("[{}]", texts.iter().map(|text| quoted(text)).collect::<Vec<_>>().join(", "))
 }
 
-/// A name in the head of a table.
+/// Formats a name for the header of a table.
 fn bare(name: &str) -> String {
     if name.contains(['.', '@']) { quoted(name) } else { name.to_owned() }
 }
 
-/// It also escapes whatever printing would escape in a way that TOML does not know.
+/// Quotes a string. It also escapes whatever printing would escape in a way that TOML does not know.
 fn quoted(text: &str) -> String {
     let escaped = text.chars().map(|character| match character.to_string() {
         own if matches!(character, '"' | '\\') => format!("\\{own}"),

@@ -23,7 +23,7 @@ use crate::status::survey;
 /// How many of each thing a plan adds.
 #[derive(Default)]
 struct Added {
-    /// With the pools.
+    /// Includes pools.
     inboxes: usize,
     pools: usize,
     routes: usize,
@@ -76,7 +76,8 @@ impl Added {
         Ok(())
     }
 
-    /// The leader registers a name while any memory is left. Links come first, and their outboxes are never refused.
+    /// Checks that the nodes have memory for the new names. The leader registers a name while any memory is left. Links
+    /// come first, and their outboxes are never refused.
     fn check_memory(&self, options: &Options) -> Result<(), Error> {
         if self.inboxes == 0 {
             return Ok(());
@@ -92,7 +93,7 @@ impl Added {
     }
 }
 
-/// What a node would say to the step's request.
+/// Why a node would refuse the step's request, if it would.
 fn validate_step(step: &ApplyStep<'_>, current: &CurrentDefinitions) -> Option<String> {
     let request = RequestId(1);
     let checked = match step {
@@ -123,7 +124,7 @@ fn validate_step(step: &ApplyStep<'_>, current: &CurrentDefinitions) -> Option<S
     checked.err().map(|error| error.to_string())
 }
 
-/// Each link leads to another cluster.
+/// Checks that each link leads to a different cluster.
 fn check_links(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<(), Error> {
     let mut names: BTreeMap<_, _> = current.links.values().map(|link| (link.cluster, &link.name)).collect();
     for change in &plan.changes {

@@ -17,7 +17,7 @@ use super::desired::{DesiredDefinitions, DesiredLink};
 use crate::error::{ApplyError, Error};
 use crate::observer::{Notice, Observer};
 
-/// For each address of another cluster.
+/// The timeout for each address of another cluster.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -73,14 +73,15 @@ impl RemoteClusters {
     }
 }
 
-/// A link learns further addresses from the other cluster, so the file need not have them all.
+/// Whether a known link matches the file. A link learns further addresses from the other cluster, so the file need not
+/// have them all.
 fn is_satisfied(entry: &DesiredLink, known: &Link) -> bool {
     known.is_open
         && entry.addresses.iter().all(|address| known.addresses.contains(address))
         && entry.image_bytes_max.is_none_or(|bytes| bytes == known.image_bytes_max)
 }
 
-/// Also returns whether the other cluster has answered.
+/// The link that a definition asks for, and whether the other cluster has answered.
 fn link_for(
     name: &str,
     entry: &DesiredLink,

@@ -63,7 +63,7 @@ impl ChangeKind {
 }
 
 impl<'a> ApplyPlan<'a> {
-    /// Fails for what the cluster would refuse halfway.
+    /// Makes the plan. Fails for what the cluster would refuse halfway.
     pub fn new(
         desired: &'a DesiredDefinitions,
         current: &'a CurrentDefinitions,
@@ -108,7 +108,8 @@ impl<'a> ApplyPlan<'a> {
         self.desired.inboxes.contains_key(name) || stays && self.current.inboxes.contains_key(name)
     }
 
-    /// Whether an inbox may have senders. One of the file that has had no image may be of an apply that was interrupted.
+    /// Whether an inbox may have senders. One that is in the file and has had no image may be left from an interrupted
+    /// apply.
     pub fn is_in_use(&self, name: &str) -> bool {
         self.current.used.contains(name)
             || self.current.inboxes.contains_key(name) && !self.desired.inboxes.contains_key(name)
@@ -140,7 +141,7 @@ impl<'a> ApplyPlan<'a> {
         Ok(first)
     }
 
-    /// Names only what differs: a limit that was set no longer grows with the machines.
+    /// Plans a change of only the settings that differ: a limit that was set no longer grows with the machines.
     fn set(&mut self, before: &ClusterSettings, after: &ClusterSettings) {
         let details = differences(&export::settings_fields(before, None), &export::settings_fields(after, None));
         if !details.is_empty() {
@@ -302,7 +303,7 @@ impl<'a> ApplyPlan<'a> {
         Ok(())
     }
 
-    /// Revocations and receivers behind links stay for good.
+    /// Plans the removal of what the file lacks. Revocations and receivers behind links stay for good.
     fn remove_others(&mut self) {
         let ApplyPlan { desired, current, .. } = *self;
         let ids: BTreeSet<_> = desired.keys.iter().map(|(_, key)| key.grant.key).collect();

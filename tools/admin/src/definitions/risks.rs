@@ -18,7 +18,7 @@ use crate::settings;
 use crate::text::numbers::counted;
 use crate::text::utc_time::now_ms;
 
-/// A plan that took the rights of its own key could neither finish nor be repeated.
+/// Refuses a plan that takes the rights of its own key: it could neither finish nor be repeated.
 pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Error> {
     let Some(Ok(own)) = options.key.as_ref().map(|key| key.load()) else { return Ok(()) };
     let hash = digest(&SHA256, own.certificate().map_or(own.token(), |certificate| certificate.as_ref()));
@@ -38,7 +38,7 @@ pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Erro
     Ok(())
 }
 
-/// Each reason to ask first.
+/// Lists each reason to ask the user before the plan is applied.
 pub fn risks(
     client: &mut Client,
     plan: &ApplyPlan<'_>,
@@ -142,7 +142,7 @@ fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64, observer:
     Ok(loss.retained())
 }
 
-/// As for `helio unregister`, the default history needs no consent.
+/// The images that go with an inbox that is removed. As for `helio unregister`, the default history needs no consent.
 fn removed_with(client: &mut Client, inbox: &InboxStatus, observer: &dyn Observer) -> Result<u64, Error> {
     let history = history::for_inbox(client, &inbox.name)?.unwrap_or_default();
     if inbox.images + history.images > 0 {

@@ -106,7 +106,7 @@ fn change_inbox(
     Ok(())
 }
 
-/// `consent::risks` has asked about an inbox that is left without images.
+/// Sets a route. `risks` has asked about an inbox that is left without images.
 fn change_route(
     client: &mut Client,
     name: &str,
@@ -136,7 +136,7 @@ fn grant(client: &mut Client, key: &KeyDefinition) -> Result<StepOutcome, Error>
     }
 }
 
-/// Nobody was asked about an inbox that was empty, so images that came since keep it.
+/// Removes an inbox. Nobody was asked about one that was empty, so it stays if images have come since.
 fn unregister(client: &mut Client, seen: &InboxStatus) -> Result<(), Error> {
     if client.unregister(seen, seen.images > 0, |_| {})?.left.images > 0 {
         return Err(ApplyError::ImagesArrived.into());

@@ -28,7 +28,7 @@ impl TableReader {
         TableReader { offset, fields: fields.collect(), known: Vec::new() }
     }
 
-    /// A mistake of the table as a whole.
+    /// An error about the table as a whole.
     pub fn error(&self, text: impl ToString) -> DefinitionError {
         DefinitionError { offset: self.offset, text: text.to_string() }
     }
@@ -45,7 +45,7 @@ impl TableReader {
         self.read(name, |value| parse(&word_of(value)?))
     }
 
-    /// One text counts as a list.
+    /// Reads a list. A single string counts as a list of one.
     pub fn list(
         &mut self,
         name: &str,
@@ -58,7 +58,7 @@ impl TableReader {
         })
     }
 
-    /// The flags of a command, with `_` in place of `-`.
+    /// Parses fields as the flags of a command, with `_` in place of `-`.
     pub fn flags<T: Args>(&mut self) -> Result<T, DefinitionError> {
         let mut command = T::augment_args(Command::new("helio").no_binary_name(true).disable_help_flag(true));
         let flags: Vec<String> = command.get_arguments().filter_map(|flag| Some(flag.get_long()?.to_owned())).collect();
@@ -104,7 +104,7 @@ fn field_of(flag: &str) -> String {
     if flag == "ttl" { "keep_for".to_owned() } else { flag.replace('-', "_") }
 }
 
-/// As it would be typed after a flag.
+/// A value as it would be typed after a flag.
 fn word_of(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
@@ -121,7 +121,7 @@ fn words_of(value: &Value) -> Result<Vec<String>, String> {
     }
 }
 
-/// Without the advice about a command line.
+/// The message of clap's error, without its advice about a command line.
 fn reason_of(error: &clap::Error) -> String {
     let whole = || error.to_string().split("\n\n").next().unwrap_or_default().replacen("error: ", "", 1);
     error.source().map_or_else(whole, ToString::to_string)

@@ -28,7 +28,8 @@ pub struct ArchiveErasure {
     pub damage: Damage,
 }
 
-/// Changes nothing before `confirm` has agreed to the number of images. One that cluster and archives have counts once.
+/// Erases in the cluster and the archives. It changes nothing before `confirm` has agreed to the number of images. An
+/// image that both have counts once.
 pub fn with_archives<E: From<Error>>(
     request: &ErasureOptions<'_>,
     query: Query,
@@ -77,11 +78,13 @@ struct ErasureSelection<'a> {
     /// How many images the cluster erases.
     known: usize,
     overturned: Vec<Overturned>,
-    /// All stages of the images that only cluster and archives together, or an archive, show to be overturned.
+    /// All stages of the images that stay because a later stage contradicts the filter, where it takes an archive to
+    /// show that.
     spared: BTreeSet<ObjectName>,
 }
 
-/// Only a complete family shows which images are overturned. If there are some, it is made again without them.
+/// Selects what is erased. Only a complete family shows which images a later stage has overturned. If there are some,
+/// the selection is made again without them.
 fn select<'a>(
     request: &ErasureOptions<'_>,
     query: &Query,
@@ -120,7 +123,7 @@ fn select<'a>(
     }
 }
 
-/// Also returns how many images the cluster erases.
+/// Plans the erasure in each archive. Also returns how many images the cluster erases.
 fn plan<'a>(
     request: &ErasureOptions<'_>,
     query: &Query,
@@ -156,7 +159,8 @@ fn plan<'a>(
     Ok((plans, known.len()))
 }
 
-/// The audit trail gets one event before anything is erased, and one when an archive is finished.
+/// Carries out the plans. The audit trail gets one event before anything is erased, and one when an archive is
+/// finished.
 fn execute(
     request: &ErasureOptions<'_>,
     query: &Query,
@@ -192,7 +196,8 @@ fn execute(
     Ok(())
 }
 
-/// A rebuilt or restored cluster uses ids again, and several clusters may share an archive.
+/// Guards against an id that names several images. A rebuilt or restored cluster uses ids again, and several clusters
+/// may share an archive.
 fn check_id(names: &BTreeSet<&ObjectName>, query: &Query) -> Result<(), Error> {
     let count = names.iter().filter(|name| Some(name.image()) == query.image).count();
     if count < 2 {
@@ -205,10 +210,10 @@ fn unfinished(error: impl Into<Error>) -> Error {
     error.into().unfinished(Remainder::Erasure)
 }
 
-/// For one archive.
+/// The plan of an erasure in one archive.
 struct ArchivePlan<'a> {
     archive: &'a Archive,
-    /// See `ErasureReach`.
+    /// The objects that each round of the search has found; see `ErasureReach`.
     rounds: Vec<Vec<ObjectName>>,
     damage: Damage,
     report: ArchiveReport,
@@ -270,7 +275,7 @@ impl<'a> ArchivePlan<'a> {
         self.rounds.iter().any(|names| names.binary_search(name).is_ok())
     }
 
-    /// Tells a repeated erasure from another one with the same filters.
+    /// A digest that tells a repeated erasure from another one with the same filters.
     fn digest(&self) -> u32 {
         self.rounds.iter().flatten().fold(0, |sum, name| sum.wrapping_add(crc64(name.to_string().as_bytes()) as u32))
     }
@@ -289,7 +294,7 @@ impl<'a> ArchivePlan<'a> {
         Ok(())
     }
 
-    /// Cameras and workers went on after the search. Nobody has agreed to erase what they added.
+    /// Counts the matches that cameras and workers have added since the search. Nobody has agreed to erase those.
     fn count_arrivals(
         &mut self,
         mut query: Query,

@@ -13,7 +13,7 @@ use crate::inboxes::filters;
 use crate::inboxes::relatives::{RelativeSearch, Separated};
 use crate::observer::{Notice, Observer, Task};
 
-/// An erasure that is planned.
+/// A planned erasure in the cluster.
 pub struct ClusterErasure {
     pub(super) client: Client,
     pub erasure: Erasure,
@@ -39,7 +39,7 @@ pub struct ErasureOutcome {
     pub results: Vec<ImageId>,
     /// The inboxes whose images the filters could not see.
     pub sealed: Vec<String>,
-    /// The images that stay since they spell a truth value differently.
+    /// How many images stay because they spell a truth value differently.
     pub other_spelling: u64,
     pub separated: Separated,
     /// The archives that the cluster knows.
@@ -47,7 +47,7 @@ pub struct ErasureOutcome {
 }
 
 impl ClusterErasure {
-    /// The caller asks for consent.
+    /// Plans the erasure of all matches. The caller must ask for consent.
     pub fn search(request: &ErasureOptions<'_>, query: Query) -> Result<ClusterErasure, Error> {
         let mut cluster = ClusterErasure::search_among(request, query.clone(), |_| true)?;
         if cluster.erasure.left() == 0 {
@@ -56,7 +56,8 @@ impl ClusterErasure {
         Ok(cluster)
     }
 
-    /// Takes only the matches that `is_erasable`. It accepts a path that matches nothing here, since an archive may have it.
+    /// Takes only the matches that `is_erasable`. It accepts a path that matches nothing here, since an archive may
+    /// have it.
     pub(super) fn search_among(
         request: &ErasureOptions<'_>,
         mut query: Query,
@@ -81,7 +82,7 @@ impl ClusterErasure {
         Ok(ClusterErasure { client, erasure, overturned, orphans, monitor, query: Some(query), sealed, search })
     }
 
-    /// For an erasure that the caller has planned.
+    /// Wraps an erasure that the caller has planned.
     pub fn new(monitor: StallMonitor, mut client: Client, erasure: Erasure) -> Result<ClusterErasure, Error> {
         let search = RelativeSearch::new(&mut client, &erasure)?;
         Ok(ClusterErasure {

@@ -58,7 +58,7 @@ pub fn unplanned(
     Ok(offered)
 }
 
-/// They find the images with these records or ids, and what was made of them.
+/// The queries that find the images with these records or ids, and what was made of them.
 fn queries(records: BTreeSet<LogIndex>, ids: BTreeSet<ImageId>) -> Vec<Query> {
     if ids.len() > SEARCHED_IDS_MAX {
         return vec![Query::everywhere()];

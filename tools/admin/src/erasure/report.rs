@@ -8,18 +8,18 @@ pub struct ArchiveReport {
     #[serde(skip)]
     pub id: u64,
     pub images: u64,
-    /// Those of them that do not fit the filters: other stages, and results.
+    /// How many of the images do not match the filters: other stages, and results.
     pub relatives: u64,
     /// The ids of results that stay.
     pub results: Vec<String>,
-    /// The same for images whose relation the index does not prove.
+    /// The ids of images that stay because the index does not prove their relation.
     pub suspected: Vec<String>,
     pub other_spelling: u64,
-    /// Images that fit, and came after the search.
+    /// How many matching images arrived after the search.
     pub arrived: u64,
-    /// It has images that the filters could not see.
+    /// Whether the archive has sealed images, which the filters could not see.
     pub sealed: bool,
     pub versioned: bool,
-    /// Files of its index.
+    /// The index files that could not be read.
     pub unreadable: Vec<String>,
 }

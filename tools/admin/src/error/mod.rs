@@ -56,10 +56,10 @@ pub enum Error {
     Status(#[from] StatusError),
     #[error("{} not refilled, for the reasons above", counted(*images, "image"))]
     NotRefilled { images: u64 },
-    /// In a file of definitions.
+    /// An error at a line of a file of definitions.
     #[error("{path}, line {line}: {cause}", path = path.display())]
     AtLine { path: PathBuf, line: usize, cause: Box<Error> },
-    /// It concerns one link, inbox or image of several.
+    /// An error about one of several links, inboxes or images.
     #[error("{subject}: {cause}")]
     About { subject: String, cause: Box<Error> },
     /// The operation has stopped midway, and can be continued.

@@ -71,7 +71,7 @@ enum StateFilter {
 }
 
 impl Filters {
-    /// One of the times that means something else next week.
+    /// A given time that is relative to the present, and so means something else next week.
     pub fn relative_time(&self) -> Option<&str> {
         [&self.since, &self.until, &self.modified_since, &self.modified_until]
             .into_iter()
@@ -94,7 +94,7 @@ impl Filters {
         Ok(())
     }
 
-    /// Whether none is given.
+    /// Whether no filter is given.
     pub fn is_empty(&self) -> bool {
         let Filters {
             since,
@@ -118,13 +118,13 @@ impl Filters {
             && place.is_none()
     }
 
-    /// What they mean now, for this inbox.
+    /// The query for this inbox. Relative times count from now.
     pub fn query(&self, name: &str) -> Result<Query, Error> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
         self.apply_to(Query::of(name))
     }
 
-    /// The same for all inboxes.
+    /// The query for all inboxes.
     pub fn query_everywhere(&self) -> Result<Query, Error> {
         if self.place.is_some() {
             return Err(ArgumentError::PlaceEverywhere.into());
@@ -132,7 +132,7 @@ impl Filters {
         self.apply_to(Query::everywhere())
     }
 
-    /// The same for an archive.
+    /// The query for an archive.
     pub fn query_of_archive(&self) -> Result<Query, Error> {
         if self.place.is_some() || !self.state.is_empty() {
             return Err(ArgumentError::InboxFilterForArchive.into());
@@ -186,7 +186,7 @@ pub fn explain(client: &mut Client, query: &Query, observer: &dyn Observer) -> R
     Ok(sealed)
 }
 
-/// How far back the history reaches.
+/// Reports how far back the history reaches.
 fn explain_history_range(client: &mut Client, query: &Query, observer: &dyn Observer) -> Result<(), Error> {
     let name = &query.name;
     let Some(inbox) = history::for_inbox(client, name)? else { return Ok(()) };
@@ -226,7 +226,7 @@ pub fn time_range(
     Ok((since_ms, until_ms))
 }
 
-/// A pattern for content types.
+/// Parses a pattern for content types.
 pub fn parse_content_type(text: &str) -> Result<String, &'static str> {
     let is_type = Details::default().with_content_type(&text.replace('*', "x")).is_ok();
     if !is_type || text.contains([';', ' ']) {
@@ -235,7 +235,7 @@ pub fn parse_content_type(text: &str) -> Result<String, &'static str> {
     Ok(text.to_ascii_lowercase())
 }
 
-/// The key of a label, without a value.
+/// Parses the key of a label, without a value.
 pub fn parse_label_key(text: &str) -> Result<String, &'static str> {
     match Details::default().with_worked_label(text, "") {
         Ok(_) => Ok(text.to_owned()),
@@ -243,7 +243,7 @@ pub fn parse_label_key(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// A sender's name, as receivers see it.
+/// Parses a sender's name, as receivers see it.
 pub fn parse_sender(text: &str) -> Result<String, String> {
     check_internal_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }

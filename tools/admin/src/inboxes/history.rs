@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::text::details;
 
-/// A search that is under way. It holds one answer at a time.
+/// A search in progress. It holds one page of results at a time.
 pub struct PagedSearch {
     next_query: Option<Query>,
     page: std::vec::IntoIter<FoundImage>,
@@ -68,12 +68,12 @@ pub fn for_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>
     }
 }
 
-/// That of one inbox, if it retains images or has a retention of its own.
+/// The history of one inbox, if it retains images or has a retention of its own.
 pub fn lookup(all: &Histories, inbox: InboxId) -> Option<&InboxHistory> {
     all.inboxes.binary_search_by_key(&inbox, |history| history.inbox).ok().map(|at| &all.inboxes[at])
 }
 
-/// Their retained images and bytes together.
+/// The sum of the inboxes' retained images and bytes.
 pub fn total<'a>(inboxes: impl IntoIterator<Item = &'a InboxHistory>) -> (u64, u64) {
     inboxes.into_iter().fold((0, 0), |(images, bytes), inbox| (images + inbox.images, bytes + inbox.bytes))
 }
@@ -93,7 +93,7 @@ pub fn add_image_to_json(mut object: Value, image: &FoundImage) -> Value {
     details::add_to_json(object, "path", image.description.details())
 }
 
-/// What has become of an image for one receiver. What is not known is null.
+/// The delivery status of an image for one receiver, as JSON. What is not known is null.
 pub fn json_of_fate(at: &Whereabouts) -> Value {
     let [place, since_ms] = [at.place.0, at.since_ms].map(|number| Some(number).filter(|number| *number > 0));
     let [worker, reason] = [&at.worker, &at.reason].map(|text| Some(text).filter(|text| !text.is_empty()));

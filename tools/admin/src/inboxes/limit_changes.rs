@@ -18,13 +18,13 @@ pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 /// The images that a change of limits deletes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DeletionEstimate {
-    /// Those that wait.
+    /// Waiting images.
     pub images: u64,
-    /// Retained, and too old for `--ttl`.
+    /// Retained images that are too old for `--ttl`.
     expiring: u64,
-    /// Whether the inbox of those has a retention of its own.
+    /// Whether the inbox of those images has a retention of its own.
     pub has_own_retention: bool,
-    /// Retained, and over the new retention.
+    /// Retained images that exceed the new retention.
     pub trimmed: u64,
 }
 
@@ -83,7 +83,7 @@ impl DeletionEstimate {
         Ok(())
     }
 
-    /// The retained images. Both limits take the oldest ones.
+    /// How many retained images are deleted. Both limits take the oldest ones.
     pub fn retained(&self) -> u64 {
         self.expiring.max(self.trimmed)
     }

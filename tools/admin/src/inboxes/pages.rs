@@ -41,7 +41,7 @@ pub fn require_leader_contact(page: &InboxPage) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether the node that answers has no leader.
+/// Whether the answering node has no leader, so that its state may be stale.
 pub fn is_outdated(client: &mut Client) -> bool {
     client.inboxes("", "").is_ok_and(|page| !page.contact)
 }

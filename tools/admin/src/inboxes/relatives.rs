@@ -8,11 +8,11 @@ use heliograph::{Client, ClientError, Details, Erasure, FoundImage, Query};
 use proto::description::OWN_LABELS;
 use proto::ids::{ImageId, LogIndex};
 
-/// Answers that the search takes.
+/// The most pages of results that the search reads.
 const PAGES_MAX: usize = 2000;
 const DESCRIBED_AT_ONCE: usize = 1000;
 
-/// What the search has found.
+/// The separated relatives that the search has found.
 #[derive(Default)]
 pub struct Separated {
     pub images: Vec<ImageId>,
@@ -38,10 +38,10 @@ pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&Fo
     }
 }
 
-/// Of the images that are erased.
+/// What the erased images have in common, by which their separated relatives are found.
 #[derive(Default)]
 pub struct RelativeSearch {
-    /// Originals.
+    /// The records of the originals that the erasure already knows.
     known: BTreeSet<LogIndex>,
     checksums: BTreeSet<u64>,
     /// File time and first sender, which results inherit.
@@ -50,7 +50,7 @@ pub struct RelativeSearch {
 }
 
 impl RelativeSearch {
-    /// Before the erasure begins, since that removes the descriptions.
+    /// Call it before the erasure begins, since that removes the descriptions.
     pub fn new(client: &mut Client, erasure: &Erasure) -> Result<RelativeSearch, ClientError> {
         let mut search = RelativeSearch::default();
         describe(client, erasure, |image| search.add(image))?;

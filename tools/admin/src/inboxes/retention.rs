@@ -50,7 +50,8 @@ impl RetentionArguments {
         self.retain_for.or(self.retain_bytes).is_some()
     }
 
-    /// `off` and `default` are about the whole retention, so the other flag cannot say something else.
+    /// Refuses contradicting flags: `off` and `default` are about the whole retention, so the other flag cannot say
+    /// something else.
     pub fn check(&self) -> Result<(), Error> {
         let is_whole = |limit| matches!(limit, RetentionLimit::Default | RetentionLimit::AtMost(0));
         match self.retain_for.zip(self.retain_bytes) {
@@ -61,7 +62,8 @@ impl RetentionArguments {
         }
     }
 
-    /// The retention afterwards; `None` is the cluster's default. A limit that is not named stays, unless it was `off`.
+    /// The retention after these flags are applied; `None` is the cluster's default. A limit that is not named stays,
+    /// unless it was `off`.
     pub fn applied_to(&self, before: Option<Retention>) -> Option<Retention> {
         let before = before.unwrap_or(UNLIMITED);
         let changed = |flag, former: Option<u64>| match flag {
@@ -87,7 +89,7 @@ pub fn text_of(retention: Option<Retention>) -> String {
     )
 }
 
-/// For programs; null for the cluster's default.
+/// A retention as JSON; null for the cluster's default.
 pub fn json_of(retention: Option<Retention>) -> Value {
     json!(retention.map(|retention| json!({ "for_ms": retention.for_ms, "bytes": retention.bytes })))
 }

@@ -46,7 +46,7 @@ enum WhenFull {
 }
 
 impl RuleArguments {
-    /// The change that they ask for.
+    /// The change of rules that these flags ask for.
     pub fn change(&self) -> Rules {
         Rules {
             max_images: self.max_images,
@@ -70,7 +70,7 @@ pub fn milliseconds(min: u64, max: u64) -> impl Fn(&str) -> Result<u64, String> 
     }
 }
 
-/// How long images stay, in milliseconds. `off` is 0.
+/// Parses how long images stay, in milliseconds. `off` is 0.
 pub fn parse_duration(text: &str) -> Result<u64, String> {
     // Read as seconds or minutes, these would delete what was meant to stay for days or months.
     if text.trim_end().ends_with('M') || text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
@@ -79,7 +79,7 @@ pub fn parse_duration(text: &str) -> Result<u64, String> {
     if text.eq_ignore_ascii_case("off") { Ok(0) } else { milliseconds(1000, KEEP_MS_MAX)(text) }
 }
 
-/// In the largest unit that is exact.
+/// Formats a duration in the largest unit that is exact.
 pub fn format_duration(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     let (unit_ms, name) =
@@ -87,7 +87,7 @@ pub fn format_duration(ms: u64) -> String {
     format!("{}{name}", ms / unit_ms)
 }
 
-/// The same with the unit spelled out: `6m` may have been meant as months.
+/// As `format_duration`, with the unit spelled out: `6m` may have been meant as months.
 pub fn duration_in_words(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let (unit_ms, name) =
@@ -105,7 +105,7 @@ pub fn describe_limits(change: Rules, after: Rules) -> Vec<String> {
     age.into_iter().chain(size).collect()
 }
 
-/// When an inbox with these rules is full.
+/// Says in words when an inbox with these rules is full.
 pub fn size_in_words(rules: Rules) -> String {
     match (rules.max_images, rules.max_bytes) {
         (Some(images), Some(bytes)) => format!("{} or {}", counted(images, "image"), counted(bytes, "byte")),
@@ -121,7 +121,7 @@ pub fn text_of_postponed(postponed: &PostponedLimits) -> String {
     format!("in {minutes}: {}", text_of(&postponed.change).join(", "))
 }
 
-/// The same for programs.
+/// A postponed change as JSON.
 pub fn json_of_postponed(postponed: &PostponedLimits) -> Value {
     json!({ "rules": json_of(&postponed.change), "begins_in_ms": postponed.begins_in.as_millis() as u64 })
 }
@@ -145,7 +145,7 @@ pub fn text_of(rules: &Rules) -> Vec<String> {
     parts.into_iter().flatten().collect()
 }
 
-/// The same for programs; null where none is set.
+/// The rules as JSON; null where none is set.
 pub fn json_of(rules: &Rules) -> Value {
     json!({
         "max_images": rules.max_images, "max_bytes": rules.max_bytes, "keep_for_ms": rules.keep_ms,

@@ -7,7 +7,8 @@
 //! gateway-H.pem   a certificate for HTTPS at the host H
 //! *.pem           keys of clients, which only name the authorities
 //! ```
-//! One command uses the folder at a time. It replaces a file only by a newer key of the same holder in the same cluster.
+//! One command uses the folder at a time. It replaces a file only by a newer key of the same holder in the same
+//! cluster.
 
 use std::fs::{self, File, TryLockError};
 use std::net::IpAddr;
@@ -30,7 +31,7 @@ use rustls::pki_types::{CertificateDer, DnsName};
 use super::key_file::{AUTHORITY_NAME, KeyFileContent, blocks, names_in, trusts_any, without_authorities};
 use crate::secret_file::{StagedFile, make_folder};
 
-/// Authorities are replaced before that.
+/// How long an authority is valid. Authorities are replaced before that.
 const AUTHORITY_DAYS: u32 = 3650;
 const AUTHORITIES_FILE: &str = "authority.pem";
 const ADMINISTRATOR_FILE: &str = "admin.pem";
@@ -39,9 +40,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// The name in the certificate of every gateway.
 const ANY_GATEWAY: &str = "gateway.heliograph";
-/// The end of all names that say who somebody is within the cluster.
+/// The suffix of all certificate names that identify somebody within the cluster.
 const OWN_DOMAIN: &str = ".heliograph";
-/// Every server is reached under these from its own machine.
+/// The names under which every server is reached from its own machine.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 pub struct KeyFolder {
@@ -73,7 +74,7 @@ struct Authority {
     certificate: String,
     private: String,
     der: CertificateDer<'static>,
-    /// Later than that of every authority that the folder had before.
+    /// The start of its validity, which is later than that of every authority that the folder had before.
     since: SystemTime,
 }
 
@@ -129,7 +130,8 @@ impl KeyFolder {
         Ok(KeyFolder::new(path, authorities, lock))
     }
 
-    /// From `renew` on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse it.
+    /// From `renew` on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse
+    /// it.
     pub fn add_authority(&mut self) {
         let after_others = self.authorities.iter().map(|other| other.since + SECONDS);
         self.authorities.push(Authority::new(after_others.fold(valid_since(), Ord::max)));
@@ -187,7 +189,8 @@ impl KeyFolder {
         self.make(ADMINISTRATOR_FILE, about, names, vec![ExtendedKeyUsagePurpose::ClientAuth], days)
     }
 
-    /// Makes this cluster's keys in the folder anew, and stores changes of the authorities. Keys of clients keep their token.
+    /// Renews this cluster's keys in the folder, and stores changes of the authorities. Keys of clients keep their
+    /// token.
     pub fn renew(&self, days: u32) -> Result<KeyRenewal, KeysError> {
         let mut renewal = KeyRenewal::default();
         let mut keys = Vec::new();
@@ -223,7 +226,8 @@ impl KeyFolder {
         KeyFolder { path: path.to_owned(), authorities, known, _lock: lock }
     }
 
-    /// `None` for a file that is not to be renewed. Fails if it has the name of a node's or the administrator's key all the same.
+    /// Whose key a file holds; `None` for a file that is not to be renewed. Fails if such a file has the name of a
+    /// node's or the administrator's key.
     fn owner_of(&self, file: &str) -> Result<Option<KeyOwner>, KeysError> {
         let path = self.path.join(file);
         if let KeyFileContent::Key(key) = KeyFileContent::read(&path).map_err(failed(&path))?
@@ -356,7 +360,7 @@ impl Authority {
     }
 }
 
-/// A name or address for a certificate, as the user wrote it.
+/// Parses a host name or address for a certificate.
 pub fn parse_host(text: &str) -> Result<String, String> {
     if let Ok(address) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(address.to_string());
@@ -387,12 +391,12 @@ fn named(name: &str) -> DistinguishedName {
     names
 }
 
-/// ECDSA on P-256.
+/// A new key pair for ECDSA on P-256.
 fn new_pair() -> KeyPair {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the system provides random numbers")
 }
 
-/// An hour ago, for machines whose clock is late.
+/// The start of a new certificate's validity: an hour ago, for machines whose clock is late.
 fn valid_since() -> SystemTime {
     SystemTime::now() - Duration::from_hours(1)
 }
@@ -402,7 +406,7 @@ fn set_validity(params: &mut CertificateParams, since: SystemTime, days: u32) {
     params.not_after = (SystemTime::now() + DAYS * days).into();
 }
 
-/// Waits until no other command uses the folder.
+/// Locks the folder, and so waits until no other command uses it.
 fn lock(path: &Path) -> io::Result<File> {
     let folder = File::open(path)?;
     let started = Instant::now();

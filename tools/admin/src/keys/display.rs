@@ -3,7 +3,7 @@
 use proto::grants::{Grant, KeyId};
 use serde_json::json;
 
-/// Follows the rights of a key that was made with `--no-manage`.
+/// Appended to the rights of a key that was made with `--no-manage`.
 pub const RESTRICTION_SUFFIX: &str = ", but may not manage receivers";
 
 /// The digits of a key's id that lists show.

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::extensions::GeneralName;
 
-/// How the name of every authority begins.
+/// The prefix of every authority's name.
 pub const AUTHORITY_NAME: &str = "Heliograph authority";
 const BEGIN: &str = "-----BEGIN ";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";

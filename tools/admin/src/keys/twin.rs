@@ -1,10 +1,11 @@
 //! Computes the twin of a certificate, which exists because ECDSA signatures are malleable.
 //!
-//! If (r, s) is an ECDSA signature, so is (r, n - s), where n is the order of the curve. So a certificate has a twin that is just as
-//! valid, with another hash. The cluster knows certificates by their hash, so a revocation must name both.
+//! If (r, s) is an ECDSA signature, so is (r, n - s), where n is the order of the curve. So a certificate has a twin
+//! that is just as valid, with another hash. The cluster knows certificates by their hash, so a revocation must name
+//! both.
 //!
 //! ```text
-//! SEQUENCE { SEQUENCE signed part, SEQUENCE algorithm, BIT STRING { 0, SEQUENCE { INTEGER r, INTEGER s } } }      in DER
+//! SEQUENCE { SEQUENCE signed part, SEQUENCE algorithm, BIT STRING { 0, SEQUENCE { INTEGER r, INTEGER s } } }   in DER
 //! ```
 
 const INTEGER: u8 = 0x02;

@@ -13,7 +13,7 @@ use crate::migration::progress::ProgressFolder;
 use crate::migration::transfer::{InDoubt, InboxTransfer, StoppedCluster, TransferOptions, TransferOutcome};
 use crate::observer::Observer;
 
-/// Inboxes that are sent at a time. Each has one image under way, and one chunk in memory.
+/// How many inboxes are sent concurrently. Each has one image in flight, and one chunk in memory.
 const INBOXES_AT_ONCE: usize = 8;
 
 /// The new cluster, and how to go on there.
@@ -44,7 +44,7 @@ pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Error>, Error> {
     Ok(Vec::new())
 }
 
-/// Returns why inboxes are unfinished.
+/// Sends all inboxes. Returns the errors of those that are unfinished.
 pub fn send(
     source: &StoppedCluster<'_>,
     destination: &DestinationArguments,

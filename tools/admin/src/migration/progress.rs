@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! OLD-NEW/INBOX-INBOX    lines of text, only appended; the ids are those in the old and in the new cluster
-//!     begin IMAGE SESSION END     durable before the image is sent in this session; the inbox had END images until then
+//!     begin IMAGE SESSION END     durable before the image is sent in this session; the inbox had END images
 //!     done IMAGE                  the new cluster has accepted it
 //! OLD-NEW/sealed/        images that were sealed for a receiver, until they are accepted
 //! ```
@@ -24,10 +24,10 @@ pub struct ProgressFolder {
     _lock: File,
 }
 
-/// An image was about to be sent.
+/// An attempt to send an image, which is recorded before it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SendAttempt {
-    /// If its key leads to another session later, the cluster has forgotten the attempt.
+    /// The attempt's session. If its key leads to another one later, the cluster has forgotten the attempt.
     pub session: u64,
     pub inbox_end: u64,
 }
@@ -36,7 +36,7 @@ pub struct SendAttempt {
 pub struct InboxJournal {
     path: PathBuf,
     file: Option<File>,
-    /// Of the lines that earlier runs finished.
+    /// The length of the complete lines that earlier runs wrote.
     whole_bytes: u64,
     attempts: BTreeMap<String, SendAttempt>,
     done: BTreeSet<String>,
@@ -103,7 +103,7 @@ impl InboxJournal {
         self.attempts.get(image).copied()
     }
 
-    /// On return this line and all before it are durable.
+    /// Records an attempt. On return this line and all before it are durable.
     pub fn begin(&mut self, image: &str, attempt: SendAttempt) -> Result<(), Error> {
         self.append(&format!("begin {image} {} {}\n", attempt.session, attempt.inbox_end))
             .map_err(journal_error(&self.path))?;

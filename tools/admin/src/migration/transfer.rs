@@ -1,8 +1,9 @@
-//! Sends one inbox of a stopped cluster: one image after the other, each exactly once, however often the command is killed.
+//! Sends one inbox of a stopped cluster: one image after the other, each exactly once, however often the command is
+//! killed.
 //!
-//! Each image has an idempotency key, so the new cluster recognises a repetition. It forgets keys after `session_idle_seconds`, so a
-//! journal also records what was accepted. That leaves the image that was under way when a run ended, if the next run comes after
-//! its key is forgotten: see `has_arrived`.
+//! Each image has an idempotency key, so the new cluster recognises a repetition. It forgets keys after
+//! `session_idle_seconds`, so a journal also records what was accepted. That leaves the image that was under way when a
+//! run ended, if the next run comes after its key is forgotten: see `has_arrived`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,14 +26,14 @@ pub struct StoppedCluster<'a> {
     pub cluster: ClusterId,
     pub paths: &'a [&'a Path],
     pub inboxes: Vec<OldInbox>,
-    /// Whether it knew sealed images. Those are not sealed again.
+    /// Whether that cluster supported sealed images. Those are not sealed again.
     pub has_sealed: bool,
     pub bytes_of: Box<dyn Fn(usize, usize) -> ReadResult + Sync + 'a>,
     pub on_image: Box<dyn Fn(usize, usize, TransferOutcome) + Sync + 'a>,
 }
 
 pub struct OldInbox {
-    /// Part of its journal's name.
+    /// The inbox's id, which is part of its journal's name.
     pub id: u64,
     pub name: String,
     /// Its public key, or empty.
@@ -42,7 +43,8 @@ pub struct OldInbox {
 }
 
 pub struct OldImage {
-    /// One word that identifies it in the journal. Not its place: that may differ if a later run is given other directories.
+    /// One word that identifies it in the journal. Not its place: that may differ if a later run is given other
+    /// directories.
     pub label: String,
     pub title: String,
     pub sender: String,
@@ -61,7 +63,7 @@ pub enum TransferOutcome {
     Lost,
 }
 
-/// What the user has decided.
+/// The user's options for a migration.
 #[derive(Clone, Copy, Debug)]
 pub struct TransferOptions {
     /// Also send into an inbox that has got other images already.
@@ -112,7 +114,7 @@ impl<'a> InboxTransfer<'a> {
         Ok(InboxTransfer { old, number, source, target, route, in_doubt: choices.in_doubt, options, client, journal })
     }
 
-    /// Stops at the first image that the cluster does not accept, so that no later one overtakes it.
+    /// Sends the images. Stops at the first that the cluster does not accept, so that no later one overtakes it.
     pub fn run(mut self) -> Result<(), Error> {
         for (position, image) in self.source.images.iter().enumerate() {
             let outcome = self.send(position, image).map_err(|error| error.about(&image.title))?;
@@ -163,7 +165,8 @@ impl<'a> InboxTransfer<'a> {
         Ok(TransferOutcome::Moved)
     }
 
-    /// An old image is for its inbox alone. Other targets of a route have their own copy, or must not get one.
+    /// Whether a route would lead the image elsewhere. An old image is for its inbox alone: other targets of a route
+    /// have their own copy, or must not get one.
     fn is_diverted(&self, image: &OldImage) -> bool {
         let Some(route) = &self.route else { return false };
         route.choose(&image.sender, &image.description).targets != [&self.source.name]

@@ -1,8 +1,9 @@
-//! Uploads archived images anew.
+//! Replays images from an archive, by uploading them again.
 //!
-//! Each has an idempotency key, made of the replay's key and its object, so the cluster prevents duplicates. The journal
-//! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1. The
-//! "missing" ones have an image that was skipped. A later run returns only to those, since the cluster forgets keys.
+//! Each has an idempotency key, made of the replay's key and its object, so the cluster prevents duplicates. The
+//! journal keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1.
+//! The "missing" ones have an image that was skipped. A later run returns only to those, since the cluster forgets
+//! keys.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,12 +28,12 @@ use crate::error::{Error, Remainder, ReplayError};
 use crate::observer::{Notice, Observer, Task, TaskObserver};
 use crate::text::utc_time::now_ms;
 
-/// Between two lines of the journal.
+/// The number of images between two checkpoints in the journal.
 const STEP_IMAGES: usize = 256;
-/// With more seconds that have a skipped image, the journal stops advancing.
+/// The journal stops advancing once more seconds than this have a skipped image.
 const SKIPPED_SECONDS_MAX: usize = 1_000_000;
 
-/// `on_report` gets the report and the archive's name, also of a replay that has failed midway.
+/// Replays from an archive. `on_report` gets the report and the archive's name, also if the replay has failed midway.
 pub fn from_archive(
     address: &Path,
     request: &ReplayOptions<'_>,
@@ -96,7 +97,8 @@ pub fn from_archive(
     }
 }
 
-/// It ends with the newest image of the archive, so it never meets its own images if those are archived, too.
+/// Plans a replay. It ends with the newest image of the archive, so it never meets its own images if those are
+/// archived, too.
 fn plan(
     archive: &Archive,
     query: &Query,
@@ -162,7 +164,7 @@ struct ArchiveReplay<'a> {
     journal: ReplayJournal,
     observer: &'a dyn Observer,
     report: ReplayReport,
-    /// An image that a later run can send.
+    /// The error of an image that a later run can send.
     postponed: Option<Error>,
 }
 
@@ -222,7 +224,7 @@ impl ArchiveReplay<'_> {
         place >= self.journal.next_place() || self.journal.missing().contains(&place.0)
     }
 
-    /// Returns the places of the images that it skips.
+    /// Sends the images of one step, and returns the places of those that it skips.
     fn send_step(
         &mut self,
         key: &str,

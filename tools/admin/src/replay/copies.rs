@@ -7,14 +7,14 @@ use std::hash::{BuildHasher, RandomState};
 use archive::IndexRow;
 use proto::ids::ImageId;
 
-/// Images that are remembered, at about 70 bytes each. The copies of further ones are sent.
+/// The most images that are remembered, at about 70 bytes each. The copies of further ones are sent.
 const IMAGES_MAX: usize = 2_000_000;
 
-/// It must see the rows of a search in order.
+/// Detects rows that repeat an earlier one. It must see the rows of a search in order.
 #[derive(Default)]
 pub struct CopyDetector {
     hasher: RandomState,
-    /// By checksum, and a digest of all details.
+    /// The first row of each image, by its checksum and a digest of all its details.
     firsts: HashMap<(u64, u64), FirstSeen>,
 }
 
@@ -24,8 +24,8 @@ struct FirstSeen {
 }
 
 impl CopyDetector {
-    /// Whether a row has the bytes, details and origin of an earlier one, and is no further frame of a still scene: it
-    /// shares that row's original, or another sender has sent it again.
+    /// Whether a row has the bytes, details and origin of an earlier one, and is not just an identical frame from a
+    /// fixed camera: it shares that row's original, or another sender has sent it again.
     pub fn is_copy(&mut self, row: &IndexRow) -> bool {
         let details = row.description.details();
         let origin = details.origin().unwrap_or(&row.sender);

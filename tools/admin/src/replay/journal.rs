@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]],"skipped":0}   the plan
-//! {"upto":256,"missing":[300],"past":[7,90]}                                                      one line after each step
+//! {"upto":256,"missing":[300],"past":[7,90]}                                                      after each step
 //! ```
-//! Each line is durable before the next request. So a torn last line can be cut off: the cluster answers that step again. The cluster
-//! alone prevents duplicates, by the key. Only the journal knows which images were meant, and which were missing.
+//! Each line is durable before the next request. So a torn last line can be cut off: the cluster answers that step
+//! again. The cluster alone prevents duplicates, by the key. Only the journal knows which images were meant, and which
+//! were missing.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -22,16 +23,16 @@ use crate::access::connect;
 use crate::error::{Error, ReplayError};
 use crate::secret_file::{make_folder, sync_parent};
 
-/// What is fixed at the start.
+/// The plan of a replay, which is fixed at its start.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct JournalHeader {
     pub cluster: String,
     pub key: String,
-    /// If the key leads to another session, the cluster has forgotten the progress.
+    /// The replay's session. If the key leads to another one, the cluster has forgotten the progress.
     pub session: u64,
     pub began_ms: u64,
     pub places: PlaceRanges,
-    /// So many of them did not fit when an earlier run under this key passed their places.
+    /// How many images did not match when an earlier run under this key passed their places.
     pub skipped: u64,
     /// The timeline and the log index up to which its places were given.
     #[serde(default)]
@@ -43,15 +44,15 @@ pub struct JournalHeader {
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct ReplayCheckpoint {
-    /// No place up to here is left.
+    /// All places up to here are done.
     upto: u64,
     missing: BTreeSet<u64>,
     #[serde(default)]
-    /// As in the plan, after the step.
+    /// As `JournalHeader::past`, after this step.
     past: Option<(u64, u64)>,
 }
 
-/// One process has it at a time.
+/// The open journal of a replay. Only one process has it at a time.
 #[derive(Debug)]
 pub struct ReplayJournal {
     path: PathBuf,
@@ -60,7 +61,7 @@ pub struct ReplayJournal {
 }
 
 impl ReplayJournal {
-    /// Opens or creates it.
+    /// Opens or creates the journal with this name.
     pub fn open(name: &str) -> Result<ReplayJournal, Error> {
         let folder = connect::user_folder("XDG_STATE_HOME", ".local/state").ok_or(ReplayError::NoHome)?.join("replays");
         ReplayJournal::lock(&folder, name)
@@ -107,14 +108,14 @@ impl ReplayJournal {
         Ok(plan)
     }
 
-    /// Replaces whatever it held.
+    /// Writes the plan, in place of whatever the journal held.
     pub fn begin(&mut self, plan: &JournalHeader) -> Result<(), Error> {
         self.file.set_len(0).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))?;
         self.progress = ReplayCheckpoint { past: plan.past, ..ReplayCheckpoint::default() };
         self.append(plan)
     }
 
-    /// After a step: the places that are left, and those that it found missing.
+    /// Records the progress after a step: the places that are left, and those that it found missing.
     pub fn checkpoint(
         &mut self,
         left: &[InboxSeq],
@@ -133,7 +134,7 @@ impl ReplayJournal {
         Ok(())
     }
 
-    /// What the plan and the progress rest on.
+    /// The position in the cluster's log on which the plan and the progress depend.
     pub fn past(&self) -> Option<TimelinePosition> {
         self.progress.past.map(|(timeline, index)| TimelinePosition { timeline, index: LogIndex(index) })
     }
@@ -142,7 +143,7 @@ impl ReplayJournal {
         place > self.progress.upto && !self.progress.missing.contains(&place)
     }
 
-    /// The first one that no step has passed.
+    /// The first place that no step has passed.
     #[cfg(feature = "engine")]
     pub fn next_place(&self) -> InboxSeq {
         InboxSeq(self.progress.upto.saturating_add(1))
@@ -152,7 +153,7 @@ impl ReplayJournal {
         &self.progress.missing
     }
 
-    /// From now on the same command is a new replay.
+    /// Deletes the journal, so that the same command starts a new replay.
     pub fn remove(self) -> Result<(), Error> {
         fs::remove_file(&self.path).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))
     }

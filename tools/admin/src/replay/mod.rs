@@ -21,8 +21,8 @@ pub use self::report::ReplayReport;
 pub use self::request::ReplayOptions;
 use crate::error::Error;
 
-/// `receivers` are sorted, and each is named once. With a route, the replay may have several parts. The journals stay
-/// until `on_total` has returned, so a process that dies before can still learn the outcome.
+/// Replays from an inbox. `receivers` are sorted, and each is named once. With a route, the replay may have several
+/// parts. The journals stay until `on_total` has returned, so a process that dies before can still learn the outcome.
 pub fn from_inbox(
     request: &ReplayOptions<'_>,
     receivers: &[String],

@@ -75,9 +75,10 @@ pub struct Replayer<'a> {
     monitor: StallMonitor,
     source: InboxStatus,
     sender: String,
-    /// Sorted, each once.
+    /// Sorted, without duplicates.
     pub receivers: Vec<String>,
-    /// Theirs, as far as the key may know: one that is registered anew has got nothing yet.
+    /// The ids of the receivers' inboxes, as far as the key may know them. One that is registered again has got nothing
+    /// yet.
     inboxes: Vec<u64>,
 }
 
@@ -92,13 +93,14 @@ impl<'a> Replayer<'a> {
         Ok(Self { request, client, query, monitor, source, sender, receivers, inboxes })
     }
 
-    /// Equal for all replays between the same inboxes.
+    /// An id that is equal for all replays between the same inboxes.
     fn endpoints_id(&self) -> String {
         let ends = json!([self.client.cluster().to_string(), self.source.inbox.0, self.receivers, self.inboxes]);
         format!("{:032x}", session_key("", &ends.to_string()))
     }
 
-    /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
+    /// Opens the journal, which is the same for the same command whenever it runs. With a key, it is also the same for
+    /// other spellings of the filters.
     fn journal(&self) -> Result<ReplayJournal, Error> {
         ReplayJournal::open(&match &self.request.idempotency_key {
             Some(key) => self.identity_under(key),
@@ -210,7 +212,7 @@ impl<'a> Replayer<'a> {
         Ok(plan)
     }
 
-    /// What neither the journal nor the cluster knows to be over.
+    /// The part of the plan that neither the journal nor the cluster knows to be done.
     fn rest_of(&mut self, plan: &JournalHeader, journal: &ReplayJournal) -> Result<Replay, Error> {
         let known = self.progress(&plan.key)?;
         let left: Vec<InboxSeq> =
@@ -256,7 +258,8 @@ impl<'a> Replayer<'a> {
     }
 }
 
-/// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
+/// Fails if the journal depends on log entries that the cluster has lost. Otherwise returns the cluster's present
+/// position.
 fn check_past(journal: &ReplayJournal, timelines: &Timelines) -> Result<Option<TimelinePosition>, Error> {
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         return Err(ReplayError::ClusterRestored.into());
@@ -264,8 +267,8 @@ fn check_past(journal: &ReplayJournal, timelines: &Timelines) -> Result<Option<T
     Ok(timelines.latest())
 }
 
-/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns
-/// their inboxes.
+/// Checks the receivers, and returns their inboxes. The cluster checks them for each image, too. But a dry run should
+/// show a mistake, and a mistake should leave no journal.
 fn check_receivers(
     client: &mut Client,
     source: &str,

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use crate::error::{Error, ReplayError};
 
-/// Of one replay, or the sum of several.
+/// The counts of one replay, or the sum of several.
 #[derive(Default)]
 pub struct ReplayReport {
     pub is_dry_run: bool,
     pub to: Vec<String>,
-    /// Those that were planned.
+    /// The images that were planned.
     pub images: u64,
-    /// Only of a dry run.
+    /// Counted only in a dry run.
     pub bytes: u64,
     pub replayed: u64,
     /// Those of `replayed` that an earlier run has sent.

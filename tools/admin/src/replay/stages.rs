@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use proto::ids::ImageId;
 
-/// Stages mostly lie close together, so the search begins anew after so many images.
+/// Stages mostly lie close together, so the detector starts over after this many images.
 const IMAGES_MAX: usize = 500_000;
 
 #[derive(Default)]

@@ -22,7 +22,7 @@ use crate::observer::{Notice, TaskObserver};
 use crate::routing::routes;
 use crate::text::details;
 
-/// What is in memory at a time, unless one image is larger.
+/// The limit of a batch in memory, unless one image is larger.
 const IMAGES_MAX: usize = 64;
 const BYTES_MAX: u64 = 32 << 20;
 const FULL_PAUSE: Duration = Duration::from_millis(200);
@@ -51,9 +51,9 @@ pub struct ArchiveUploader<'a> {
     name: String,
     receivers: &'a [String],
     destination: String,
-    /// The receivers.
+    /// Whether the receivers are sealed.
     are_sealed: bool,
-    /// By pool.
+    /// The private keys of each pool.
     keys: BTreeMap<String, seal::Keys>,
     sender: Option<Sender>,
     pasts: Vec<TimelinePosition>,
@@ -96,17 +96,17 @@ impl<'a> ArchiveUploader<'a> {
         })
     }
 
-    /// Stands for cluster, sender and receivers. An inbox that is registered anew has got nothing yet.
+    /// Identifies cluster, sender and receivers. An inbox that is registered again has got nothing yet.
     pub fn destination(&self) -> &str {
         &self.destination
     }
 
-    /// What the outcomes since the last call rest on.
+    /// The positions in the cluster's log on which the outcomes since the last call depend.
     pub fn pasts(&mut self) -> Vec<TimelinePosition> {
         std::mem::take(&mut self.pasts)
     }
 
-    /// Takes the first rows, and returns their outcomes in order. A full receiver is waited for.
+    /// Sends the first rows, and returns their outcomes in order. It waits for a full receiver.
     pub fn send_some(
         &mut self,
         key: &str,
@@ -186,7 +186,7 @@ impl<'a> ArchiveUploader<'a> {
         Ok(Image::new(Arc::new(MemorySource(Arc::new(bytes)))).description(description).to(self.receivers))
     }
 
-    /// The sender seals it again, for the keys that its receivers have now.
+    /// Decrypts a sealed image. The sender seals it again, for the keys that its receivers have now.
     fn unseal(&mut self, row: &IndexRow, sealed: &[u8]) -> Result<(Vec<u8>, Description), Error> {
         let object = row.object.to_string();
         if !self.are_sealed {
@@ -206,7 +206,7 @@ impl<'a> ArchiveUploader<'a> {
     }
 }
 
-/// The inner error concerns only this image.
+/// Downloads an image. The inner error concerns only this image.
 fn download(archive: &Archive, row: &IndexRow) -> Result<Result<Vec<u8>, archive::Error>, archive::Error> {
     let mut bytes = Vec::new();
     let read = archive.read(row, |piece| {

@@ -23,7 +23,7 @@ pub fn require_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Err
     Ok(inbox)
 }
 
-/// A route was named where an inbox is needed.
+/// The error for a route that was named where an inbox is needed.
 pub fn no_inbox(name: &str) -> Error {
     InboxError::IsRoute { name: name.to_owned() }.into()
 }

@@ -8,7 +8,7 @@ pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
     u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
 }
 
-/// The same for the first of several.
+/// When the first of several certificates expires.
 pub fn first_expiry_ms(certificates: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<u64> {
     certificates.into_iter().filter_map(|certificate| valid_until_ms(certificate.as_ref())).min()
 }

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use crate::text::numbers::{counted, grouped};
 
-/// A smaller minimum most likely lacks its unit.
+/// The lowest rate that may be set. A smaller value most likely lacks its unit.
 const RATE_MIN: u64 = 64 << 10;
 
-/// What all nodes that answered say together.
+/// The repair work that is left, summed over all nodes that answered.
 #[derive(Clone, Copy, Debug)]
 pub struct RepairEstimate {
     pub bytes_left: u64,
@@ -17,7 +17,7 @@ pub struct RepairEstimate {
 }
 
 impl RepairEstimate {
-    /// `newest` is that of the node with the newest state, and among `all`.
+    /// `newest` is the progress of the node with the newest state, and is among `all`.
     pub fn new(newest: RepairProgress, all: impl Iterator<Item = RepairProgress> + Clone) -> RepairEstimate {
         RepairEstimate {
             bytes_left: newest.missing_bytes + all.clone().map(|node| node.own_bytes).sum::<u64>(),
@@ -26,7 +26,7 @@ impl RepairEstimate {
         }
     }
 
-    /// `None` while something is left, and nothing moves.
+    /// The estimated time to finish; `None` while work is left, and none progresses.
     pub fn seconds_left(self) -> Option<u64> {
         if self.bytes_left > 0 && self.bytes_per_second == 0 {
             return None;
@@ -60,7 +60,7 @@ impl RepairEstimate {
     }
 }
 
-/// The value of `--repair-rate-min`.
+/// Parses the value of `--repair-rate-min`.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     match if text.eq_ignore_ascii_case("off") { 0 } else { proto::units::size(text.trim_end_matches("/s"))? } {
         1..RATE_MIN => Err("must be at least 64K, or `off`; a plain number counts bytes a second".to_owned()),

@@ -27,21 +27,22 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shorter limit of `diagnose`, which explains why another command has to wait.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In a larger cluster, `collect_from` asks no other node: all nodes are scraped, so the work would grow with the square.
+/// In a larger cluster, `collect_from` asks no other node: all nodes are scraped, so the work would grow with the
+/// square.
 const QUERIED_MEMBERS_MAX: usize = 9;
 
-/// All answers together.
+/// The answers of all nodes to a status query.
 #[derive(Default)]
 pub struct Survey {
     /// An address of each cluster that answered.
     clusters: BTreeMap<ClusterId, String>,
-    /// By the id that the node gave itself.
+    /// The address and status of each node, by the id that it reported.
     pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
-    /// Of the same nodes.
+    /// The conditions of the same nodes.
     pub conditions: BTreeMap<NodeId, NodeCondition>,
     /// When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
-    /// The same for the first of the authorities that the asker trusts.
+    /// When the first of the authorities expires that this client trusts.
     pub authority_ms: Option<u64>,
     /// Addresses that did not answer, with the reason.
     pub silent: Vec<SilentNode>,
@@ -225,7 +226,8 @@ impl Survey {
         self.newest().is_some_and(|newest| newest.slow.contains(&node))
     }
 
-    /// Images with a copy on a node that is down. Without a majority no node is recorded as down; then this is a lower bound.
+    /// Images with a copy on a node that is down. Without a majority no node is recorded as down; then this is a lower
+    /// bound.
     pub fn copies_down(&self) -> Option<u64> {
         let newest = self.newest()?;
         let is_recorded = self.has_majority();
@@ -278,7 +280,7 @@ impl Survey {
         }
     }
 
-    /// Two nodes may send one outbox: the one that gets through counts.
+    /// The state of each outbox's relay. Two nodes may send one outbox: the one that gets through counts.
     fn relays(&self) -> BTreeMap<String, RelayStatus> {
         let mut relays: BTreeMap<String, RelayStatus> = BTreeMap::new();
         for relay in self.nodes.values().flat_map(|(_, status)| &status.relays) {
@@ -307,7 +309,8 @@ impl Survey {
         answered * 2 > all || self.commits
     }
 
-    /// The leader, if a majority answered. Otherwise the nodes that answered may be out of date, or there may be no leader.
+    /// The leader, if a majority answered. Otherwise the nodes that answered may be out of date, or there may be no
+    /// leader.
     pub fn leader(&self) -> Option<NodeId> {
         self.newest().map(|newest| newest.leader).filter(|leader| leader.0 > 0 && self.has_majority())
     }

@@ -71,7 +71,7 @@ pub fn modified(details: &Details) -> Option<String> {
     utc::from_ns(details.modified_ns()?.into()).map(utc::format)
 }
 
-/// What follows the name or path in a line of text: each further detail after a comma.
+/// The text that follows an image's name or path in a line: each further detail after a comma.
 pub fn text_suffix(details: &Details) -> String {
     let parts = [
         modified(details).map(|time| format!("modified {time}")),

@@ -1,4 +1,4 @@
-//! Times in the user's zone, as people type and read them. What could mean two moments is refused.
+//! Parses and formats times in the user's time zone. Ambiguous input is refused.
 
 use std::ffi::OsString;
 
@@ -48,7 +48,7 @@ pub fn now() -> Result<ZonedDateTime, TimeError> {
     Ok(Timestamp::now().to_zoned_datetime(zone))
 }
 
-/// Milliseconds since 1970. A day without a time means its start.
+/// Parses a time into milliseconds since 1970. A day without a time means its start.
 pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, TimeError> {
     let text = text.trim().to_ascii_lowercase();
     let now_ms = now.timestamp().as_millisecond();
@@ -77,7 +77,7 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, TimeError> {
     Ok(moment.as_millisecond())
 }
 
-/// Why `parse` may read it as a much later time than was meant.
+/// Why `parse` may read this text as a much later time than was meant.
 pub fn ambiguity(text: &str) -> Option<TimeError> {
     if units_of(text).any(|unit| unit == "M") && !units_of(text).any(|unit| unit.eq_ignore_ascii_case("h")) {
         return Some(TimeError::MinutesOrMonths);
@@ -93,20 +93,20 @@ pub fn units_of(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty() && *word != "ago")
 }
 
-/// Whether its meaning depends on the present.
+/// Whether the text's meaning depends on the present time.
 pub fn is_relative(text: &str) -> bool {
     let [then, now] =
         [Timestamp::UNIX_EPOCH, Timestamp::now()].map(|moment| parse(text, &moment.to_zoned_datetime(TimeZone::UTC)));
     then != now
 }
 
-/// In this machine's zone, to the second. `parse` reads it back.
+/// Formats a time in this machine's zone, to the second. `parse` reads it back.
 pub fn format(ms: impl TryInto<i64>) -> String {
     let moment = ms.try_into().ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX);
     moment.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %:z").to_string()
 }
 
-/// Takes a zone off the end. Abbreviations are none: IST is in India, Ireland and Israel.
+/// Splits a time zone off the end. Abbreviations do not count as zones: IST is in India, Ireland and Israel.
 fn split_zone(text: &str) -> Option<(&str, TimeZone)> {
     if let Some((rest, name)) = text.rsplit_once(' ').filter(|(_, name)| name.contains('/')) {
         return Some((rest, TimeZone::get(name).ok()?));

@@ -1,4 +1,4 @@
-//! Numbers for people.
+//! Formats numbers for people.
 
 /// 1234567 as "1,234,567".
 pub fn grouped(number: u64) -> String {

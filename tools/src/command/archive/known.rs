@@ -14,10 +14,12 @@ use super::arguments::ArchiveArguments;
 use crate::terminal::exit::{Cause, Failure};
 use crate::terminal::table::Table;
 
-/// So often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to forget.
+/// How often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to
+/// forget.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Call it before the first image is written, or an erasure could miss that.
+/// Registers the archive with the cluster. Call it before the first image is written, or an erasure could miss that
+/// image.
 pub fn announce(options: &Options, pool: &str, archive: &Archive, retries_for_ever: bool) -> Result<(), ClientError> {
     let own =
         KnownArchive { pool: pool.to_owned(), address: truncate_address(archive.name()).to_owned(), id: archive.id() };

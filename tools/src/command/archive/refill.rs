@@ -1,4 +1,4 @@
-//! `helio archive --refill`.
+//! `helio archive --refill`: puts a pool's retained images back into an archive that has lost them.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `helio archive --verify`.
+//! `helio archive --verify`: checks an archive for damage.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

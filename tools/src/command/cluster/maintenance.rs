@@ -13,9 +13,9 @@ use proto::ids::NodeId;
 use crate::terminal::consent::{confirm, has_terminal};
 use crate::terminal::exit::{Cause, Failure};
 
-/// Time between two questions of `--wait`.
+/// How often `--wait` asks again.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for a node to end after its yes.
+/// The time that a node gets to shut down after it was told that it can stop.
 const STAGGER: Duration = Duration::from_secs(5);
 
 /// Succeeds if the cluster is sure to work without this node.
@@ -23,8 +23,9 @@ pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
     judge(&survey(nodes)?, node)
 }
 
-/// Nodes that wait together would get their yes together. So it must last for one turn for each node with a lower id,
-/// and a node that stops meanwhile makes it a no again. When the time is up, the last answer counts.
+/// Waits until a node can stop. Nodes that wait together would all be allowed to stop at once. So the permission must
+/// last for one `STAGGER` for each node with a lower id, and a node that stops meanwhile withdraws it. When the time is
+/// up, the last answer counts.
 pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, wait: Duration) -> Result<(), Failure> {
     let options = connect::pinned_options(nodes)?;
     let began = Instant::now();
@@ -57,7 +58,8 @@ pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, wait: Duration
     }
 }
 
-/// A pod knows its own name after an uninstall has removed all others. The nodes stay connected, but no yes can come.
+/// Fails if only one of several nodes answers. A pod knows its own name after an uninstall has removed all others. The
+/// nodes then stay connected, but no permission can come.
 fn require_other_answers(survey: &Survey) -> Result<(), Failure> {
     if survey.nodes.len() > 1 || survey.ring.members().len() == 1 {
         return Ok(());
@@ -112,7 +114,7 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
     if !is_confirmed && !confirm("Give them up?") {
         return refused("nothing was given up");
     }
-    // The question may have waited for long.
+    // The user may have taken long to answer the prompt.
     if !is_confirmed {
         let now = self::survey(nodes)?.conditions.remove(&node);
         if now.is_none_or(|now| now.unreadable > condition.unreadable || now.stranded > condition.stranded) {
@@ -125,7 +127,7 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
     Ok(())
 }
 
-/// Fails as `helio status` does.
+/// Asks all nodes for their status. Fails as `helio status` does.
 pub(super) fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
     let survey = collect_bounded(&connect::pinned_options(nodes)?);
     survey.verdict()?;

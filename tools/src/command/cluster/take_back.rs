@@ -24,7 +24,7 @@ use proto::ring::serving_core;
 use super::maintenance::survey;
 use crate::terminal::exit::{Cause, Failure};
 
-/// Between two looks at what is still missing.
+/// How often the cluster is asked what is still missing.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
@@ -93,7 +93,7 @@ fn wait_until_decided(nodes: &Nodes) -> Result<(MissingImages, u64), Failure> {
 
 struct SurveyedCluster {
     survey: Survey,
-    /// Never empty; the best for new bytes first.
+    /// The nodes that can take the bytes, the best one first. Never empty.
     candidates: Vec<NodeStatus>,
     key: Option<KeySource>,
     timeout: Duration,

@@ -28,15 +28,15 @@ const CAMERAS: [&str; 3] = ["camera-1", "camera-2", "camera-3"];
 const WORKERS: usize = 2;
 /// Bytes in each inbox, after which the oldest images go.
 const BYTES_MAX: u64 = 256 << 20;
-/// So many images are sent without a pause and passed on, so that the first visitor has something to review.
+/// This many images are sent without a pause and passed on, so that the first visitor has something to review.
 const FIRST_IMAGES: u64 = 40;
-/// Of the later ones, one in so many is passed on.
+/// Of the later images, one in this many is passed on.
 const REVIEW_EVERY: u64 = 10;
 /// The longest pause between two images.
 const PAUSE_MS_MAX: u64 = 1000;
-/// One file in so many is cut short, and fails in `DETECT`.
+/// One file in this many is truncated, and fails in `DETECT`.
 const CUT_EVERY: u64 = 70;
-/// How often a worker looks whether it should end.
+/// How often a worker checks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Registers the inboxes, and makes the route.
@@ -56,7 +56,8 @@ pub fn register(options: &Options) -> Result<(), Problem> {
     made.map_err(problem("making the route"))
 }
 
-/// Starts cameras and workers. They end with `is_over`, and begin again after a failure: visitors are invited to kill nodes.
+/// Starts cameras and workers. They end with `is_over`, and begin again after a failure: visitors are invited to kill
+/// nodes.
 pub fn start(options: &Options, photographs: &[Photograph], is_over: &Arc<AtomicBool>) {
     let photographs = photographs.to_vec();
     let mut taken = 0;

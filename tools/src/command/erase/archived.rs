@@ -1,4 +1,4 @@
-//! `helio erase --archive`.
+//! `helio erase --archive`: erases images in archives, and in the cluster.
 
 use admin::access::archives;
 use admin::erasure::{self, ArchiveErasure};

@@ -89,7 +89,7 @@ impl EraseArguments {
         }
     }
 
-    /// `None` if they name an image.
+    /// The query of the filters; `None` if the arguments name an image.
     pub(super) fn query(&self) -> Result<Option<Query>, Failure> {
         self.filters.check_ends(&Stderr)?;
         let usage = |text| Err(Failure::new(Cause::Usage, text));

@@ -1,4 +1,4 @@
-//! Finds the image that the arguments name, lists its places, and asks.
+//! Finds the image that the arguments name, lists its places, and asks for consent.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::arguments::EraseArguments;
 use crate::arguments::reference::ImageReference;
 use crate::terminal::exit::{Cause, Failure};
 
-/// Images with one path that a command takes.
+/// The most images with one path that a command takes.
 const IMAGES_MAX: usize = 10_000;
 
 pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Erasure, Failure> {
@@ -27,7 +27,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         named[0].receivers.retain(|at| at.name == name);
         arguments.image.check_address(client, name)?;
     }
-    // The trail keeps the order, so that has no path.
+    // The audit trail keeps this request, so it must name no path.
     let order = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
     let order = if named.len() > 3 { format!("{order} and more") } else { order };
     let plan = |client: &mut Client| {

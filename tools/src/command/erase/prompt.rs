@@ -4,10 +4,11 @@ use admin::text::numbers::counted;
 use heliograph::Overturned;
 use heliograph::files::file_name::printable;
 
-/// Images that are listed.
+/// The most images that the summary lists.
 const LISTED_MAX: usize = 10;
 
-/// Also for a dry run, and with --yes.
+/// Lists the images that stay because a later stage contradicts the filter. It does so for a dry run and with --yes,
+/// too.
 pub fn print_kept(overturned: &[Overturned]) {
     if overturned.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! What an erasure has removed, or would remove, and what remains.
+//! Prints what an erasure has removed, or would remove, and what remains.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::arguments::EraseArguments;
 use crate::terminal::exit::{Cause, Failure};
 
-/// Images that a line of text names.
+/// The most images that a line of text names.
 const NAMED_MAX: usize = 10;
 
-/// Fails if a place stays, or if --everywhere has left out an archive that the cluster knows.
+/// Prints the outcome. Fails if a place stays, or if --everywhere has left out an archive that the cluster knows.
 pub fn print(
     cluster: &ErasureOutcome,
     archives: &[ArchiveReport],

@@ -1,4 +1,4 @@
-//! `helio find --archive`.
+//! `helio find --archive`: searches an archive.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::source::{ChunkSink, SearchSource};
 use crate::terminal::exit::Failure;
 use crate::terminal::notices::{self, Stderr};
 
-/// Hits whose objects are looked for together. It begins with one, so that a rare hit shows at once.
+/// The most hits whose objects are looked up together. The batch size begins at one, so that a rare hit shows at once.
 const HITS_MAX: usize = 256;
 
 /// Lets `show` list or save what fits.

@@ -16,14 +16,14 @@ use super::source::SearchSource;
 use crate::output::new_file::NewFile;
 use crate::terminal::exit::{Cause, Failure, file_failure};
 
-/// Names that are tried for one image.
+/// The most names that are tried for one image.
 const NAMES_MAX: u32 = 1000;
 
 pub struct ImageSaver<'a> {
     folder: &'a Path,
     export: Option<Export>,
     keys: Option<Keys>,
-    /// The inbox.
+    /// The inbox whose private keys are loaded.
     keys_of: String,
     keeps_sealed: bool,
 }
@@ -52,8 +52,8 @@ impl<'a> ImageSaver<'a> {
         Ok(())
     }
 
-    /// Returns its durable file. A sealed image gets the description that is inside. `Cause::Damaged` and `Cause::Sealed` concern
-    /// only this image.
+    /// Saves an image durably, and returns its file. A sealed image gets the description that is inside.
+    /// `Cause::Damaged` and `Cause::Sealed` concern only this image.
     pub fn save(&self, source: &mut dyn SearchSource, image: &mut FoundImage) -> Result<PathBuf, Failure> {
         let unwritten = |error| ClientError::File { path: self.folder.to_owned(), error };
         let mut draft = NewFile::in_folder(self.folder).map_err(unwritten)?;
@@ -68,7 +68,7 @@ impl<'a> ImageSaver<'a> {
         }
     }
 
-    /// The image in a sealed image; `None` if it is not sealed.
+    /// Decrypts a sealed image; `None` if it is not sealed.
     fn unseal(&self, sealed: &mut File, image: &mut FoundImage) -> Result<Option<NewFile>, Failure> {
         let mut start = [0; seal::MAGIC.len()];
         let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;

@@ -1,4 +1,4 @@
-//! Where `helio find` searches.
+//! The source of the images that `helio find` lists or saves.
 
 use admin::inboxes::history::PagedSearch;
 use heliograph::{Client, ClientError, FoundImage};

@@ -11,7 +11,7 @@ use proto::refusal::Refusal;
 
 use crate::terminal::exit::refusal_of;
 
-/// Between two tries, and between two looks at the stop flag.
+/// The pause between two tries, and between two checks of the stop flag.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long the inbox may be out of reach before the command says so, and then until it says so again.
 const WARN_AFTER: Duration = Duration::from_secs(3);
@@ -27,14 +27,16 @@ pub struct OutageRetries {
 }
 
 impl OutageRetries {
-    /// Whether the error may pass. A key file may be replaced after its key was revoked, but at the start it is a mistake.
+    /// Whether the error may be temporary. A key file may be replaced after its key was revoked, but at the start a
+    /// refused key is a mistake.
     pub fn is_transient(&self, error: &ClientError) -> bool {
         let is_of_key =
             matches!(error, ClientError::KeyUnusable { .. }) || refusal_of(error) == Some(Refusal::NotPermitted);
         matches!(error, ClientError::TimedOut { .. }) || is_of_key && self.was_admitted
     }
 
-    /// Tries `open` until it works or fails for good; `None` once `stop` is set. It runs on a thread, since it may block for long.
+    /// Tries `open` until it works or fails for good; `None` once `stop` is set. It runs on a thread, since it may
+    /// block for long.
     pub fn retry<T: Send + 'static>(
         &mut self,
         stop: &AtomicBool,
@@ -66,7 +68,7 @@ impl OutageRetries {
         Ok(None)
     }
 
-    /// There is no connection, which is usual for a moment.
+    /// Notes that there is no connection, which is usual for a moment.
     pub fn on_silence(&mut self, why: impl Display) {
         if self.since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER {
             self.warn(why);
@@ -80,7 +82,7 @@ impl OutageRetries {
         *self = OutageRetries { was_admitted: true, ..OutageRetries::default() };
     }
 
-    /// The first error says more than the silence before it.
+    /// Notes an error. The first one says more than the silence before it.
     fn on_error(&mut self, why: &str) {
         if !std::mem::replace(&mut self.has_named_error, true) {
             self.warned_at = None;

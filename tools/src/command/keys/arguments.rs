@@ -201,7 +201,7 @@ pub enum AuthorityStep {
 }
 
 impl AuthorityStep {
-    /// As on the command line.
+    /// The name as it is typed on the command line.
     pub fn name(self) -> &'static str {
         match self {
             AuthorityStep::Add => "add",

@@ -1,5 +1,5 @@
-//! Puts a client's new key and S3 credentials in place. They replace only this client's former ones for this cluster. Those of
-//! another client or cluster get a numbered copy first, and a key takes the place of no other kind of file.
+//! Puts a client's new key and S3 credentials in place. They replace only this client's former ones for this cluster.
+//! Those of another client or cluster get a numbered copy first, and a key takes the place of no other kind of file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ impl<'a> ClientFiles<'a> {
         Ok(())
     }
 
-    /// Returns this client's former key, if the file had one.
+    /// Gives the files their names. Returns this client's former key, if the file had one.
     pub fn publish(self) -> Result<Option<KeyId>, Failure> {
         let ClientFiles { path, name, administrator, key, credentials } = self;
         let mut replaced = None;

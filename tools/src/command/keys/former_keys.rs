@@ -46,7 +46,7 @@ pub fn refuse_gains(former: &[KnownKey], new: KeyRights<'_>) -> Result<(), Failu
     Err(Failure::new(Cause::Refused, text))
 }
 
-/// `replaced` is the client's key that was in the file.
+/// Reports the former keys that still work. `replaced` is the client's key that was in the file.
 pub fn report(former: &[KnownKey], nodes: &Nodes, new: KeyRights<'_>, replaced: Option<KeyId>) {
     print_valid(former, &new.grant.name, nodes);
     warn_of_gains(former, new);

@@ -15,9 +15,9 @@ use crate::terminal::table::Table;
 struct KeyRow {
     key: KnownKey,
     made: Option<Creation>,
-    /// No other key of its name was made later. False if that is unknown, and for sign-ins and revoked keys.
+    /// Whether no other key of its name was made later. False if that is unknown, and for sign-ins and revoked keys.
     is_newest: bool,
-    /// It is the last of several keys of its name.
+    /// Whether it is the last of several keys with one name.
     has_namesakes: bool,
 }
 
@@ -48,7 +48,7 @@ pub fn list(client: &mut Client, is_json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// By a key's name and `KeyId::short`. Empty if the trail cannot be read.
+/// The first audit event of each key, by its name and `KeyId::short`. Empty if the trail cannot be read.
 fn first_events(client: &mut Client) -> BTreeMap<(String, String), Creation> {
     let action = AuditAction::Key.as_str();
     let mut first = BTreeMap::new();
@@ -63,7 +63,7 @@ fn first_events(client: &mut Client) -> BTreeMap<(String, String), Creation> {
     first
 }
 
-/// By name, and the oldest first. A key without an event is older than the trail.
+/// Sorts the keys by name, and the oldest first. A key without an event is older than the trail.
 fn rows_of(keys: Vec<KnownKey>, events: &BTreeMap<(String, String), Creation>) -> Vec<KeyRow> {
     let mut rows = Vec::new();
     for key in keys {

@@ -1,4 +1,5 @@
-//! Records that change an inbox, as the inspector shows them. Which image a lease gets is not in its record: `helio trace` knows.
+//! Records that change an inbox, as the inspector shows them. Which image a lease gets is not in its record:
+//! `helio trace` knows.
 
 use admin::inboxes::rules;
 use proto::ids::InboxSeq;

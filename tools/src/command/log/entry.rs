@@ -108,7 +108,8 @@ pub enum RecordKind {
 pub struct PrintableEntry<'a> {
     pub segment: &'a SegmentHeader,
     pub found: &'a DecodedEntry<'a>,
-    /// None: a seal, or the first entry of a term. An error: another version wrote it.
+    /// `None` for the seal that ends a segment, and for the first entry of a term. An error if another version wrote
+    /// the record.
     pub record: Option<Result<Record, String>>,
 }
 
@@ -117,7 +118,7 @@ impl<'a> PrintableEntry<'a> {
         PrintableEntry { segment, found, record: record_of(found) }
     }
 
-    /// None: this program cannot decode the record.
+    /// `None` if this program cannot decode the record.
     pub fn kind(&self) -> Option<RecordKind> {
         match (self.found.header.kind, &self.record) {
             (EntryKind::Seal, _) => Some(RecordKind::Seal),

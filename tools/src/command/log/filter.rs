@@ -76,7 +76,7 @@ impl FromStr for IndexRange {
 enum ClientMatch {
     Yes,
     No,
-    /// It has this id, whose name is not in the log.
+    /// The record has this id, whose name is not in the log.
     Unknown(String),
 }
 

@@ -1,6 +1,6 @@
 //! `helio log dump --follow`: shows entries as a running node writes them, each once.
 //!
-//! Each turn reads only new bytes, and the entry that was shown last. If that entry has changed, the node has cut its
+//! Each poll reads only new bytes, and the entry that was shown last. If that entry has changed, the node has cut its
 //! log (a log repair), and the entries that replace the old ones are shown. A place without an entry is simply not
 //! written yet, unless a later entry proves that it was durable: then it is damaged, and skipped.
 
@@ -27,7 +27,7 @@ use super::print::EntryPrinter;
 use crate::process::signals::{SecondSignal, on_stop};
 use crate::terminal::exit::{Cause, Failure, printed};
 
-/// Time between two turns.
+/// How often the log is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum entries that are remembered in case the log is cut: more than fit into the segments that can be cut.
 const SHOWN_MAX: usize = 1 << 20;
@@ -99,7 +99,7 @@ struct LogTail {
     left: Option<SegmentId>,
     /// In the order of the log, at most SHOWN_MAX.
     shown: VecDeque<ShownEntry>,
-    /// The rest of the open segment was searched for entries after a bad place. After the first turn this is true from
+    /// The rest of the open segment was searched for entries after a bad place. After the first poll this is true from
     /// the start: the next segment will prove damage, which is cheaper than reading the rest of this one.
     is_searched: bool,
     is_first_poll: bool,
@@ -199,7 +199,8 @@ impl LogTail {
             return Ok(false);
         }
         let open = self.open.as_mut().expect("the caller opened it");
-        // Read the place again after the proof: it may have been half written, or the file may be reused for newer entries.
+        // Read the place again after the proof: it may have been half written, or the file may be reused for newer
+        // entries.
         if !open.begin_turn().map_err(read_error(&open.path))? {
             self.leave_vanished();
             return Ok(true);
@@ -282,7 +283,8 @@ impl LogTail {
         Ok(())
     }
 
-    /// Whether an entry is still as it was shown. True if its segment was removed, since such a segment cannot have been cut.
+    /// Whether an entry is still as it was shown. True if its segment was removed, since such a segment cannot have
+    /// been cut.
     fn is_there(&self, shown: &ShownEntry, reading: &mut Option<LiveSegment>) -> Result<bool, FollowError> {
         if reading.as_ref().is_none_or(|open| open.header.segment != shown.segment) {
             *reading = None;

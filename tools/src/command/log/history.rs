@@ -1,4 +1,5 @@
-//! Forwards and changes of history, as the inspector shows them. Which images they concern is not in the records: `helio trace` knows.
+//! Forwards and changes of history, as the inspector shows them. Which images they concern is not in the records:
+//! `helio trace` knows.
 
 use inspect::log::id_of_forward;
 use proto::history::{ForwardRecord, HistoryAction, HistoryChange, Retention};

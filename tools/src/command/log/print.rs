@@ -16,7 +16,7 @@ pub struct EntryPrinter<W> {
     is_json: bool,
     filter: EntryFilter,
     is_head_kept: bool,
-    /// Of a segment, kept until something of it is shown.
+    /// The heading of a segment, held back until one of its entries is shown.
     head: Option<String>,
 }
 

@@ -20,7 +20,7 @@ const NAMES_LOST: &str = "rot: both copies of a page with names and labels are d
                           until another node supplies them. Without one, restore the files or see `helio cluster give-up`";
 const BYTES_LOST: &str = "incomplete: chunk files or bytes of images are missing or damaged; the node will start, and needs other \
                           nodes for those images. If there are none, restore the files before you start it";
-/// Missing images that the text names. JSON has all.
+/// The most missing images that the text names. JSON has all.
 const NAMED_MAX: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -1,4 +1,4 @@
-//! `helio route add`.
+//! `helio route add`: adds a rule to a route.
 
 use admin::access::connect::{self, Nodes};
 use admin::routing::conditions::Conditions;
@@ -53,7 +53,7 @@ pub struct AddArguments {
 }
 
 impl AddArguments {
-    /// Sorted, so that another order makes no second rule.
+    /// The targets, sorted, so that another order makes no second rule.
     fn targets(&self) -> Result<Vec<String>, Failure> {
         for name in &self.to {
             check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
@@ -68,7 +68,7 @@ impl AddArguments {
         }
     }
 
-    /// To leaving the inbox of the route's name without images.
+    /// Asks for consent to leaving the inbox of the route's name without images.
     fn require_consent(&self) -> Result<(), Failure> {
         let risk = effects::starvation_warning(&self.name);
         if self.yes || has_terminal() && confirm(&format!("{risk}. Go on?")) {
@@ -82,7 +82,8 @@ impl AddArguments {
         Err(Failure::new(Cause::Refused, text))
     }
 
-    /// Returns the rule's number; the default has none. After a failure the route is as before.
+    /// Adds the rule to the route, and returns its number; the default has none. After a failure the route is as
+    /// before.
     fn apply(&self, rule: &RouteRule, route: &mut Route) -> Result<Option<u32>, Failure> {
         if self.default {
             route.default.clone_from(&rule.to);

@@ -68,7 +68,7 @@ pub fn readable(client: &mut Client, name: &str) -> Result<RouteStatus, Failure>
     Ok(status)
 }
 
-/// Where the rule with this number is.
+/// The index of the rule with this number.
 pub fn position_of(route: &Route, number: u32) -> Result<usize, Failure> {
     let text = || format!("'{0}' has no rule {number}: see `helio route list {0}`", route.name);
     route.rules.iter().position(|rule| rule.number == number).ok_or_else(|| Failure::new(Cause::Refused, text()))
@@ -91,7 +91,7 @@ pub fn json_of(status: &RouteStatus) -> Value {
     })
 }
 
-/// A pattern or time that it lacks is null.
+/// A rule as JSON. A pattern or time that it lacks is null.
 pub fn json_of_rule(rule: &RouteRule) -> Value {
     let pattern = |text: &str| json!(Some(text).filter(|text| !text.is_empty()));
     json!({

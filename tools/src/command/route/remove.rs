@@ -1,4 +1,4 @@
-//! `helio route remove`.
+//! `helio route remove`: removes a rule or a whole route.
 
 use admin::access::connect::{self, Nodes};
 use admin::routing::{effects, routes};

@@ -39,7 +39,7 @@ type ImageKey = (String, String);
 
 pub struct SalvageFolder {
     path: PathBuf,
-    /// Locked.
+    /// The list of saved files. It is locked.
     list: File,
     drafts: DraftPermissions,
     files: BTreeMap<String, ImageKey>,
@@ -77,7 +77,7 @@ impl SalvageFolder {
         self.holds(file, image.object.fingerprint).then(|| file.clone())
     }
 
-    /// Returns the file, or `None` if the source fails.
+    /// Saves an image, and returns its file, or `None` if the source fails.
     pub fn save(
         &self,
         receiver: &str,
@@ -109,7 +109,7 @@ impl SalvageFolder {
         self.list.sync_all().and_then(|()| File::open(&self.path)?.sync_all()).map_err(file_failure(&self.path))
     }
 
-    /// Returns whether the line is news.
+    /// Remembers a line of the list, and returns whether it is new.
     fn remember(&mut self, line: &Value) -> bool {
         let text = |field: &str| line[field].as_str().unwrap_or_default().to_owned();
         let key = (text("receiver"), text("id"));
@@ -117,7 +117,7 @@ impl SalvageFolder {
         self.images.insert(key, text("file")) != Some(text("file"))
     }
 
-    /// A crash may have cut off the last line.
+    /// Ends the list's last line, which a crash may have cut off.
     fn end_line(&mut self) -> io::Result<()> {
         let mut last = [b'\n'];
         self.list.read_at(&mut last, self.list.metadata()?.len().saturating_sub(1))?;
@@ -205,7 +205,7 @@ fn names(receiver: &str, image: &RecordedImage) -> impl Iterator<Item = String> 
     own.into_iter().flatten().chain(numbered).map(move |path| format!("{inbox}/{path}"))
 }
 
-/// Returns whether the source gave the expected bytes. An error is one of the target.
+/// Copies an image, and returns whether the source gave the expected bytes. An error comes from the target.
 fn copy(source: &dyn ImageSource, expected: Fingerprint, target: &mut impl Write) -> io::Result<bool> {
     let mut sums = ChunkChecksums::new();
     let mut buffer = Vec::new();

@@ -32,9 +32,9 @@ struct SalvageCounts {
 struct InboxTotals {
     saved: u64,
     bytes: u64,
-    /// Of the saved ones.
+    /// How many of the saved images are in doubt.
     doubtful: u64,
-    /// The same.
+    /// How many of the saved images were retained ones.
     retained: u64,
     lost: u64,
     lost_doubtful: u64,
@@ -47,7 +47,7 @@ impl<'a> SalvageReport<'a> {
         SalvageReport { remains, is_json, tally: Mutex::new(tally) }
     }
 
-    /// Returns the image's line of JSON.
+    /// Reports and counts an image, and returns its line of JSON.
     pub fn on_image(&self, number: usize, position: usize, outcome: TransferOutcome, file: Option<&str>) -> Value {
         let inbox = &self.remains.inboxes[number];
         let name = &inbox.receiver.name;

@@ -193,7 +193,7 @@ impl SendArguments {
         Ok(sender)
     }
 
-    /// The sender that they describe.
+    /// Connects the sender that these arguments describe.
     pub fn connect(&self, mut options: Options) -> Result<Sender, ClientError> {
         options.seals.pinned.clone_from(&self.receiver_key);
         let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
@@ -234,7 +234,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
     if Settings::WAITS.contains(&time) { Ok(time) } else { Err("it must be at most 365d".to_owned()) }
 }
 
-/// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.
+/// Parses a receiver's public key. It may come from a file that was saved on Windows, as with `$(cat FILE)`.
 fn parse_receiver_key(text: &str) -> Result<String, Infallible> {
     Ok(heliograph::files::text_file::plain(text).trim().to_owned())
 }

@@ -1,6 +1,7 @@
 //! `helio send - --frames`: sends each frame of standard input as soon as it is whole.
 //!
-//! While too much is under way nothing is read, so the writer waits. Every frame that was read gets a result.
+//! While too much is in flight nothing is read, which gives the writer backpressure. Every frame that was read gets a
+//! result.
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
@@ -24,11 +25,11 @@ use crate::process::signals::{self, SecondSignal};
 use crate::terminal::exit::{Cause, Failure, send_failure};
 use crate::terminal::notices;
 
-/// The frames under way have at most so many bytes, unless it is only one.
+/// The most bytes of the frames in flight, unless there is only one.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// However low the cluster's limit is, a frame of up to this size is skipped, and the stream goes on.
 const SKIPPED_FRAME_BYTES_MAX: usize = 8 << 20;
-/// So many faults wait for the results of earlier frames.
+/// At most this many faults wait for the results of earlier frames.
 const REPORTS_MAX: usize = 4096;
 const READ_BYTES: usize = 64 << 10;
 /// How often results and signals are checked while no bytes come.
@@ -85,16 +86,16 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
 
 struct FrameStream<'a> {
     arguments: &'a SendArguments,
-    /// By the user, for all frames.
+    /// The details that the user gave for all frames.
     given: Details,
     sender: Sender,
     monitor: StallMonitor,
     results: SendReport<'a>,
     in_flight: VecDeque<InFlightFrame>,
-    /// With the number of the frame that it follows.
+    /// Skipped bytes that may be a trailer, with the number of the frame that they follow.
     maybe_trailer: Option<(SkippedRun, u64)>,
     has_trailers: bool,
-    /// So far, with the broken ones.
+    /// The number of frames so far, including broken ones.
     frames: u64,
     harmless_bytes: u64,
     unknown_bytes: u64,
@@ -106,11 +107,12 @@ struct InFlightFrame {
     description: Description,
     bytes: usize,
     pending: PendingImage,
-    /// Those that follow it in the stream. Results are printed in that order, and reading does not wait for them.
+    /// The faults that follow this frame in the stream. Results are printed in that order, and reading does not wait
+    /// for them.
     faults: Vec<StreamFault>,
 }
 
-/// What was not sent.
+/// A part of the stream that was not sent.
 enum StreamFault {
     Broken { name: String },
     Skipped(SkippedRun),
@@ -290,7 +292,7 @@ impl FrameStream<'_> {
         }
     }
 
-    /// Waits for the oldest frame under way. Returns whether there was one.
+    /// Waits for the oldest frame in flight. Returns whether there was one.
     fn wait_for_oldest(&mut self) -> bool {
         let Some(frame) = self.in_flight.pop_front() else { return false };
         let outcome = frame.pending.wait_with(|_, _| self.monitor.on_progress());
@@ -331,7 +333,7 @@ fn read_briefly(buffer: &mut [u8]) -> Result<usize, Errno> {
     rustix::io::read(&stdin, buffer)
 }
 
-/// Nine digits keep a year of 30 frames a second in order.
+/// The name of a frame. Nine digits keep a year of 30 frames a second in order.
 fn name_of(arguments: &SendArguments, number: u64, format: Format) -> String {
     let given = arguments.name.as_deref().unwrap_or("frame");
     let stem = match given.rsplit_once('.') {

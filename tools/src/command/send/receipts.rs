@@ -17,7 +17,8 @@ use super::arguments::SendArguments;
 use super::report::with_name;
 use crate::terminal::exit::{Cause, Failure};
 
-/// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
+/// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay
+/// accepted.
 pub fn wait(
     arguments: &SendArguments,
     cluster: ClusterId,

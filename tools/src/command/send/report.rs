@@ -23,19 +23,19 @@ pub struct SendReport<'a> {
     pub bar: ProgressBar,
     /// Whether the cluster did not answer until the deadline.
     pub is_unreachable: bool,
-    /// Of images whose receipt is awaited.
+    /// The accepted images for which `--wait received` waits.
     pub receipts: Vec<(ImageName, Receipt)>,
     start: Instant,
     accepted: usize,
     accepted_bytes: u64,
     failed: usize,
     first: Option<Cause>,
-    /// Without its numbers.
+    /// The reason of the last failure, without its numbers.
     last_reason: String,
 }
 
 impl SendReport<'_> {
-    /// No results yet.
+    /// An empty report.
     pub fn new(arguments: &SendArguments) -> SendReport<'_> {
         let is_endless = arguments.watching.watch || arguments.frames;
         let is_shown = !arguments.json && !is_endless && std::io::stderr().is_terminal();
@@ -128,7 +128,7 @@ impl SendReport<'_> {
         self.bar.suspend(|| note!("helio: {subject}: {}", printable(text)));
     }
 
-    /// Prints the sum, or fails with the cause of the first image that failed.
+    /// Prints the totals, or fails with the cause of the first image that failed.
     pub fn finish(self) -> Result<(), Failure> {
         self.bar.finish_and_clear();
         let seconds = self.start.elapsed().as_secs_f64();
@@ -156,7 +156,7 @@ pub fn with_name(mut object: Value, subject: &ImageName) -> Value {
     object
 }
 
-/// A lack of space is the same reason, whichever node or size it names.
+/// Removes the numbers from a reason: a lack of space is the same reason, whichever node or size it names.
 fn without_numbers(text: &str) -> String {
     text.replace(|letter: char| letter.is_ascii_digit(), "")
 }

@@ -112,7 +112,7 @@ impl Connector for CommandConnector {
 
 struct EventPrinter<'a> {
     report: Mutex<SendReport<'a>>,
-    /// What was printed about it, and when.
+    /// The causes of the current outage that were printed, and when.
     outage: Mutex<Vec<(Cause, Instant)>>,
 }
 

@@ -9,7 +9,7 @@ pub fn gauge(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u6
     page.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&signed(value))
 }
 
-/// Gauges have a sign.
+/// Converts a value for a gauge, which is signed.
 pub fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }

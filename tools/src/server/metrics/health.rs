@@ -12,7 +12,7 @@ use proto::refusal::Refusal;
 
 use super::gauges::{gauge, signed};
 
-/// With `is_partial`, only this node was asked.
+/// Writes the cluster's health. With `is_partial`, only this node was asked.
 pub fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bool) -> fmt::Result {
     let mut states = page.encode_descriptor("health", "1 for the verdict on the cluster.", None, MetricType::Gauge)?;
     for state in [HealthState::Healthy, HealthState::Degraded, HealthState::Stopped] {

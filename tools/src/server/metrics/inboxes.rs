@@ -20,7 +20,7 @@ pub struct InboxMetrics {
 }
 
 impl InboxMetrics {
-    /// As the node of `client` knows them; `None` if it does not say.
+    /// The inboxes as the node of `client` knows them; `None` if it does not say.
     pub fn query(client: &mut Client, limit: usize, timeout: Duration) -> Option<InboxMetrics> {
         let mut shown = Vec::new();
         let mut all = 0;

@@ -9,12 +9,12 @@ use prometheus_client::metrics::MetricType;
 use proto::client::{NodeStatus, RaftRole};
 use proto::inboxes::InboxStatus;
 
-/// By name.
+/// The activity of each pool, by name.
 #[derive(Debug)]
 pub struct PoolMetrics(Vec<(String, PoolActivity)>);
 
 impl PoolMetrics {
-    /// Those among the inboxes that are `shown`; `None` unless the node of `client` leads, and says.
+    /// The pools among the inboxes that are `shown`; `None` unless the node of `client` is the leader, and answers.
     pub fn query(client: &mut Client, status: &NodeStatus, shown: &[InboxStatus]) -> Option<PoolMetrics> {
         let pools = Vec::from_iter(shown.iter().filter(|inbox| inbox.pool.is_some()));
         if pools.is_empty() || status.role != RaftRole::Leader {

@@ -9,17 +9,17 @@ use prometheus_client::metrics::MetricType;
 
 use super::gauges::{gauge, signed};
 
-/// So many rules are shown, and as many senders, for each inbox that the setting `metrics_inboxes` allows.
+/// This many rules are shown, and as many senders, for each inbox that the setting `metrics_inboxes` allows.
 const SHOWN_PER_INBOX: usize = 10;
-/// A sender that has been silent for so long counts as retired, as in `docs/alerts.yml`.
+/// A sender that has been silent for this long counts as retired, as in `docs/alerts.yml`.
 const RETIRED_MS: u64 = 7 * 86_400_000;
-/// A rule's conditions and targets are cut after so many characters.
+/// A rule's conditions and targets are cut after this many characters.
 const TEXT_CHARS_MAX: usize = 200;
 
 #[derive(Debug)]
 pub struct RouteMetrics {
     rules: Vec<RuleMetrics>,
-    /// Each with its route.
+    /// Each sender with the name of its route.
     senders: Vec<(String, RouteSender)>,
     hidden: usize,
 }
@@ -36,7 +36,7 @@ struct RuleMetrics {
 }
 
 impl RouteMetrics {
-    /// Of too many senders, those that have fallen silent come first, and retired ones last.
+    /// If there are too many senders, those that have fallen silent come first, and retired ones last.
     pub fn new(all: &[RouteStatus], inboxes_max: usize, now_ms: u64) -> RouteMetrics {
         let mut rules: Vec<RuleMetrics> = all.iter().flat_map(rules_of).collect();
         let mut senders = Vec::new();

@@ -17,7 +17,7 @@ use super::maintenance::IndexMaintenance;
 use super::progress::ArchiverProgress;
 use crate::terminal::exit::Failure;
 
-/// How long a job waits for an image before it looks whether it should end.
+/// How long a job waits for an image before it checks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same without --follow, and during a pause.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,11 +27,11 @@ const LINGER: Duration = Duration::from_secs(2);
 const _: () = assert!(LINGER.as_millis() + SHORT_POLL_INTERVAL.as_millis() < BATCH_GRACE_MS as u128);
 const SMALL_IMAGES: usize = 16;
 const SMALL_BYTES: u64 = 4 << 20;
-/// Batches are sized to take about this long, so that on a thin line images leave the pool steadily, and a stop is
-/// soon.
+/// Batches are sized to take about this long, so that on a slow connection images leave the pool steadily, and a stop
+/// is quick.
 const BATCH_TIME: Duration = Duration::from_secs(10);
 const FIRST_IMAGES: usize = 8;
-/// An image that always fails must not be alone in every batch.
+/// The smallest batch. An image that always fails must not be alone in every batch.
 const IMAGES_MIN: usize = 2;
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(500);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -52,9 +52,9 @@ pub struct Archiver<'a> {
     progress: &'a ArchiverProgress,
     stop: &'a AtomicBool,
     batch_images: AtomicUsize,
-    /// Held while a job asks.
+    /// When the next lease may be requested. A job holds this lock while it asks.
     next_lease: Mutex<Instant>,
-    /// Only one is in memory.
+    /// Ensures that only one large image is in memory at a time.
     large_image: Mutex<()>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// One job. Its failure ends the others, which would meet it, too.
+    /// Runs one job. Its failure ends the others, which would meet it, too.
     pub fn run(&self, pool: &str, mut worker: Worker) -> Result<(), Failure> {
         self.work(pool, &mut worker).inspect_err(|_| self.stop.store(true, Ordering::Release))
     }
@@ -148,7 +148,7 @@ impl<'a> Archiver<'a> {
             .collect())
     }
 
-    /// What the store has confirmed is finished, also if other images fail.
+    /// Stores a batch. The images that the store has confirmed are finished, even if others fail.
     fn store(&self, rows: Vec<IndexRow>, mut batch: RawBatch<'_>) -> Result<(), Failure> {
         let names = Vec::from_iter(rows.iter().map(|row| row.object));
         let mut fates = WriteOutcomes::new();
@@ -182,7 +182,7 @@ impl<'a> Archiver<'a> {
         self.maintenance.on_written(&Vec::from_iter(names.iter().map(ObjectName::day)));
         let fitting = match written {
             Ok(()) => (names.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as usize,
-            // The images that have failed come first again, and must leave room for others.
+            // The images that have failed come first again, and must not fill the whole batch.
             Err(_) => (names.len() / 2).max(2 * names.iter().filter(|name| self.archive.is_suspect(name)).count()),
         };
         self.batch_images.store(fitting.max(IMAGES_MIN), Ordering::Relaxed);
@@ -195,8 +195,8 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// No image is leased until the store answers, so a kill during an outage costs no attempt. With `has_suspects`, the error
-    /// may concern only some images, so it is not final yet.
+    /// Waits until the store answers. No image is leased meanwhile, so a kill during an outage costs no attempt. With
+    /// `has_suspects`, the error may concern only some images, so it is not final yet.
     fn wait_for_store(&self, mut error: Error, mut has_suspects: bool) -> Result<(), Error> {
         let follows = self.settings.follow;
         loop {
@@ -230,7 +230,8 @@ impl<'a> Archiver<'a> {
     }
 }
 
-/// A lease does not name an image's relatives, but a search does. An image that was erased meanwhile is left out.
+/// Looks the leased images up: a lease does not name an image's relatives, but a search does. An image that was erased
+/// meanwhile is left out.
 fn find_leased(client: &mut Client, pool: &str, jobs: &[Job]) -> Result<BTreeMap<ImageId, FoundImage>, ClientError> {
     let places = || jobs.iter().map(|job| job.head.seq.0);
     let mut query = Query::of(pool);

@@ -11,9 +11,9 @@ use archive::{Archive, Damage, Day, Error};
 use super::progress::ArchiverProgress;
 use crate::terminal::exit::Failure;
 
-/// A day that is still written to is merged at so many small files.
+/// A day that is still written to is merged when it has this many small files.
 const FILES_MIN: usize = 100;
-/// Its files are counted after so many batches, since other archivers add theirs.
+/// A day's files are counted after this many batches, since other archivers add theirs.
 const BATCHES_PER_CHECK: u32 = 25;
 /// A past day is merged fully once nothing was added for this long.
 const IDLE_BEFORE_MERGE: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ struct MaintenanceSchedule {
 }
 
 struct DayActivity {
-    /// Since the last look.
+    /// The batches that were written since the last check.
     batches: u32,
     at: Instant,
 }
@@ -67,7 +67,7 @@ impl IndexMaintenance {
         IndexMaintenance { schedule, thread }
     }
 
-    /// The days of a batch's images.
+    /// Notes the days to which a batch's images belong.
     pub fn on_written(&self, days: &[Day]) {
         let mut schedule = lock(&self.schedule);
         for same in days.chunk_by(Day::eq) {
@@ -76,7 +76,7 @@ impl IndexMaintenance {
         }
     }
 
-    /// A batch that failed may have left objects that were erased meanwhile.
+    /// Notes the end of an outage. A batch that failed may have left objects that were erased meanwhile.
     pub fn on_outage_over(&self) {
         lock(&self.schedule).swept_at = None;
         self.thread.thread().unpark();

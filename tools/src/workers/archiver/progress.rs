@@ -13,11 +13,11 @@ use watch::MetricsFile;
 use crate::terminal::exit::{Cause, Failure};
 
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
-/// Between two lines of progress, without and with --follow.
+/// The time between two lines of progress, without and with --follow.
 const PRINT_INTERVALS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// All threads of an archiver share it.
+/// The counters that all threads of an archiver share.
 #[derive(Default)]
 pub struct ArchiverProgress(Mutex<ArchiverCounts>);
 
@@ -28,7 +28,7 @@ struct ArchiverCounts {
     erased: u64,
     success_ms: u64,
     store_failures: u64,
-    /// From the opening of the archive until an error ends the archiver.
+    /// True from the opening of the archive until an error ends the archiver.
     is_running: bool,
     outage: Option<StoreOutage>,
     is_maintenance_failing: bool,
@@ -61,7 +61,7 @@ impl ArchiverProgress {
         counts.success_ms = now_ms();
     }
 
-    /// Returns how long the outage has lasted.
+    /// Records a failure of the store, and returns how long the outage has lasted.
     pub fn on_store_failed(&self, error: &Error) -> Duration {
         let now = Instant::now();
         let mut counts = self.lock();
@@ -74,7 +74,7 @@ impl ArchiverProgress {
         now - outage.since
     }
 
-    /// Returns whether that ends an outage.
+    /// Records a success of the store, and returns whether that ends an outage.
     pub fn on_store_works(&self) -> bool {
         self.lock().outage.take().inspect(|_| note!("helio: the archive works again")).is_some()
     }
@@ -93,7 +93,7 @@ impl ArchiverProgress {
         counts.is_maintenance_failing = error.is_some();
     }
 
-    /// With `is_all`, files that were damaged before are forgotten.
+    /// Records damaged index files. With `is_all`, those that were damaged before are forgotten.
     pub fn on_damage(&self, damage: Damage, is_all: bool) {
         let mut counts = self.lock();
         counts.damage.retain(|name, _| !is_all || damage.contains_key(name));

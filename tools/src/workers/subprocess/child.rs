@@ -39,7 +39,8 @@ pub struct Invocation<'a> {
 }
 
 impl Invocation<'_> {
-    /// Returns why the attempt failed, if it did, and the same without the command's words. An error is none of this image.
+    /// Runs the command. Returns why the attempt failed, if it did, and the same without the command's own words. An
+    /// `Err` is not about this image.
     pub fn run(&self, overtime: impl Fn() -> Option<Duration>) -> io::Result<Option<(Fault, String)>> {
         let (child, registration) = self.guard.spawn(&mut self.command()?, self.scratch)?;
         let (end, stderr_tail) = RunningCommand::new(child, registration, self.output).finish(overtime)?;
@@ -83,7 +84,8 @@ impl Invocation<'_> {
         command.args(self.command[1..].iter().map(|argument| with_file(argument, self.input))).envs(environment);
         command.env("HELIO_RESULT_LABELS", self.scratch.path(LABELS)).env("HELIO_OUTPUTS", self.scratch.path(OUTPUTS));
         if self.output.is_some() {
-            // Not the file itself: whoever opens /dev/stdout would truncate that, and it does not show when the last writer has left.
+            // Not the file itself: whoever opens /dev/stdout would truncate that, and it does not show when the last
+            // writer has left.
             command.stdout(Stdio::piped());
         }
         command.stdin(File::open(self.input)?).stderr(Stdio::piped());

@@ -1,9 +1,9 @@
-//! A second process, which ends the commands of a worker that was killed, and their children.
+//! A watchdog process, which ends the commands of a worker that was killed, and their children.
 //!
 //! The worker writes a line with its commands whenever they change. The pipe closes however the worker ends.
 //!
-//! A command runs before the worker knows its process group. Until then the line has the name of its scratch folder, which the guard
-//! finds in the command's environment.
+//! A command runs before the worker knows its process group. Until then the line has the name of its scratch folder,
+//! which the guard finds in the command's environment.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,18 +17,18 @@ use rustix::process::Pid;
 use super::process_groups;
 use super::scratch::{self, ScratchFolder};
 
-/// For the commands to end, and the worker's locks to be released.
+/// The time for the commands to end, and the worker's locks to be released.
 const SETTLE: Duration = Duration::from_millis(100);
-/// Before the name of a scratch folder. No number begins with it.
+/// Marks the name of a scratch folder in a line. No number begins with it.
 const STARTING: char = '@';
 
-/// The worker's side. The process starts with the first command, and again if it has died.
+/// The worker's handle to the watchdog. That process starts with the first command, and again if it has died.
 #[derive(Default)]
 pub struct ProcessGuard(Mutex<GuardState>);
 
 #[derive(Default)]
 struct GuardState {
-    /// By the names of their scratch folders. One that is starting has no group yet.
+    /// The process group of each command, by the name of its scratch folder. One that is starting has no group yet.
     commands: BTreeMap<String, Option<Pid>>,
     process: Option<Child>,
 }
@@ -41,7 +41,8 @@ pub struct Registration<'a> {
 }
 
 impl ProcessGuard {
-    /// Starts a command in a process group of its own, which Ctrl-C does not reach. Its environment must name a file in `scratch`.
+    /// Starts a command in a process group of its own, which Ctrl-C does not reach. Its environment must name a file in
+    /// `scratch`.
     pub fn spawn(&self, command: &mut Command, scratch: &ScratchFolder) -> io::Result<(Child, Registration<'_>)> {
         let name = scratch.name();
         self.change(|commands| commands.insert(name.clone(), None));
@@ -99,13 +100,14 @@ impl Drop for GuardState {
     }
 }
 
-/// That path still leads to this program after an upgrade. In a group of its own, signals for the worker's group miss it.
+/// Starts the watchdog. Its path still leads to this program after an upgrade. It has a process group of its own, so
+/// signals for the worker's group miss it.
 fn start() -> io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("helio").arg("guard").stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).spawn()
 }
 
-/// The guard's side.
+/// The main function of the watchdog process.
 pub fn run() {
     let last = io::stdin().lines().map_while(Result::ok).last().unwrap_or_default();
     // Group 1 would mean every process.

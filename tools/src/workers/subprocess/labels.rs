@@ -1,4 +1,4 @@
-//! What a command says about a result or an output: `KEY=VALUE` lines, or one JSON object.
+//! Parses the labels that a command gives a result or an output: `KEY=VALUE` lines, or one JSON object.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -10,13 +10,13 @@ use heliograph::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::text_matching::is_same_value;
 use serde_json::Value;
 
-/// These keys are no labels.
+/// Reserved keys, which are not labels.
 const NAME: &str = "@name";
 const TYPE: &str = "@type";
 
 pub type Pairs = Vec<(String, String)>;
 
-/// What this file says, if it exists.
+/// Reads the pairs in this file, if it exists.
 pub fn read(path: &Path) -> Result<Pairs, String> {
     let text = match path.metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Pairs::new()),

@@ -1,4 +1,4 @@
-//! Makes a job's outcome of what its command has left in the temporary folder.
+//! Builds a job's outcome from the files that its command has left in the temporary folder.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -28,7 +28,7 @@ pub struct ResultOptions<'a> {
     pub changes: ResultChanges,
     pub result_name: Option<String>,
     pub outputs_to: &'a [String],
-    /// Whether results or outputs have any.
+    /// Whether results or outputs have any receivers.
     pub has_receivers: bool,
     pub pass_on: bool,
     pub allow_empty: bool,
@@ -36,12 +36,12 @@ pub struct ResultOptions<'a> {
 
 /// Why the attempt fails.
 pub struct UnusableResult {
-    /// It says nothing about the image.
+    /// A form of the reason that says nothing about the image.
     pub summary: &'static str,
     pub detail: Option<String>,
 }
 
-/// `printed` is the file `PRINTED`, if results have receivers.
+/// Builds the outcome. `printed` is the file `PRINTED`, if results have receivers.
 pub fn outcome(
     options: ResultOptions<'_>,
     scratch: &ScratchFolder,
@@ -93,7 +93,8 @@ fn result_of(file: FileSource) -> Outcome {
     Outcome::result_from(Arc::new(file))
 }
 
-/// In the order of their names. The folder is about to be removed, so nothing in it is skipped.
+/// The outputs in a folder, in the order of their names. The folder is about to be removed, so nothing in it is
+/// skipped.
 fn outputs(folder: &Path, fixed: &ResultChanges) -> Result<Vec<Output>, String> {
     let names = names_in(folder).map_err(|error| error.to_string())?;
     let mut outputs = Vec::new();
@@ -133,7 +134,7 @@ fn names_in(folder: &Path) -> io::Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// It is open only during a read: a job may have more outputs than a process may have open files.
+/// A file that is open only during a read: a job may have more outputs than a process may have open files.
 struct ClosedFile {
     path: PathBuf,
     length: u64,

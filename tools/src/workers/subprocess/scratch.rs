@@ -1,4 +1,5 @@
-//! The temporary folder of a job. Only its owner can enter it, and it is locked, so one without a lock was left by a dead worker.
+//! The temporary folder of a job. Only its owner can enter it, and it is locked, so one without a lock was left by a
+//! dead worker.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -10,10 +11,10 @@ use tempfile::TempDir;
 const PREFIX: &str = "helio-job-";
 const RANDOM_BYTES: usize = 12;
 const PRIVATE: u32 = 0o700;
-/// Another worker may sweep a folder away before it is locked.
+/// The attempts to make a folder. Another worker may sweep it away before it is locked.
 const TRIES: usize = 3;
 
-/// Dropping it removes the folder.
+/// The temporary folder of a job. Dropping it removes the folder.
 pub struct ScratchFolder {
     folder: TempDir,
     _lock: File,
@@ -79,7 +80,7 @@ fn lock_if_left(path: &Path) -> Option<File> {
     File::open(path).ok().filter(|folder| folder.try_lock().is_ok())
 }
 
-/// Writes a file, and keeps its first error to itself: to a `Worker`, that would be no fault of the image.
+/// Writes a file, and keeps its first error to itself: a `Worker` would not count that error against the image.
 pub struct DownloadFile(pub io::Result<File>);
 
 impl Write for DownloadFile {

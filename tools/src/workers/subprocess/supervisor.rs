@@ -1,7 +1,7 @@
 //! Follows a command to its end, and collects what it writes.
 //!
-//! Its children may go on after it has exited with code 0. So it has only ended when nobody can add to its result, as in a pipe, and
-//! standard error is closed. A daemon, which leaves the process group, may keep standard error.
+//! Its children may go on after it has exited with code 0. So it has only ended when nobody can add to its result, as
+//! in a pipe, and standard error is closed. A daemon, which leaves the process group, may keep standard error.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -16,11 +16,11 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open, test_kill_process_group};
 
 use super::guard::Registration;
 
-/// What a pipe holds.
+/// The capacity of a pipe.
 const PIPE_BYTES: usize = 1 << 16;
 /// How often the process group is checked. No event says that it is empty.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// After waiting so long for a command's children, the worker says why.
+/// After waiting this long for a command's children, the worker says why.
 const NOTE_AFTER: Duration = Duration::from_secs(5);
 const LINGERING: &str = "the command has exited, but a process that it started keeps its output open; \
     start a server with >/dev/null 2>&1";
@@ -42,7 +42,7 @@ pub enum CommandEnd {
 /// A command that leads its own process group.
 pub struct RunningCommand<'a> {
     child: Child,
-    /// None once the group is empty, since its id may then be reused.
+    /// Its entry with the watchdog. `None` once the group is empty, since its id may then be reused.
     registration: Option<Registration<'a>>,
     exit: Option<(ExitStatus, Instant)>,
     output: Option<OutputCapture<'a>>,
@@ -63,7 +63,7 @@ impl<'a> RunningCommand<'a> {
         }
     }
 
-    /// Waits for its end, and kills it once it is in `overtime`. Also returns the end of its standard error.
+    /// Waits for the command to end, and kills it once it is in `overtime`. Also returns the end of its standard error.
     pub fn finish(mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<(CommandEnd, Vec<u8>)> {
         let end = self.follow(overtime);
         if let Some(registration) = self.registration.take()
@@ -108,7 +108,7 @@ impl<'a> RunningCommand<'a> {
         Ok(CommandEnd::Killed(if self.exit.is_some() { format!("{reason}: {LINGERING}") } else { reason }))
     }
 
-    /// Whether the process, its standard output and its standard error have news, within `POLL_INTERVAL`.
+    /// Whether the process, its standard output and its standard error each have an event, within `POLL_INTERVAL`.
     fn wait(&self, process: &OwnedFd) -> io::Result<[bool; 3]> {
         let sources = [
             self.exit.is_none().then(|| process.as_fd()),
@@ -121,7 +121,7 @@ impl<'a> RunningCommand<'a> {
         Ok(sources.map(|source| source.is_some() && ready.next() == Some(true)))
     }
 
-    /// The error is the reason why the attempt fails.
+    /// Reads and keeps standard output. The error is the reason why the attempt fails.
     fn keep_output(&mut self, buffer: &mut [u8]) -> Result<(), String> {
         let Some(OutputCapture { mut file, bytes_max }) = self.output else { return Ok(()) };
         let piece = read(&mut self.child.stdout, buffer).map_err(|error| format!("cannot read its result: {error}"))?;
