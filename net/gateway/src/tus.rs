@@ -300,7 +300,7 @@ async fn tell(context: &UploadRequest) -> Result<Response, Problem> {
 /// Add bytes to an upload, at any node; the last ones are answered once the image is accepted
 ///
 /// After 409, ask with HEAD how far the upload is; if that fails, begin a new one. Clients without this method use POST and
-/// `X-HTTP-LogWriter-Override: PATCH`.
+/// `X-HTTP-Method-Override: PATCH`.
 #[utoipa::path(patch, path = "/v1/uploads/{name}", tag = "uploads", operation_id = "append_to_upload",
     params(
         ("name" = String, Path),

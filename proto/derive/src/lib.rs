@@ -5,7 +5,7 @@
 //! |---|---|
 //! | a struct: `table = ids::Link` | its table. With `kind = N` it is also a frame |
 //! | an enum: `frames = request` | each variant is a frame, and a table of its name in that namespace |
-//! | an enum: `union = ask::LeaderRequest, parent = peer::Request` | each variant is a table of that union, the `body` of that table |
+//! | an enum: `union = ask::LeaderRequest, of = peer::Request` | each variant is a table of that union, the `body` of that table |
 //! | a variant: `kind = N` | the number of its frame kind. The kind is named after namespace and table: `FrameKind::RequestHello` |
 //! | a variant: `table = Name` | its table has another name |
 //! | a variant: `body` | its frame has a body. The field `crc32` travels in the header |

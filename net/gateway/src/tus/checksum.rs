@@ -8,7 +8,7 @@ use super::upload_spec::single;
 use crate::shared::checksums::{Algorithm, RunningChecksum};
 use crate::shared::problem::Problem;
 
-/// The value of `Tus-PatchChecksum-Algorithm`.
+/// The value of `Tus-Checksum-Algorithm`.
 pub const ALGORITHMS: &str = "sha1,sha256,sha512,md5";
 
 const HEADER: &str = "upload-checksum";

@@ -1,6 +1,6 @@
 //! A made-up story of a plant, which knows the true families of its images and judges an erasure by them.
 //!
-//! `families.rs` plays many stories on folders. `tests/cluster/archive/erasing/families.rs` plays one on a real node,
+//! `families.rs` plays many stories on folders. `tests/cluster/cases/archive/erasing/families.rs` plays one on a real node,
 //! and compares the rows.
 
 use std::collections::BTreeSet;
