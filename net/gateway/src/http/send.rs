@@ -123,8 +123,8 @@ impl Receipt {
     ),
     request_body(
         description = "Any type but a form is the picture itself, which keeps that type and its `Last-Modified`. \
-                       `RequestBody-Encoding` may be gzip or deflate. `RequestBody-Digest`, \
-                       `Repr-Digest`, `Digest` and `RequestBody-MD5` are checked. A `RequestBody-Range` must cover all bytes.",
+                       `Content-Encoding` may be gzip or deflate. `Content-Digest`, \
+                       `Repr-Digest`, `Digest` and `Content-MD5` are checked. A `Content-Range` must cover all bytes.",
         content((Binary = "application/octet-stream"), (FormOfFiles = "multipart/form-data")),
     ),
     responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),

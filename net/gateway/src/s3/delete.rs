@@ -193,7 +193,7 @@ impl<'a> DeleteOperation<'a> {
         Ok(errors)
     }
 
-    /// The cluster checks this for each deletion that reaches it. The remedies of other errors would not help such a key.
+    /// The cluster checks this for each deletion that reaches it. Other remedies would not help such a key.
     async fn check_right(&self) -> Result<(), S3Error> {
         let caller = &self.request.caller;
         let bucket = &self.request.bucket;

@@ -18,7 +18,7 @@ pub struct NameParams {
     /// A new file name; the folder stays. Sealed bytes should be `sealed.tar.age`.
     #[param(nullable = false)]
     file_name: Option<String>,
-    /// Its media type. For a body, the default is its `RequestBody-Type`, or what its first bytes show, or what `file_name` says.
+    /// Its media type. For a body, the default is its `Content-Type`, or what its first bytes show, or what `file_name` says.
     #[param(nullable = false)]
     content_type: Option<String>,
 }

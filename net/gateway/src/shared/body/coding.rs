@@ -1,4 +1,4 @@
-//! Decompresses a body with `RequestBody-Encoding` gzip or deflate. It works in small pieces, so that a compression bomb
+//! Decompresses a body with `Content-Encoding` gzip or deflate. It works in small pieces, so that a compression bomb
 //! meets the size limit before it fills memory.
 
 use axum::body::Bytes;

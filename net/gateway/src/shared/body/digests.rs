@@ -197,7 +197,7 @@ fn decode_digest(value: &str, length: usize) -> Option<Vec<u8>> {
     BASE64_STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok().filter(|bytes| bytes.len() == length)
 }
 
-/// The length in a `RequestBody-Range` that goes from the first byte to the last.
+/// The length in a `Content-Range` that goes from the first byte to the last.
 fn whole_length(headers: &HeaderMap) -> Option<u64> {
     let range = headers.typed_get::<ContentRange>()?;
     let length = range.bytes_len()?;

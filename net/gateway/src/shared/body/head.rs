@@ -39,7 +39,7 @@ pub fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::PRECONDITION_FAILED, text))
 }
 
-/// Refuses a `RequestBody-Encoding`.
+/// Refuses a `Content-Encoding`.
 pub fn check_not_encoded(headers: &HeaderMap) -> Result<(), Problem> {
     if content_codings(headers).is_empty() {
         return Ok(());

@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 use crate::shared::body::head;
 use crate::shared::problem::{Problem, quoted};
 
-/// A `RequestBody-Type` or a `RequestBody-Disposition`.
+/// A `Content-Type` or a `Content-Disposition`.
 #[derive(Default)]
 pub struct HeaderParameters {
     /// What stands before the parameters, in lower case. Empty if the header is missing.

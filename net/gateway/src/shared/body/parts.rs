@@ -32,7 +32,7 @@ pub struct MultipartReader {
 }
 
 impl MultipartReader {
-    /// `boundary` is that of the `RequestBody-Type`.
+    /// `boundary` is that of the `Content-Type`.
     pub fn new(content: RequestBody, boundary: &str) -> Result<MultipartReader, Problem> {
         if boundary.is_empty() || boundary.len() > BOUNDARY_BYTES_MAX {
             return Err(no_boundary());
