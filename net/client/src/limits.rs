@@ -128,6 +128,7 @@ pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A relay that cannot reach the other cluster asks for help each time this passes.
 pub const RELAY_STUCK_AFTER: Duration = Duration::from_secs(10);
 /// Requests and replies that a shared connection handles before it sends what they caused.
+#[cfg(feature = "tokio")]
 pub(crate) const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
 pub(crate) const SENDER_INPUTS_PER_FLUSH_MAX: usize = 64;
