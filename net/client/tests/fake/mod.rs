@@ -1,5 +1,5 @@
 //! A scripted cluster on loopback: several listeners, one state, and faults on demand. It follows the client protocol as a
-//! node does, so that the shells are tested on real sockets.
+//! node does, so that the drivers are tested on real sockets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read, Write};

@@ -1,4 +1,4 @@
-//! The blocking shells against a scripted cluster on loopback.
+//! The blocking drivers against a scripted cluster on loopback.
 
 #![allow(clippy::unwrap_used)]
 
