@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[allow(dead_code)]
 #[path = "../../src/failure.rs"]
 mod failure;
 mod in_use;

@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 use admin::access::connect::{self, StallMonitor};
 use admin::text::details;
+use heliograph::files::writers::WriterCheck;
 use heliograph::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
-use watch::inputs::{IMAGES_AHEAD, IdempotencyKeys, InputImage, KeyLookup, ReservedNumber, WriterCheck, choose};
+use watch::inputs::{IMAGES_AHEAD, IdempotencyKeys, InputImage, KeyLookup, ReservedNumber, choose};
 
 pub use self::arguments::SendArguments;
 use self::report::SendReport;

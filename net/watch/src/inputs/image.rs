@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use heliograph::files::file_name::{printable, printable_path};
 use heliograph::files::sidecar;
+use heliograph::files::writers::{ObservedFile, WriteState, WriterCheck};
 use heliograph::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
 
 use super::error::InputError;
 use super::options::InputOptions;
-use super::writers::{ObservedFile, WriteState, WriterCheck};
 use crate::description::describe;
 use crate::filesystem::may_hide_growth;
 use crate::sidecar::add_sidecar_fields;

@@ -3,7 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `options`, `selection` | which files the arguments name |
-//! | `image`, `writers` | opens one of them once it is complete, and describes it |
+//! | `image` | opens one of them once it is complete, and describes it |
 //! | `idempotency` | finds the key under which it is sent |
 //! | `error`, `notice` | why one cannot be sent; what is left out or renamed |
 
@@ -13,7 +13,6 @@ mod image;
 mod notice;
 mod options;
 mod selection;
-mod writers;
 
 pub use self::error::InputError;
 pub use self::idempotency::{IMAGES_AHEAD, IdempotencyKeys, KeyLookup, ReservedNumber};
@@ -21,4 +20,3 @@ pub use self::image::{ImageName, InputImage};
 pub use self::notice::{InputNotice, LeftOut};
 pub use self::options::InputOptions;
 pub use self::selection::choose;
-pub use self::writers::WriterCheck;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use heliograph::ClientError;
 use heliograph::files::file_name::name_as_text;
 use heliograph::files::sidecar;
+use heliograph::files::writers::ObservedFile;
 use proto::limits::IMAGE_BYTES_MAX;
 use splitter::{SkipReason, SkippedRun, Splitter, StreamPiece};
 
@@ -19,7 +20,6 @@ use super::error::InputError;
 use super::image::{ImageName, InputData, InputImage};
 use super::notice::{InputNotice, LeftOut};
 use super::options::InputOptions;
-use super::writers::ObservedFile;
 use crate::patterns::Patterns;
 
 /// The argument that means standard input, as everywhere.
