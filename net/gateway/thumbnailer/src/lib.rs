@@ -26,7 +26,7 @@ const QUALITY: u8 = 80;
 
 /// Why a file gives no picture.
 #[derive(Debug, thiserror::Error)]
-pub enum PictureError {
+pub enum DecodeError {
     /// It is encrypted.
     #[error("it is sealed, so only its receiver can see it")]
     Sealed,
@@ -51,19 +51,19 @@ pub enum PictureError {
 }
 
 /// The format of a file that begins with these bytes. Its name does not count.
-pub fn format_of(head: &[u8]) -> Result<ImageFormat, PictureError> {
+pub fn format_of(head: &[u8]) -> Result<ImageFormat, DecodeError> {
     if head.starts_with(seal::MAGIC) {
-        return Err(PictureError::Sealed);
+        return Err(DecodeError::Sealed);
     }
     // BigTIFF, which `image` does not recognise.
     if head.starts_with(b"II+\0") || head.starts_with(b"MM\0+") {
         return Ok(ImageFormat::Tiff);
     }
-    image::guess_format(head).ok().filter(ImageFormat::reading_enabled).ok_or(PictureError::Unknown)
+    image::guess_format(head).ok().filter(ImageFormat::reading_enabled).ok_or(DecodeError::Unknown)
 }
 
 /// The picture in a file, upright, and at most `side` pixels wide and high.
-pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
+pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, DecodeError> {
     let (mut picture, orientation) = whole(file)?;
     if picture.width().max(picture.height()) > side {
         picture = picture.thumbnail(side, side);
@@ -75,10 +75,10 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
 }
 
 /// The opaque picture in 8 bits. All sizes are made from it, so they agree.
-fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureError> {
+fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError> {
     let format = format_of(file)?;
     if file.len() as u64 > FILE_BYTES_MAX {
-        return Err(PictureError::Long);
+        return Err(DecodeError::Long);
     }
     if format == ImageFormat::Tiff {
         let mut tiff = Tiff::open(file)?;
@@ -96,7 +96,7 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     check_size(width, height, decoder.total_bytes())?;
     // The decoder would fill the rest with grey.
     if format == ImageFormat::Jpeg && !has_end(file) {
-        return Err(PictureError::Cut);
+        return Err(DecodeError::Cut);
     }
     let exif = decoder.exif_metadata().ok().flatten().unwrap_or_default();
     // Some programs keep the prefix that it has in a JPEG.
@@ -104,13 +104,13 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
-fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), PictureError> {
+fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), DecodeError> {
     let fits = u64::from(width) * u64::from(height) <= PIXELS_MAX && bytes <= DECODED_BYTES_MAX;
-    if fits { Ok(()) } else { Err(PictureError::Large(width, height)) }
+    if fits { Ok(()) } else { Err(DecodeError::Large(width, height)) }
 }
 
 /// The picture as a file. It is shrunk until that has at most `bytes_max`.
-pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, PictureError> {
+pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, DecodeError> {
     loop {
         let mut file = Vec::new();
         JpegEncoder::new_with_quality(&mut file, QUALITY).encode_image(&picture)?;
@@ -187,7 +187,7 @@ mod tests {
         let turned = decode(&file, 400).unwrap();
         assert_eq!(turned.dimensions(), (32, 64));
         assert!(turned.get_pixel(16, 8)[0] > 200 && turned.get_pixel(16, 56)[0] < 50);
-        assert!(matches!(decode(&file[..file.len() - 9], 400), Err(PictureError::Cut)));
+        assert!(matches!(decode(&file[..file.len() - 9], 400), Err(DecodeError::Cut)));
     }
 
     #[test]
@@ -316,6 +316,6 @@ mod tests {
         let mut file = saved(RgbImage::new(8, 8), ImageFormat::Jpeg);
         let frame = file.windows(2).position(|pair| pair == [0xff, 0xc0]).unwrap();
         file[frame + 5..frame + 9].copy_from_slice(&[0x80, 0, 0x80, 0]);
-        assert!(matches!(decode(&file, 400), Err(PictureError::Large(32768, 32768))));
+        assert!(matches!(decode(&file, 400), Err(DecodeError::Large(32768, 32768))));
     }
 }
