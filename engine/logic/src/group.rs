@@ -58,7 +58,6 @@ use self::membership::paths::PathMonitor;
 use self::membership::rejoin::{JoinRequester, TEXT_OF_REMOVED, text_of_replaced};
 use self::membership::version_gate::text_of_outdated;
 use self::queries::status::CoreReports;
-use self::recovery::TEXT_OF_REMEDY;
 use crate::group::consensus::{RaftManager, RoutedRequest, group_address};
 use crate::group::leader::answers::refuse_all;
 use crate::group::leader::join_requests::JoinContext;
@@ -73,7 +72,7 @@ use crate::io::events::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
 use crate::io::limits::{BOOTSTRAP_RETRY, EXPIRY_CONTINUE, EXPIRY_INTERVAL, SHUTDOWN_TRANSFER_TIMEOUT};
 use crate::io::mutant::Mutant;
 use crate::io::requests::RequestOutcome;
-use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
+use crate::io::start::{GroupOnDisk, IgnoredOption, InitialMember, Remedy, ShardConfig, ShardStartError, StartMode};
 use crate::io::usage::ShardUsage;
 use crate::io::view::View;
 
@@ -370,7 +369,7 @@ impl Group {
         let before = std::mem::replace(&mut self.view, Arc::new(view));
         if before.ring.epoch() != self.view.ring.epoch() {
             if before.ring.members().is_empty() {
-                warn_about_ignored_options(&self.config, &self.view);
+                report_ignored_options(&self.config, &self.view, cx.out);
             }
             let changed = self.view.ring.changed_since(&before.ring);
             for member in changed.filter(|member| member.node != cx.me.node) {
@@ -450,7 +449,7 @@ impl Group {
                 self.start_running(cx, &membership, vote);
             }
             (GroupPhase::Diverged(awaited), Input::IdentityWritten { ticket }) if *awaited == ticket => {
-                cx.out.push(Effect::Fatal { text: TEXT_OF_DIVERGED.to_owned() });
+                cx.out.push(Effect::Fatal { text: TEXT_OF_DIVERGED.to_owned(), remedy: None });
             }
             (GroupPhase::Diverged(_), _) => {} // Of the log or a snapshot.
             (GroupPhase::Running(running), input) => running.on_completion(cx, input),
@@ -638,7 +637,7 @@ impl Group {
                 }
                 self.phase = GroupPhase::Running(Box::new(running));
             }
-            Err(error) => return cx.out.push(Effect::Fatal { text: error.text }),
+            Err(error) => return cx.out.push(Effect::Fatal { text: error.text, remedy: error.remedy }),
         }
         if self.config.start_mode == StartMode::Bootstrap {
             let members: Vec<String> = membership.members.iter().map(|member| member.node.to_string()).collect();
@@ -655,8 +654,8 @@ fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeId
             _ => ShardStartError::amnesia(error),
         })?,
         None if !start.segments.is_empty() || start.vote.is_some() => {
-            let text = format!("the data directory has a log but no identity file; {TEXT_OF_REMEDY}");
-            return Err(ShardStartError::amnesia(text));
+            let text = "the data directory has a log but no identity file";
+            return Err(ShardStartError::amnesia(text).with_remedy(Remedy::RestoreDirectory));
         }
         None => NodeIdentity {
             node: config.address.node,
@@ -686,7 +685,7 @@ fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeId
     if start.identity.is_some() && is_emptied && !Mutant::EmptiedVotes.is_planted() {
         let text = "the data directory has an identity but nothing in log: is the log's filesystem mounted? With an empty \
             log the node could lose what it acknowledged";
-        return Err(ShardStartError::amnesia(format!("{text}; {TEXT_OF_REMEDY}")));
+        return Err(ShardStartError::amnesia(text).with_remedy(Remedy::RestoreDirectory));
     }
     Ok(NodeIdentity { cores: config.cores, ..identity })
 }
@@ -708,27 +707,20 @@ fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
     NodeStatus { node, ring, ..status }
 }
 
-/// Some options count only when the cluster forms. Warns if they were configured differently later.
-fn warn_about_ignored_options(config: &ShardConfig, view: &View) {
-    let warn_if_different = |option: &str, configured: u64, cluster: u64| {
+/// Some options count only when the cluster forms. Reports those that were configured differently later.
+fn report_ignored_options(config: &ShardConfig, view: &View, out: &mut Vec<Effect>) {
+    let mut report_if_different = |option, configured: u64, cluster: u64| {
         if configured != cluster {
-            tracing::warn!(
-                option,
-                configured,
-                cluster,
-                "this option counts only when a cluster forms; to change the cluster, use `helio cluster set`"
-            );
+            out.push(Effect::OptionIgnored(IgnoredOption::Setting { option, configured, cluster }));
         }
     };
     if config.copies != 0 {
         // Fewer nodes cannot store more copies.
         let possible = (config.copies as usize).min(view.ring.members().len());
-        warn_if_different("copies", possible as u64, view.copies.into());
+        report_if_different("copies", possible as u64, view.copies.into());
     }
-    warn_if_different("image_bytes_max", config.image_bytes_max, view.image_bytes_max);
+    report_if_different("image_bytes_max", config.image_bytes_max, view.image_bytes_max);
     if config.start_mode == StartMode::Bootstrap && config.members.len() > 1 && view.ring.members().len() == 1 {
-        tracing::warn!(
-            "the list of members is ignored, since this node already has a cluster of its own: start the others with --join"
-        );
+        out.push(Effect::OptionIgnored(IgnoredOption::Members));
     }
 }

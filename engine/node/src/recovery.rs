@@ -2,4 +2,5 @@
 
 pub(crate) mod forecast;
 pub(crate) mod group_files;
+pub(crate) mod remedy;
 pub mod repair;

@@ -202,7 +202,7 @@ impl Node {
                 Effect::LogRead { ticket, segment, offset, length } => {
                     self.ops.push_back(Op::Read(ticket, segment, offset, length));
                 }
-                Effect::Fatal { text } => panic!("a message of a peer ends the process: {text}"),
+                Effect::Fatal { text, .. } => panic!("a message of a peer ends the process: {text}"),
                 other => panic!("{other:?}"),
             }
         }

@@ -758,6 +758,7 @@ impl World {
             Effect::IdentityWrite { ticket, bytes } => DiskOperation::Identity { ticket, bytes },
             Effect::ClusterKnown { incarnation, .. } => return self.note_incarnation(at.node, incarnation),
             Effect::PeerAddress { .. }
+            | Effect::OptionIgnored(_)
             | Effect::Revoked { .. }
             | Effect::KeyTerms { .. }
             | Effect::ThrottleClient { .. } => {
@@ -767,7 +768,7 @@ impl World {
                 let start = self.nodes[&at.node].start;
                 return self.relays.push((at, start, relays));
             }
-            Effect::Fatal { text } => panic!("{at} ended with a fatal error: {text}"),
+            Effect::Fatal { text, .. } => panic!("{at} ended with a fatal error: {text}"),
         };
         self.begin(at, done);
     }

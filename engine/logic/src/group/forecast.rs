@@ -12,14 +12,14 @@ use crate::group::log::SEGMENT_BYTES_DEFAULT;
 use crate::group::membership::identity::{IdentityError, IdentityState, NodeIdentity};
 use crate::io::events::{Now, Ticket};
 use crate::io::limits::TICK;
-use crate::io::start::{GroupOnDisk, ShardConfig, StartMode};
+use crate::io::start::{GroupOnDisk, ShardConfig, ShardStartError, StartMode};
 
 /// What the next start will do with the files of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartForecast {
     /// What the node will do.
     pub plan: RecoveryPlan,
-    /// Damaged snapshots that it will not use, ascending. Unknown if the node refuses to start.
+    /// Damaged snapshots that it will not use, ascending.
     pub unusable_snapshots: Vec<LogIndex>,
 }
 
@@ -35,17 +35,15 @@ impl StartForecast {
 
 /// Judges the files as a start of `node` with `cores` cores does. Only reads.
 ///
-/// Also returns the bytes that each core should have, ascending. They are unknown if the node refuses to start.
-pub fn forecast(node: NodeId, cores: u16, start: &GroupOnDisk<'_>) -> (StartForecast, Vec<(CoreId, ObjectId)>) {
-    match Group::new(offline_config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new()) {
-        Ok(group) => (
-            StartForecast::from_group(&group),
-            group.running().map(|running| running.expected_objects(node)).unwrap_or_default(),
-        ),
-        Err(error) => {
-            (StartForecast { plan: RecoveryPlan::Refuse(error.text), unusable_snapshots: Vec::new() }, Vec::new())
-        }
-    }
+/// Also returns the bytes that each core should have, ascending. On an error, the node refuses to start.
+pub fn forecast(
+    node: NodeId,
+    cores: u16,
+    start: &GroupOnDisk<'_>,
+) -> Result<(StartForecast, Vec<(CoreId, ObjectId)>), ShardStartError> {
+    let group = Group::new(offline_config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new())?;
+    let expected = group.running().map(|running| running.expected_objects(node)).unwrap_or_default();
+    Ok((StartForecast::from_group(&group), expected))
 }
 
 /// What a rejoin will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
@@ -54,14 +52,16 @@ pub enum RejoinPlan {
     /// The node asks to rejoin: its directory is empty, or it asked earlier and got no answer.
     Asks,
     /// The directory is set aside first, for this reason.
-    SetsAside(String),
+    SetsAside(ShardStartError),
     /// The directory has no fault, and is set aside all the same.
     Usable,
     /// The node rejoined earlier, with this incarnation, and its directory is usable.  The request to rejoin may be
     /// left over.
     Admitted(Incarnation),
     /// The node refuses to start, and changes nothing.
-    Refuses(String),
+    Refuses(ShardStartError),
+    /// The node refuses, since the directory is that of the only voter of a cluster, which nobody can admit again.
+    OnlyVoter,
 }
 
 /// Judges the files as a start that rejoins does. Only reads.
@@ -69,27 +69,27 @@ pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
     let is_empty = start.segments.is_empty() && start.rounds.is_empty();
     let identity = match start.identity.as_deref().map(NodeIdentity::decode) {
         None if is_empty && start.vote.is_none() && start.snapshots.is_empty() => return RejoinPlan::Asks,
-        None => return RejoinPlan::SetsAside("the identity file is missing".to_owned()),
+        None => return RejoinPlan::SetsAside(ShardStartError::amnesia("the identity file is missing")),
         Some(Ok(identity)) => identity,
-        Some(Err(error @ IdentityError::Version { .. })) => return RejoinPlan::Refuses(error.to_string()),
-        Some(Err(error)) => return RejoinPlan::SetsAside(error.to_string()),
+        Some(Err(error @ IdentityError::Version { .. })) => return RejoinPlan::Refuses(ShardStartError::new(error)),
+        Some(Err(error)) => return RejoinPlan::SetsAside(ShardStartError::amnesia(error)),
     };
     let membership = match &identity.state {
         IdentityState::Empty if start.segments.is_empty() && !is_empty => return RejoinPlan::Asks,
-        IdentityState::Empty => return RejoinPlan::SetsAside("it does not belong to a cluster yet".to_owned()),
+        IdentityState::Empty => {
+            return RejoinPlan::SetsAside(ShardStartError::amnesia("it does not belong to a cluster yet"));
+        }
         IdentityState::Member(membership) => membership,
     };
     if membership.voters == [identity.node] {
-        let text = "this directory formed a cluster of its own. If that was a mistake, or the cluster has other voters now, move it \
-                    away and start with --rejoin and --join. The only voter of a cluster cannot rejoin";
-        return RejoinPlan::Refuses(text.to_owned());
+        return RejoinPlan::OnlyVoter;
     }
     let config = offline_config(identity.node, identity.cores);
     match Group::new(config, start, None, Now::default(), Ticket(1), &mut Vec::new()) {
         Ok(_) if membership.incarnation > Incarnation(1) => RejoinPlan::Admitted(membership.incarnation),
         Ok(_) => RejoinPlan::Usable,
-        Err(error) if error.is_amnesia => RejoinPlan::SetsAside(error.text),
-        Err(error) => RejoinPlan::Refuses(error.text),
+        Err(error) if error.is_amnesia => RejoinPlan::SetsAside(error),
+        Err(error) => RejoinPlan::Refuses(error),
     }
 }
 

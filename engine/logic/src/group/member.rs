@@ -53,7 +53,7 @@ use crate::io::events::{CoreNote, DiskError, Effect, Input, Now};
 use crate::io::limits::{BOOTSTRAP_RETRY, DOWN_AFTER, ISOLATED_AFTER, REQUEST_HOPS};
 use crate::io::mutant::Mutant;
 use crate::io::requests::LeaderCallPurpose;
-use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError};
+use crate::io::start::{GroupOnDisk, InitialMember, Remedy, ShardConfig, ShardStartError};
 use crate::io::usage::ShardUsage;
 use crate::io::view::{View, revoked};
 
@@ -138,10 +138,10 @@ impl GroupMember {
             restore_detector: RestoreDetector::new(config.directory),
         };
         if running.was_removed(identity.node) {
-            return Err(ShardStartError::new(TEXT_OF_REMOVED)); // Here --rejoin is no remedy.
+            return Err(ShardStartError::new(TEXT_OF_REMOVED)); // Rejoining is no remedy here.
         }
-        if let Some(text) = running.why_replaced(identity.node) {
-            return Err(ShardStartError::amnesia(text));
+        if let Some(error) = running.why_replaced(identity.node) {
+            return Err(error);
         }
         if let Some(text) = running.why_outdated() {
             return Err(ShardStartError::new(text));
@@ -539,7 +539,7 @@ impl GroupMember {
         let before = kinds(&self.state);
         let routes = self.state.routes().revision();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
-            cx.out.push(Effect::Fatal { text: error.text });
+            cx.out.push(Effect::Fatal { text: error.text, remedy: error.remedy });
             None
         });
         let batch = applied.as_ref().and_then(|(_, record)| record.body.batch());
@@ -724,8 +724,8 @@ impl GroupMember {
         }
         if self.was_removed(cx.me.node) {
             self.end_as_removed(cx);
-        } else if let Some(text) = self.why_replaced(cx.me.node) {
-            cx.out.push(Effect::Fatal { text });
+        } else if let Some(error) = self.why_replaced(cx.me.node) {
+            cx.out.push(Effect::Fatal { text: error.text, remedy: error.remedy });
         }
     }
 
@@ -743,7 +743,7 @@ impl GroupMember {
         if !self.is_removed
             && let Some(text) = self.why_outdated()
         {
-            cx.out.push(Effect::Fatal { text });
+            cx.out.push(Effect::Fatal { text, remedy: None });
         }
     }
 
@@ -756,20 +756,17 @@ impl GroupMember {
     }
 
     /// Why this node must stop, if another directory has replaced its own.
-    fn why_replaced(&self, node: NodeId) -> Option<String> {
+    fn why_replaced(&self, node: NodeId) -> Option<ShardStartError> {
         let known = self.state.members().incarnation_of(node);
         let own = self.membership.incarnation;
         if let Some(member) = self.state.ring().member(node)
             && member.incarnation == own
             && member.cores > self.claims.cores()
         {
-            return Some(format!(
-                "this node has run with {} cores, so its data directory is an older copy: start it with its \
-                 present directory. If that is lost, start it with --rejoin",
-                member.cores
-            ));
+            let text = format!("this node has run with {} cores, so its data directory is an older copy", member.cores);
+            return Some(ShardStartError::amnesia(text).with_remedy(Remedy::UsePresentDirectory));
         }
-        if known > own { Some(text_of_replaced(node, known, own)) } else { None }
+        if known > own { Some(ShardStartError::amnesia(text_of_replaced(node, known, own))) } else { None }
     }
 
     /// The new view, if it differs from the one that the cores have (`known`).

@@ -13,11 +13,7 @@ use crate::group::snapshot::{
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::events::PageFile;
 use crate::io::mutant::Mutant;
-use crate::io::start::{GroupOnDisk, ShardConfig, ShardStartError};
-
-/// The remedy for a directory that lost something. For messages.
-pub(super) const TEXT_OF_REMEDY: &str = "restore the directory as it was. If that is impossible, start the node with \
-     --rejoin to add it to the cluster again";
+use crate::io::start::{GroupOnDisk, Remedy, ShardConfig, ShardStartError};
 
 /// What a member starts with.
 pub(super) struct RecoveredMember {
@@ -59,7 +55,7 @@ impl RecoveredMember {
         // A log repair would cut off the log that continues the snapshot.
         let is_intact = log.as_ref().is_ok_and(|log| log.loss() == LogLoss::Nothing);
         if !is_intact && let Some(doubt) = doubt {
-            return Err(ShardStartError::new(format!("a snapshot is needed, and {doubt}")));
+            return Err(doubt);
         }
         let log = log?;
         if let Some(finding) = log.finding() {
@@ -82,7 +78,8 @@ fn read_vote(
     let node = identity.node;
     let cluster = membership.cluster;
     let vote = match &start.vote {
-        Some([one, other]) => Vote::choose([one, other]).map_err(ShardStartError::amnesia)?,
+        Some([one, other]) => Vote::choose([one, other])
+            .map_err(|error| ShardStartError::amnesia(error).with_remedy(Remedy::RestoreDirectory))?,
         None => None,
     };
     match vote {
@@ -90,9 +87,10 @@ fn read_vote(
             "the vote file belongs to node {} of cluster {}, but this is node {} of cluster {}: restore the right file",
             vote.node.0, vote.cluster, node.0, cluster
         ))),
-        None if membership.incarnation > Incarnation(1) => Err(ShardStartError::amnesia(format!(
-            "the vote file is missing, and this node may have voted; {TEXT_OF_REMEDY}"
-        ))),
+        None if membership.incarnation > Incarnation(1) => {
+            Err(ShardStartError::amnesia("the vote file is missing, and this node may have voted")
+                .with_remedy(Remedy::RestoreDirectory))
+        }
         vote => Ok(vote.unwrap_or_else(|| {
             let others_vote = membership.voters != [node];
             Vote { node, cluster, others_vote, ..Vote::default() }
@@ -113,8 +111,11 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<LogStore, ShardS
         }
     })
     .map_err(|error| match error {
-        RecoverError::VoteLost { .. } => ShardStartError::amnesia(error),
-        _ => ShardStartError::new(error),
+        RecoverError::VoteLost { .. } => ShardStartError::amnesia(error).with_remedy(Remedy::RestoreDirectory),
+        RecoverError::Corrupt(_) | RecoverError::Uncertain(_) | RecoverError::Exhausted { .. } => {
+            ShardStartError::new(error).with_remedy(Remedy::InspectLog)
+        }
+        RecoverError::Foreign { .. } | RecoverError::Version { .. } => ShardStartError::new(error),
     })?;
     if let Some(error) = first_error {
         return Err(error);
@@ -151,16 +152,20 @@ pub(super) fn apply(
 }
 
 /// Files that cannot be read or found may come back; wrong bytes do not.
-fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<String> {
+fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<ShardStartError> {
     let is_missing = |file: &PageFile| start.pages.files().keys().all(|found| !file.copies().contains(found));
     match error {
-        LoadError::Unreadable(_) => Some(format!(
-            "{error}. It may be intact, and nothing was changed: check its permissions and the disk (`dmesg`), then start the node again"
-        )),
-        LoadError::Page(file) if is_missing(file) => Some(format!(
-            "its files snapshots/{:016}-{}-*.pages are missing. Nothing was changed: {TEXT_OF_REMEDY}",
-            file.index.0, file.part
-        )),
+        LoadError::Unreadable(_) => Some(ShardStartError::new(format!(
+            "a snapshot is needed, and {error}. It may be intact, and nothing was changed: check its permissions and \
+             the disk (`dmesg`), then start the node again"
+        ))),
+        LoadError::Page(file) if is_missing(file) => {
+            let text = format!(
+                "a snapshot is needed, and its files snapshots/{:016}-{}-*.pages are missing",
+                file.index.0, file.part
+            );
+            Some(ShardStartError::new(text).with_remedy(Remedy::RestorePageFiles))
+        }
         _ => None,
     }
 }
@@ -176,7 +181,7 @@ struct FoundSnapshots {
     /// Of the last one.
     catalog: Catalog,
     /// Why a bad one may be intact after all, and what to do.
-    doubt: Option<String>,
+    doubt: Option<ShardStartError>,
 }
 
 impl FoundSnapshots {

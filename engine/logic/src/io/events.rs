@@ -40,6 +40,7 @@ use proto::refusal::Refusal;
 use proto::request_class::Freshness;
 use proto::time::{Timestamp, WallTime};
 
+use crate::io::start::{IgnoredOption, Remedy};
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
 pub use crate::io::view::View;
 use crate::io::view::{GrantMap, KeyTerms};
@@ -749,10 +750,14 @@ pub enum Effect {
         /// For the operator, with the remedy.
         text: String,
     },
+    /// A part of the configuration has no effect, and the operator should know.
+    OptionIgnored(IgnoredOption),
     /// The process must end: a promise could not be kept otherwise.
     Fatal {
-        /// For the operator, with the remedy.
+        /// What is wrong, for the operator.
         text: String,
+        /// What the operator can do, if that takes a flag or a command.
+        remedy: Option<Remedy>,
     },
 }
 

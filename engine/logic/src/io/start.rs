@@ -64,6 +64,22 @@ pub struct ShardConfig {
     pub version: Version,
 }
 
+/// A part of `ShardConfig` that counts only when a cluster forms, and differs from what the cluster has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IgnoredOption {
+    /// A setting of the cluster.
+    Setting {
+        /// The name of the field.
+        option: &'static str,
+        /// This node's value.
+        configured: u64,
+        /// The value in force.
+        cluster: u64,
+    },
+    /// Several initial members are listed, but this node already has a cluster of its own.
+    Members,
+}
+
 /// How a node without a cluster gets one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartMode {
@@ -147,18 +163,39 @@ impl PageSource for BTreeMap<SnapshotFile, Vec<u8>> {
 /// Why a node refuses to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardStartError {
-    /// What is wrong, with facts and the remedy.
+    /// What is wrong.
     pub text: String,
+    /// What the operator can do, if that takes a flag or a command.
+    pub remedy: Option<Remedy>,
     /// Whether the node lost its log or its votes, so that rejoining (`StartMode::Rejoin`) is a remedy.
     pub is_amnesia: bool,
 }
 
 impl ShardStartError {
     pub(crate) fn new(text: impl ToString) -> ShardStartError {
-        ShardStartError { text: text.to_string(), is_amnesia: false }
+        ShardStartError { text: text.to_string(), remedy: None, is_amnesia: false }
     }
 
-    pub(crate) fn amnesia(text: impl ToString) -> ShardStartError {
-        ShardStartError { text: text.to_string(), is_amnesia: true }
+    /// The data directory lost something that the node must not forget.
+    pub fn amnesia(text: impl ToString) -> ShardStartError {
+        ShardStartError { is_amnesia: true, ..ShardStartError::new(text) }
     }
+
+    pub(crate) fn with_remedy(self, remedy: Remedy) -> ShardStartError {
+        ShardStartError { remedy: Some(remedy), ..self }
+    }
+}
+
+/// What an operator can do about a data directory that a node cannot run with. The caller words it, since only it knows
+/// the program's flags and commands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remedy {
+    /// The directory lost its identity, its vote or its whole log: restore it, or else rejoin.
+    RestoreDirectory,
+    /// A snapshot that is needed lost its page files: restore them, or else rejoin.
+    RestorePageFiles,
+    /// The directory is an older copy: start with the present one, or else rejoin.
+    UsePresentDirectory,
+    /// The log is damaged, and no other voter can repair it: inspect it, and restore the directory.
+    InspectLog,
 }

@@ -12,6 +12,7 @@ use logic::group::forecast;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
 use crate::recovery::group_files::GroupRecoveryFiles;
+use crate::recovery::remedy;
 
 /// What a start on this directory will do, with a configuration that matches it.
 #[derive(Debug)]
@@ -62,14 +63,15 @@ impl DirForecast {
             settle.map_or_else(|| GroupRecoveryFiles::inspect(dir), |settle| GroupRecoveryFiles::capture(dir, settle));
         let mut forecast = match found {
             Ok(found) => {
-                let (judged, expected) = forecast::forecast(dir.node(), dir.cores(), &found.start());
-                DirForecast {
-                    repairs: found.repairs().to_vec(),
-                    unusable_snapshots: judged.unusable_snapshots,
-                    log: Some(found.log),
-                    expected: if matches!(judged.plan, RecoveryPlan::Refuse(_)) { None } else { Some(expected) },
-                    ..DirForecast::new(judged.plan)
-                }
+                let judged = match forecast::forecast(dir.node(), dir.cores(), &found.start()) {
+                    Ok((judged, expected)) => DirForecast {
+                        unusable_snapshots: judged.unusable_snapshots,
+                        expected: Some(expected),
+                        ..DirForecast::new(judged.plan)
+                    },
+                    Err(error) => DirForecast::new(RecoveryPlan::Refuse(remedy::explain(&error))),
+                };
+                DirForecast { repairs: found.repairs().to_vec(), log: Some(found.log), ..judged }
             }
             Err(error) => DirForecast::new(RecoveryPlan::Refuse(error.to_string())),
         };

@@ -71,8 +71,8 @@ impl GroupRecoveryFiles {
         // A log repair would cut off the log that continues the snapshot.
         if let Some(index) = found.snapshots.unreadable()
             && matches!(
-                forecast(dir.node(), dir.cores(), &found.start()).0.plan,
-                RecoveryPlan::RepairFromPeers(..) | RecoveryPlan::Refuse(_)
+                forecast(dir.node(), dir.cores(), &found.start()).map(|(judged, _)| judged.plan),
+                Ok(RecoveryPlan::RepairFromPeers(..)) | Err(_)
             )
         {
             let path = dir.snapshot_path(index);

@@ -15,6 +15,7 @@ use proto::ids::CoreId;
 use crate::config::SEGMENT_BYTES_DEFAULT;
 use crate::error::NodeError;
 use crate::recovery::group_files::GroupRecoveryFiles;
+use crate::recovery::remedy;
 
 /// Describes what a start would change in the files of `path`, in order. Changes nothing. Fails if a process uses them,
 /// or if the start would refuse. Blocking.
@@ -146,7 +147,7 @@ fn unusable(error: disk::chunk_files::ChunkOpenError) -> NodeError {
 }
 
 fn refused(path: &Path, error: &ShardStartError) -> NodeError {
-    NodeError::Recovery { text: format!("{}: {}", path.display(), error.text) }
+    NodeError::Recovery { text: format!("{}: {}", path.display(), remedy::explain(error)) }
 }
 
 fn failed(path: &Path, what: &str, error: &io::Error) -> NodeError {

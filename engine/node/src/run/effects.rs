@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use logic::io::events::Effect;
+use logic::io::start::IgnoredOption;
 use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 
@@ -13,6 +14,7 @@ use crate::core::relays::RelayRegistry;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::error::NodeError;
 use crate::peers::route;
+use crate::recovery::remedy;
 use crate::relays;
 use crate::storage::{self, drives};
 
@@ -20,7 +22,7 @@ use crate::storage::{self, drives};
 /// something that depends on what failed.
 pub(crate) fn execute(core: &Rc<Core>, effects: &mut Vec<Effect>) {
     let fatal = effects.iter().find_map(|effect| match effect {
-        Effect::Fatal { text } => Some(text.clone()),
+        Effect::Fatal { text, remedy } => Some(remedy::with_remedy(text, *remedy)),
         _ => None,
     });
     if let Some(text) = fatal {
@@ -122,8 +124,24 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             tracing::info!("{text}");
             core.shutdown.begin();
         }
+        Effect::OptionIgnored(ignored) => warn_about(ignored),
         Effect::NotAdmitted { text } => core.shutdown.fail(NodeError::Recovery { text }),
-        Effect::Fatal { text } => unreachable!("found above: {text}"),
+        Effect::Fatal { text, .. } => unreachable!("found above: {text}"),
+    }
+}
+
+fn warn_about(ignored: IgnoredOption) {
+    match ignored {
+        IgnoredOption::Setting { option, configured, cluster } => tracing::warn!(
+            option,
+            configured,
+            cluster,
+            "this option counts only when a cluster forms; to change the cluster, use `helio cluster set`"
+        ),
+        IgnoredOption::Members => tracing::warn!(
+            "the list of members is ignored, since this node already has a cluster of its own: start the others with \
+             --join"
+        ),
     }
 }
 

@@ -57,6 +57,7 @@ use crate::error::NodeError;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, OPERATIONS_DRAIN_TIMEOUT, REPLY_DRAIN_TIMEOUT};
 use crate::peers::{self, route};
 use crate::recovery::group_files::GroupRecoveryFiles;
+use crate::recovery::remedy;
 use crate::run::effects::execute;
 use crate::run::loading_responder::LoadingResponder;
 use crate::run::store::StoreRecoveryFiles;
@@ -320,8 +321,9 @@ fn open_group(
         (found.join().unwrap_or_else(|panic| resume_unwind(panic)), newest)
     });
     let found = found?;
-    let group = RecoveredGroup::new(config, &found.start(), newest, now, effects)
-        .map_err(|error| NodeError::Recovery { text: format!("{}: {}", dir.view().path().display(), error.text) })?;
+    let group = RecoveredGroup::new(config, &found.start(), newest, now, effects).map_err(|error| {
+        NodeError::Recovery { text: format!("{}: {}", dir.view().path().display(), remedy::explain(&error)) }
+    })?;
     Ok((found, group))
 }
 

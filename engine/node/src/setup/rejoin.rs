@@ -11,12 +11,13 @@ use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files
 use heliograph::KeySource;
 use logic::group::forecast::{RejoinPlan, forecast_rejoin, held_images};
 use logic::group::membership::bootstrap::voters_of;
-use logic::io::start::GroupOnDisk;
+use logic::io::start::{GroupOnDisk, ShardStartError};
 use proto::ids::{CoreId, NodeId};
 use proto::timelines::TimelinePosition;
 
 use crate::config::NodeConfig;
 use crate::error::NodeError;
+use crate::recovery::remedy;
 use crate::stop::StopHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,16 +44,17 @@ pub(crate) fn open(
     let (mut dir, missing) =
         DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::from_dir)?;
     let (verdict, held) = match missing {
-        Some(missing) => (RejoinPlan::SetsAside(missing.to_string()), Vec::new()),
+        Some(missing) => (RejoinPlan::SetsAside(ShardStartError::amnesia(missing)), Vec::new()),
         None => examine(&dir)?,
     };
     let data = config.data.display();
     let is_usable = matches!(verdict, RejoinPlan::Usable | RejoinPlan::Admitted(_));
+    let refused = |text: &str| NodeError::Recovery { text: format!("{data}: --rejoin: {text}") };
     let why = match verdict {
         // There may be chunk files, and nothing else.
         RejoinPlan::Asks if dir.view().identity_path().exists() => None,
         RejoinPlan::Asks => Some("the identity file is missing".to_owned()),
-        RejoinPlan::SetsAside(why) => Some(why),
+        RejoinPlan::SetsAside(why) => Some(remedy::explain(&why)),
         RejoinPlan::Admitted(incarnation) if last_start::had_rejoin(dir.view()) => {
             tracing::warn!(
                 %incarnation,
@@ -63,7 +65,8 @@ pub(crate) fn open(
             return Ok(Some(dir));
         }
         RejoinPlan::Usable | RejoinPlan::Admitted(_) => Some("it may come from a backup or a snapshot".to_owned()),
-        RejoinPlan::Refuses(text) => return Err(NodeError::Recovery { text: format!("{data}: --rejoin: {text}") }),
+        RejoinPlan::Refuses(error) => return Err(refused(&remedy::explain(&error))),
+        RejoinPlan::OnlyVoter => return Err(refused(remedy::ONLY_VOTER)),
     };
     let may_have_copies = is_usable || why.is_some() && has_chunk_files(dir.view(), config);
     if !config.lose && (may_have_copies || config.auto_join) {

@@ -99,7 +99,7 @@ fn bad_entry_that_a_later_one_proves_durable_is_corruption() {
         "{finding}"
     );
     let text = RecoverError::Corrupt(finding).to_string();
-    assert!(text.contains("segment 1 offset 1184") && text.contains("helio log verify"), "{text}");
+    assert!(text.contains("segment 1 offset 1184"), "{text}");
 }
 
 #[test]

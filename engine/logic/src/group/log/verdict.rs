@@ -159,16 +159,14 @@ pub enum IdentifierStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoverError {
     /// Durable entries are damaged or missing.
-    #[error("the log lost entries that were durable: {0}; {REMEDY}")]
+    #[error("the log lost entries that were durable: {0}")]
     Corrupt(LogFinding),
     /// Entries are missing that may have been acknowledged.
-    #[error("the log may have lost entries that were acknowledged: {0}; {REMEDY}")]
+    #[error("the log may have lost entries that were acknowledged: {0}")]
     Uncertain(LogFinding),
     /// The log has a higher term than the vote file.
     #[error(
-        "entry {index} has term {entry_term}, but the vote file only knows term {vote_term}: term and vote are lost; \
-         restore the directory as it was. If that is impossible, start the node with --rejoin to add it to the cluster \
-         again",
+        "entry {index} has term {entry_term}, but the vote file only knows term {vote_term}: term and vote are lost",
         index = .index.0, entry_term = .entry_term.0, vote_term = .vote_term.0
     )]
     VoteLost {
@@ -181,7 +179,7 @@ pub enum RecoverError {
     },
     /// A term, round or signature is so high that counting on would reach values that are treated as damage. No log
     /// gets there by itself.
-    #[error("the log has counted to {position}, which no log does by itself; {REMEDY}")]
+    #[error("the log has counted to {position}, which no log does by itself")]
     Exhausted {
         /// The largest of them.
         position: u64,
@@ -206,6 +204,3 @@ pub enum RecoverError {
         found: u16,
     },
 }
-
-const REMEDY: &str = "nothing was changed; inspect the log with `helio log verify`. The only voter cannot recover \
-     entries from other nodes: restore the directory as it was";

@@ -62,11 +62,7 @@ pub enum LogLoss {
 
 /// Neither copy can be read: the node may have voted and does not know for whom.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error(
-    "both copies of term and vote are damaged: this node may have voted and cannot know for whom; \
-     restore the directory as it was. If that is impossible, start the node with --rejoin to add it to the cluster \
-     again"
-)]
+#[error("both copies of term and vote are damaged: this node may have voted and cannot know for whom")]
 pub struct VoteLost;
 
 /// The content of a copy.

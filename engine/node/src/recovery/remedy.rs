@@ -1,0 +1,31 @@
+//! Words the remedies that `logic` recommends, with the flags and commands of the program.
+
+use logic::io::start::{Remedy, ShardStartError};
+
+const RESTORE_OR_REJOIN: &str = "restore the directory as it was. If that is impossible, start the node with --rejoin \
+     to add it to the cluster again";
+
+/// Why the only voter of a cluster refuses to rejoin.
+pub(crate) const ONLY_VOTER: &str = "this directory formed a cluster of its own. If that was a mistake, or the cluster \
+     has other voters now, move it away and start with --rejoin and --join. The only voter of a cluster cannot rejoin";
+
+/// Why the node refuses to start, and what to do about it.
+pub(crate) fn explain(error: &ShardStartError) -> String {
+    with_remedy(&error.text, error.remedy)
+}
+
+/// The `problem`, followed by what to do about it.
+pub(crate) fn with_remedy(problem: &str, remedy: Option<Remedy>) -> String {
+    match remedy {
+        None => problem.to_owned(),
+        Some(Remedy::RestoreDirectory) => format!("{problem}; {RESTORE_OR_REJOIN}"),
+        Some(Remedy::RestorePageFiles) => format!("{problem}. Nothing was changed: {RESTORE_OR_REJOIN}"),
+        Some(Remedy::UsePresentDirectory) => {
+            format!("{problem}: start it with its present directory. If that is lost, start it with --rejoin")
+        }
+        Some(Remedy::InspectLog) => format!(
+            "{problem}; nothing was changed; inspect the log with `helio log verify`. The only voter cannot recover \
+             entries from other nodes: restore the directory as it was"
+        ),
+    }
+}
