@@ -551,7 +551,7 @@ impl Group {
             ),
             GroupPhase::Running(running) => {
                 running.on_tick(cx, &self.last_heard);
-                self.reports.broadcast_pace(cx, &running.state, running.last_accepted_at.map(Timestamp::as_micros));
+                self.reports.broadcast_pace(cx, &running.state, running.last_accepted_at);
                 self.reports.on_tick(cx, &running.state);
                 let drives = if running.claims.is_walking() { None } else { self.reports.disk_usage() };
                 running.capacity_reporter.on_tick(cx, &running.state, self.config.memory_bytes, drives);

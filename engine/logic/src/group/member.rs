@@ -226,9 +226,7 @@ impl GroupMember {
                     duties.proposer.propose(None, RecordBody::Capacity(capacity));
                 }
             }
-            PeerMessage::Listening { inbox } => {
-                self.queries.listeners.on_listening(inbox, from.node, cx.now.mono.as_micros())
-            }
+            PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono),
             PeerMessage::CopiesQuery { applied, asked_us } => {
                 self.copy_sampler.on_query(CopiesQuery { from, applied, asked_us })
             }

@@ -232,11 +232,6 @@ impl State {
         self.log_time
     }
 
-    /// The same in milliseconds, as records and messages carry it.
-    pub fn log_time_ms(&self) -> u64 {
-        self.log_time.as_millis()
-    }
-
     /// The checksum over the applied entries.
     pub fn checksum_chain(&self) -> &ChecksumChain {
         &self.checksum_chain

@@ -144,7 +144,7 @@ fn image_shows_the_wall_clock_although_log_time_stood_still() {
     feed.wall_ms = 86_400_000;
     feed.ready(session, 1, 1, &[inbox]);
     assert_eq!(feed.drop_images(inbox, 0, false).map(|(dropped, _)| dropped.left.oldest_ms), Some(86_400_000));
-    assert_eq!(feed.state.log_time_ms(), 1000);
+    assert_eq!(feed.state.log_time().as_millis(), 1000);
 }
 
 #[test]

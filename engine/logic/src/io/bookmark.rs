@@ -11,9 +11,11 @@
 //! chunk after its first two numbers, which name no place: such a pass begins again.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use proto::checksum::crc32;
 use proto::ids::{ImageId, LogIndex, Sequence, SessionId};
+use proto::time::WallTime;
 
 use crate::io::events::{FileId, Now};
 
@@ -54,7 +56,7 @@ pub(crate) struct BlockPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ScrubProgress<Cursor> {
     /// When the next pass begins, by the wall clock.
-    pub due_ms: u64,
+    pub due: WallTime,
     /// `None` between passes.
     pub cursor: Option<Cursor>,
 }
@@ -62,9 +64,9 @@ pub(crate) struct ScrubProgress<Cursor> {
 impl<Cursor> ScrubProgress<Cursor> {
     /// When the next pass begins. If that is more than a period away, the clock or the setting has changed, and it
     /// begins now.
-    pub fn due(&self, now: Now, pass_us: u64) -> Now {
-        let wait_us = self.due_ms.saturating_sub(now.wall.as_millis()).saturating_mul(1000);
-        if wait_us > pass_us { now } else { now.after(wait_us) }
+    pub fn next_pass(&self, now: Now, period: Duration) -> Now {
+        let wait = self.due - now.wall;
+        if wait > period { now } else { now + wait }
     }
 }
 
@@ -72,10 +74,18 @@ impl Bookmark {
     pub fn encode(&self) -> Vec<u8> {
         let Bookmark { images, snapshots, corrupt, overwritten_upto } = self;
         let ScrubCursor { births_end, positions } = images.cursor.clone().unwrap_or_default();
-        let mut numbers =
-            vec![images.due_ms, images.cursor.is_some().into(), births_end.unwrap_or(0), positions.len() as u64];
+        let mut numbers = vec![
+            images.due.as_millis(),
+            images.cursor.is_some().into(),
+            births_end.unwrap_or(0),
+            positions.len() as u64,
+        ];
         numbers.extend(positions.iter().flat_map(|position| [position.file.0, position.block.into()]));
-        numbers.extend([snapshots.due_ms, snapshots.cursor.is_some().into(), snapshots.cursor.unwrap_or_default().0]);
+        numbers.extend([
+            snapshots.due.as_millis(),
+            snapshots.cursor.is_some().into(),
+            snapshots.cursor.unwrap_or_default().0,
+        ]);
         for image in corrupt.iter().flat_map(|range| [range.start(), range.end()]) {
             numbers.extend([image.session.0, image.sequence.0]);
         }
@@ -101,9 +111,10 @@ impl Bookmark {
             MAGIC_BY_IMAGE => (ScrubCursor::default(), rest.get(3..)?),
             _ => return None,
         };
-        let images = ScrubProgress { due_ms, cursor: (in_pass == 1).then_some(places) };
+        let images = ScrubProgress { due: WallTime::from_millis(due_ms), cursor: (in_pass == 1).then_some(places) };
         let (&[due_ms, in_pass, index], rest) = rest.split_first_chunk()?;
-        let snapshots = ScrubProgress { due_ms, cursor: (in_pass == 1).then_some(LogIndex(index)) };
+        let snapshots =
+            ScrubProgress { due: WallTime::from_millis(due_ms), cursor: (in_pass == 1).then_some(LogIndex(index)) };
         let corrupt = rest.chunks_exact(4).map(|range| image(&range[..2])..=image(&range[2..])).collect();
         let overwritten_upto = LogIndex(rest.chunks_exact(4).remainder().first().copied().unwrap_or(0));
         Some(Bookmark { images, snapshots, corrupt, overwritten_upto })
@@ -133,7 +144,7 @@ mod tests {
 
     fn pass_over(drives: usize) -> ScrubProgress<ScrubCursor> {
         let positions = vec![BlockPosition { file: FileId(4), block: 2 }; drives];
-        ScrubProgress { due_ms: 9, cursor: Some(ScrubCursor { births_end: Some(6), positions }) }
+        ScrubProgress { due: WallTime::from_millis(9), cursor: Some(ScrubCursor { births_end: Some(6), positions }) }
     }
 
     #[test]
@@ -154,8 +165,8 @@ mod tests {
         bytes.extend([9u64, 1, 3, 4, 2, 7, 1, 11, 3, 5, 3, 8].into_iter().flat_map(u64::to_le_bytes));
         bytes.extend(crc32(&bytes).to_le_bytes());
         let expected = Bookmark {
-            images: ScrubProgress { due_ms: 9, cursor: Some(ScrubCursor::default()) },
-            snapshots: ScrubProgress { due_ms: 7, cursor: Some(LogIndex(11)) },
+            images: ScrubProgress { due: WallTime::from_millis(9), cursor: Some(ScrubCursor::default()) },
+            snapshots: ScrubProgress { due: WallTime::from_millis(7), cursor: Some(LogIndex(11)) },
             corrupt: vec![image(5)..=image(8)],
             overwritten_upto: LogIndex(0),
         };
@@ -166,7 +177,7 @@ mod tests {
     fn bookmark_is_read_back_unless_it_is_cut_or_changed() {
         let bookmark = Bookmark {
             images: pass_over(2),
-            snapshots: ScrubProgress { due_ms: 7, cursor: None },
+            snapshots: ScrubProgress { due: WallTime::from_millis(7), cursor: None },
             corrupt: vec![image(1)..=image(1), image(5)..=image(8)],
             overwritten_upto: LogIndex(12),
         };
@@ -182,9 +193,13 @@ mod tests {
 
     #[test]
     fn clock_that_was_set_back_does_not_put_the_pass_off() {
-        let now = Now { mono: proto::time::Timestamp::from_micros(0), wall: proto::time::WallTime::from_millis(100) };
-        let waits = [50, 104, 110, 111, u64::MAX]
-            .map(|due_ms| ScrubProgress::<()> { due_ms, cursor: None }.due(now, 10_000).mono.as_micros());
+        let now = Now { mono: proto::time::Timestamp::from_micros(0), wall: WallTime::from_millis(100) };
+        let waits = [50, 104, 110, 111, u64::MAX].map(|due_ms| {
+            ScrubProgress::<()> { due: WallTime::from_millis(due_ms), cursor: None }
+                .next_pass(now, Duration::from_millis(10))
+                .mono
+                .as_micros()
+        });
         assert_eq!(waits, [0, 4_000, 10_000, 0, 0]);
     }
 }

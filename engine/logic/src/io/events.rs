@@ -62,13 +62,6 @@ impl Add<Duration> for Now {
     }
 }
 
-impl Now {
-    pub(crate) fn after(self, wait_us: u64) -> Now {
-        let wait = Duration::from_micros(wait_us);
-        Now { mono: self.mono + wait, wall: self.wall + wait }
-    }
-}
-
 macro_rules! number {
     ($(#[$meta:meta])* $name:ident) => {
         $(#[$meta])*

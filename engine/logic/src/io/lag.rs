@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::limits::BLOCK_BYTES;
-use proto::time::{Timestamp, micros};
+use proto::time::Timestamp;
 
 use crate::io::events::{CoreLag, Effect, Input, Now, Ticket};
 use crate::io::limits::{DISK_BYTES_PER_SECOND_MIN, TICK};
@@ -89,13 +89,13 @@ impl LagMeter {
 }
 
 /// The lag of a node: that of its slowest core.
-pub(crate) fn node_lag_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
+pub(crate) fn node_lag(cores: impl Iterator<Item = CoreLag> + Clone) -> Duration {
     let written_bytes: u64 = cores.clone().map(|core| core.written_bytes).sum();
     let lag = |core: CoreLag| {
         let others = time_to_write(written_bytes - core.written_bytes);
         core.ticks.max(core.writes.saturating_sub(others))
     };
-    micros(cores.map(lag).max().unwrap_or_default())
+    cores.map(lag).max().unwrap_or_default()
 }
 
 /// How long the slowest healthy disk takes for so many bytes.
@@ -161,9 +161,13 @@ mod tests {
             writes: Duration::from_micros(writes_us),
             written_bytes,
         };
-        assert_eq!(node_lag_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
-        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > micros(SLOW_LAG), "4 MiB/s");
-        assert_eq!(node_lag_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
+        assert_eq!(node_lag([core(300_000, 1 << 20); 32].into_iter()), Duration::ZERO, "64 MiB/s");
+        assert!(node_lag([core(300_000, 64 << 10); 32].into_iter()) > SLOW_LAG, "4 MiB/s");
+        assert_eq!(
+            node_lag([core(300_000, 32 << 20)].into_iter()),
+            Duration::from_millis(300),
+            "its own bytes were counted"
+        );
     }
 
     #[test]

@@ -12,7 +12,7 @@ use proto::peer::Lane;
 use proto::time::Timestamp;
 
 use crate::io::events::Now;
-use crate::io::limits::{BACKLOG_MAX, HEDGED_AVOID_TIME, LANE_MOVING_WINDOW, RETRANSMIT_TIMEOUT, SUSPECT_TTL};
+use crate::io::limits::{BACKLOG_WAIT_MAX, HEDGED_AVOID_TIME, LANE_MOVING_WINDOW, RETRANSMIT_TIMEOUT, SUSPECT_TTL};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
@@ -107,7 +107,7 @@ impl Lanes {
     /// does not count.
     pub fn waited(&self, at: CoreAddress, lane: Lane, since: Timestamp, now: Now) -> Duration {
         let moved_at = self.moved_at.get(&(at, lane)).copied().unwrap_or_default();
-        now.mono - moved_at.clamp(since, since + BACKLOG_MAX)
+        now.mono - moved_at.clamp(since, since + BACKLOG_WAIT_MAX)
     }
 
     /// When a node last stored an image whole; 0 if it never did.

@@ -169,12 +169,12 @@ pub const RETRANSMIT_SPACING: Duration = Duration::from_millis(250);
 /// An image that a repetition has got accepted allows so many more.
 pub const RETRANSMITS_EARNED: usize = 2;
 /// Any upload repeats after this long at the latest, so that neither a holder nor the leader takes it for abandoned.
-pub const QUIET_MAX: Duration = Duration::from_secs(20);
-const _: () = assert!(micros(QUIET_MAX) < micros(INTENT_TTL) + micros(WITHDRAW_AFTER));
+pub const QUIET_TIME_MAX: Duration = Duration::from_secs(20);
+const _: () = assert!(micros(QUIET_TIME_MAX) < micros(INTENT_TTL) + micros(WITHDRAW_AFTER));
 /// The sender of a quiet upload hears of it this often. It would begin again after twice as long.
 pub const QUIET_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// An answer is waited for so much longer at most while other bytes move on its lane.
-pub const BACKLOG_MAX: Duration = Duration::from_secs(60);
+pub const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Round trips by which the waits for a distant node are longer than on a local network.
 pub const SLACK_ROUND_TRIPS: u64 = 4;
 /// They are longer by at most so many ticks.
@@ -199,7 +199,7 @@ pub const REPAIR_AFTER: Duration = Duration::from_millis(500);
 /// copies, and further erasures come to share the pass.
 pub const OVERWRITE_PAUSE: Duration = Duration::from_secs(10);
 /// For so long after an erasure, dropping a surplus copy causes another pass.
-pub const OVERWRITE_STRAYS_INTERVAL: Duration = Duration::from_secs(600);
+pub const OVERWRITE_STRAYS_WINDOW: Duration = Duration::from_secs(600);
 /// Chunks with spares that a core reads at the beginning of a pass. If that frees any, another pass follows.
 pub const OVERWRITE_SPARES_MAX: usize = 16;
 /// Extents that a core overwrites at a time on one drive.
@@ -215,7 +215,7 @@ pub const READ_RETRY: Duration = Duration::from_secs(1);
 /// A part of the log or of a snapshot is replaced when so many further reads of it have failed.
 pub const READ_RETRIES_MAX: u32 = 10;
 /// Longest time between two attempts at the chunk files that a start could not read.
-pub const RESCAN_MAX: Duration = Duration::from_secs(30);
+pub const RESCAN_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// An absent chunk file is forgotten when its core has lacked no chunk for this long, while it was in step.
 pub const ABSENT_TTL: Duration = Duration::from_secs(3);
 /// Chunks that are read in a tick, to learn how much of a drive fails.
@@ -228,7 +228,7 @@ pub const COPIES_TIMEOUT: Duration = Duration::from_secs(20);
 /// And relies on it for this long.
 pub const COPIES_TTL: Duration = Duration::from_secs(3);
 /// A node ends when its rejoin has been refused for this long. Other holders may have been starting at the same time.
-pub const REJOIN_REFUSED_TTL: Duration = Duration::from_secs(5);
+pub const REJOIN_REFUSED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
 /// Images that a core keeps ready for repair. Further ones stay packed until their turn.
@@ -280,7 +280,7 @@ pub const RING_CHANGE_TIMEOUT: Duration = Duration::from_millis(300);
 pub const VOTERS_MIN: u8 = 3;
 /// Another node gets the vote of one that was down for so long. That moves no images, so it comes long before the node
 /// is gone.
-pub const VOTER_AWAY_MS: u64 = 10_000;
+pub const VOTER_AWAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two looks of the leader at who votes and who leaves.
 pub const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Ticks between two messages of the leader to a node without a vote, and with more than 100 such nodes.
@@ -306,9 +306,9 @@ const _: () = assert!(2 * HEARTBEAT_TICKS_LARGE_CLUSTER <= OBSERVER_SILENT_TICKS
 const _: () = assert!(2 * FOLLOW_HEARTBEATS as u64 * HEARTBEAT_TICKS_LARGE_CLUSTER <= CHILD_SILENT_TICKS as u64);
 /// A member repeats its version at this interval until it is enabled. A report that the log lacks is repeated twice as
 /// often.
-pub const VERSION_REPORT_MS: u64 = 2_000;
+pub const VERSION_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// In a large cluster the interval is this much for each member, which bounds the records of all together.
-pub const VERSION_REPORT_MEMBER_MS: u64 = 100;
+pub const VERSION_REPORT_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 /// A member that is up and has not reported for this many intervals runs an older program again.
 pub const VERSION_REPORTS_MISSED: u64 = 3;
 /// No version is enabled for this long after a node was removed. An older one should read that before a record that it
@@ -418,7 +418,7 @@ pub const RECEIVER_PRESENCE_TTL: Duration = REPORT_INTERVAL.saturating_mul(4);
 /// For so long a full inbox that drops spares the image that its receiver is getting.
 pub const EVICTION_GRACE: Duration = Duration::from_secs(10);
 /// While a deadline is pending, the log gets a record this often.
-pub const LOG_TIME_STEP_MS: u64 = 60_000;
+pub const LOG_TIME_STEP: Duration = Duration::from_secs(60);
 /// Deleted images that a node remembers for their senders.
 pub const DELETED_KNOWN_MAX: usize = 65_536;
 

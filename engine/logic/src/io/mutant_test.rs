@@ -10,6 +10,7 @@ use proto::ids::{
 use proto::peer::{self, Intent, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::time::WallTime;
 
 use super::Mutant;
 use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
@@ -118,7 +119,7 @@ fn answers(stored: &[(u64, u64)]) -> (Vec<LeaderReply>, usize) {
         admission.on_stored(&state, intent(1).image, fingerprint, holder(node), Now::default());
     }
     let mut proposed = 0;
-    admission.turn(&mut out, (LogSpace::Enough, 0), |records| {
+    admission.turn(&mut out, LogSpace::Enough, WallTime::ZERO, |records| {
         proposed = records.len();
         Ok((Term(1), LogIndex(5)))
     });
@@ -234,7 +235,7 @@ fn lost_proposal_is_answered_by_what_took_its_place() {
         let mut admission = Proposer::default();
         let mut out = Vec::new();
         admission.propose(Some((CoreAddress::default(), RequestId(1))), ready(1, &[InboxId(2)]));
-        admission.turn(&mut out, (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(5))));
+        admission.turn(&mut out, LogSpace::Enough, WallTime::ZERO, |_| Ok((Term(1), LogIndex(5))));
         let applied = ApplyOutcome::Registered(InboxId(5));
         mutant.while_planted(|| admission.on_applied(&mut out, &Default::default(), LogIndex(5), Term(2), &applied));
         let is_answered = matches!(

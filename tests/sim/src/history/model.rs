@@ -339,7 +339,7 @@ impl HistoryModel {
             *self.needed.entry(image.owner).or_default() += 1;
             places.push(place);
         }
-        self.images.insert(record, ModelImage { places, log_ms: state.log_time_ms(), ..image });
+        self.images.insert(record, ModelImage { places, log_ms: state.log_time().as_millis(), ..image });
     }
 
     fn follow_waiting(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
@@ -350,8 +350,11 @@ impl HistoryModel {
             let image = self.image_at(place);
             let is_kept = is_received && self.retains(inbox, image, state) && self.is_intact(image.owner);
             // It may go at once, or with the next trimming.
-            let has_expired =
-                state.inboxes().rules_of(inbox).keep_ms.is_some_and(|ms| state.log_time_ms() - image.log_ms >= ms);
+            let has_expired = state
+                .inboxes()
+                .rules_of(inbox)
+                .keep_ms
+                .is_some_and(|ms| state.log_time().as_millis() - image.log_ms >= ms);
             // What an unregistered inbox retains is overdue, and nobody can read it.
             let is_retained = state.history().is_retained(inbox, seq);
             assert!(
@@ -359,7 +362,7 @@ impl HistoryModel {
                 "{place:?} should be retained: {is_kept}, after {record:?}"
             );
             if is_retained {
-                self.retained.insert(place, state.log_time_ms());
+                self.retained.insert(place, state.log_time().as_millis());
                 if let Some(reviewer) = state.history().finisher_of(place).cloned() {
                     let result = outcome.accepted().map(|_| state.applied());
                     self.decisions.insert(place, ReviewDecision { reviewer, result, is_undone: false });
@@ -417,7 +420,7 @@ impl HistoryModel {
                     is_due || self.is_named(place, change, false),
                     "{place:?}, retained since {since_ms} ms by {:?}, is gone at {} ms by {change:?}",
                     self.retentions.get(&place.0),
-                    state.log_time_ms()
+                    state.log_time().as_millis()
                 );
                 self.retained.remove(&place);
                 self.leave(place, state);
@@ -457,7 +460,7 @@ impl HistoryModel {
     }
 
     fn may_trim(&self, place: Place, wanted_bytes: u64, state: &State) -> bool {
-        let is_too_old = |keep_ms| state.log_time_ms() - self.image_at(place).log_ms >= keep_ms;
+        let is_too_old = |keep_ms| state.log_time().as_millis() - self.image_at(place).log_ms >= keep_ms;
         if self.is_over_limit(place, state) || state.inboxes().rules_of(place.0).keep_ms.is_some_and(is_too_old) {
             return true;
         }
@@ -475,7 +478,7 @@ impl HistoryModel {
         let of_inbox = self.retained.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX)));
         let lengths = of_inbox.clone().map(|(&other, _)| self.image_at(other).fingerprint.length);
         state.inboxes().name_of(inbox).is_none()
-            || retention.for_ms.is_some_and(|for_ms| state.log_time_ms() - self.retained[&place] >= for_ms)
+            || retention.for_ms.is_some_and(|for_ms| state.log_time().as_millis() - self.retained[&place] >= for_ms)
             || retention.bytes.is_some_and(|bytes| is_oldest(place, of_inbox) && lengths.sum::<u64>() > bytes)
     }
 

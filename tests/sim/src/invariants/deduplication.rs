@@ -37,7 +37,7 @@ impl DedupChecks {
         if ready.description.details().etag().is_none() {
             return;
         }
-        let log_ms = state.log_time_ms();
+        let log_ms = state.log_time().as_millis();
         let wall_ms = record.wall_ms();
         if let Some(inboxes) = outcome.accepted() {
             let route = ready.routed.as_ref().map(|routed| routed.names[0].as_str());

@@ -30,7 +30,7 @@ struct ExpectedLimit {
 impl LimitChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
-        let now_ms = state.log_time_ms();
+        let now_ms = state.log_time().as_millis();
         let changed = match (record, outcome) {
             (RecordBody::Postpone(record), ApplyOutcome::Inbox(Ok(_), _)) if record.inbox != ALL_INBOXES => {
                 Some((record.inbox, record.change, record.delay_ms))

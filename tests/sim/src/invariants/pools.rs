@@ -182,7 +182,7 @@ impl PoolChecks {
                     assert_eq!(finisher.is_some(), is_named && has_decider, "{finisher:?} has finished {image:?}");
                 }
                 Some(work) if *work != image.work => {
-                    self.check_change(image, work.as_ref(), record, state.log_time_ms())
+                    self.check_change(image, work.as_ref(), record, state.log_time().as_millis())
                 }
                 Some(_) => {}
             }
@@ -201,14 +201,14 @@ impl PoolChecks {
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
             assert!(attempts <= state.inboxes().rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
-            let fresh = PoolImage { accepted_ms: state.log_time_ms(), ..PoolImage::default() };
+            let fresh = PoolImage { accepted_ms: state.log_time().as_millis(), ..PoolImage::default() };
             self.images.entry(place).or_insert(fresh).follow(
                 work,
                 record,
-                state.log_time_ms() + state.inboxes().rules_of(place.0).lease_ms(),
+                state.log_time().as_millis() + state.inboxes().rules_of(place.0).lease_ms(),
             );
         }
-        self.note_lease(record, outcome, &taken, state.log_time_ms());
+        self.note_lease(record, outcome, &taken, state.log_time().as_millis());
         self.note_batch(record, &taken, state);
         for place in &taken {
             self.images.entry(*place).and_modify(|image| image.reviewer = reviewer.cloned());
@@ -224,7 +224,7 @@ impl PoolChecks {
             let place = (out.inbox, out.place);
             let known = self.leases.insert(out.lease, (place, out.until_ms));
             assert!(
-                known.is_none_or(|known| known.0 == place || known.1 <= state.log_time_ms()),
+                known.is_none_or(|known| known.0 == place || known.1 <= state.log_time().as_millis()),
                 "{out:?} is a second image"
             );
             if !taken.contains(&place) {
@@ -285,7 +285,7 @@ impl PoolChecks {
     fn may_go(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome, state: &State) -> bool {
         let image = &self.images[&place];
         let rules = state.inboxes().rules_of(place.0);
-        let now_ms = state.log_time_ms();
+        let now_ms = state.log_time().as_millis();
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
             RecordBody::ChangeHistory(_) => return true, // `history::model` checks these.

@@ -48,7 +48,7 @@ impl SnapshotQueue {
             let found = sources[at].snapshot(index, trace.image, &mut faults);
             self.faults.extend(faults.into_iter().map(|fault| (at, fault)));
             if let Some((last_entry, state)) = found {
-                let time_ms = state.log_time_ms();
+                let time_ms = state.log_time().as_millis();
                 let at = LogLocation { index: index.0, term: last_entry.term.0, is_committed: true, time_ms, nodes };
                 return trace.on_snapshot(at, state);
             }

@@ -63,7 +63,7 @@ struct TimedJob {
 impl ActivityTracker {
     /// This node begins to lead, and takes over the jobs that run.
     pub fn begin(&mut self, state: &State) {
-        self.now = LogTime::from_millis(state.log_time_ms());
+        self.now = state.log_time();
         let mut former: Option<(&AttemptedItem, u64)> = None;
         for out in state.leases().leased().take(TIMED_JOBS_MAX) {
             let is_same_batch = |(other, _): &(&AttemptedItem, u64)| {
@@ -85,7 +85,7 @@ impl ActivityTracker {
 
     /// A record was applied.
     pub fn on_record(&mut self, state: &State, record: &RecordBody, outcome: &ApplyOutcome) {
-        self.now = self.now.max(LogTime::from_millis(state.log_time_ms()));
+        self.now = self.now.max(state.log_time());
         for &inbox in outcome.accepted().unwrap_or_default().iter().filter(|inbox| state.inboxes().is_pool(**inbox)) {
             self.count(inbox, JobCounts { arrived: 1, ..JobCounts::default() });
         }

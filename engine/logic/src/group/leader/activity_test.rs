@@ -28,8 +28,13 @@ type LeasedBatch = (u64, Vec<InboxSeq>);
 impl PoolFixture {
     fn with(images: usize) -> PoolFixture {
         let PoolFeed { state, inbox, .. } = PoolFeed::of(true, Rules::default()).with(images);
-        let mut site =
-            PoolFixture { now_ms: state.log_time_ms(), state, inbox, activity: ActivityTracker::default(), lease: 0 };
+        let mut site = PoolFixture {
+            now_ms: state.log_time().as_millis(),
+            state,
+            inbox,
+            activity: ActivityTracker::default(),
+            lease: 0,
+        };
         site.elect();
         site
     }

@@ -24,7 +24,7 @@ use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
-use proto::time::{LogTime, Timestamp};
+use proto::time::{LogTime, Timestamp, WallTime};
 use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
@@ -492,11 +492,7 @@ impl Admitter<'_> {
             }
             ClusterChange::Grant(grant) => return self.change_key(asker, grant, RecordBody::Grant),
             ClusterChange::Revoke(key) => {
-                return self.change_key(
-                    asker,
-                    self.state.keys().revocation(key, self.now.wall.as_millis()),
-                    RecordBody::Grant,
-                );
+                return self.change_key(asker, self.state.keys().revocation(key, self.now.wall), RecordBody::Grant);
             }
             ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
@@ -723,11 +719,12 @@ impl Proposer {
     }
 
     /// Passes the batch of this turn to `propose`, which returns its position in the log. Refuses records for which the
-    /// log has no `space`. They get the times `self.log_time` and `wall_ms`.
+    /// log has no `space`. They get the times `self.log_time` and `wall_time`.
     pub fn turn(
         &mut self,
         out: &mut Vec<Effect>,
-        (space, wall_ms): (LogSpace, u64),
+        space: LogSpace,
+        wall_time: WallTime,
         propose: impl FnOnce(Vec<Record>) -> Result<(Term, LogIndex), ProposeError>,
     ) {
         if self.has_due() {
@@ -751,7 +748,7 @@ impl Proposer {
         }
         let record_of = |(mut waiter, body): (ProposalWaiter, RecordBody)| {
             let by = waiter.by.take();
-            (waiter, Record { by, ..Record::new(self.log_time.as_millis(), wall_ms, body) })
+            (waiter, Record { by, ..Record::new(self.log_time.as_millis(), wall_time.as_millis(), body) })
         };
         let (waiters, records): (Vec<ProposalWaiter>, Vec<Record>) = self.due.drain(..).map(record_of).unzip();
         let images: Vec<(u64, ImageId)> =

@@ -182,7 +182,7 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
     let mut proposer = Proposer::default();
     proposer.propose(None, join);
-    proposer.turn(&mut Vec::new(), (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
+    proposer.turn(&mut Vec::new(), LogSpace::Enough, WallTime::ZERO, |_| Ok((Term(1), LogIndex(9))));
     proposer.enable(Version::CURRENT, false);
     assert!(!proposer.is_enabling());
     proposer.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &ApplyOutcome::RingChanged);
@@ -217,7 +217,7 @@ fn change(state: &mut State, space: LogSpace, changes: &[ClusterChange]) -> usiz
             body,
             by: None,
         });
-        proposer.turn(&mut out, (space, 0), |records| {
+        proposer.turn(&mut out, space, WallTime::ZERO, |records| {
             let first = LogIndex(state.applied().0 + 1 + log.len() as u64);
             log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))

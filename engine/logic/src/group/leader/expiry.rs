@@ -13,9 +13,7 @@ use proto::record::RecordBody;
 use proto::time::{LogTime, Timestamp};
 
 use crate::group::state::State;
-use crate::io::limits::{
-    EVICTION_GRACE, EXPIRY_SCAN_INBOXES_MAX, LOG_TIME_STEP_MS, RECEIVER_PRESENCE_TTL, REQUEST_RETRY,
-};
+use crate::io::limits::{EVICTION_GRACE, EXPIRY_SCAN_INBOXES_MAX, LOG_TIME_STEP, RECEIVER_PRESENCE_TTL, REQUEST_RETRY};
 
 /// Schedules the records that expire leases and delete images.
 #[derive(Debug, Default)]
@@ -64,9 +62,9 @@ impl ExpiryScheduler {
         // A new leader has not heard of the receivers yet.
         let knows = self.leading_since.is_some_and(|leading_since| now >= leading_since + RECEIVER_PRESENCE_TTL);
         let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.spares(state, inbox);
-        let has_passed = |time_ms| LogTime::from_millis(time_ms) <= log_time;
+        let has_passed = |deadline| deadline <= log_time;
         let has_expired_lease =
-            state.leases().first_deadline().is_some_and(|(pool, until_ms)| pool == inbox && has_passed(until_ms));
+            state.leases().first_deadline().is_some_and(|(pool, deadline)| pool == inbox && has_passed(deadline));
         let must_delete = || state.expiry_of(inbox).is_some_and(has_passed) || may_drop() && state.overflows(inbox);
         let is_due = has_expired_lease || state.inboxes().deleting().contains(&inbox) && must_delete();
         if !is_due || self.proposed.contains_key(&inbox) {
@@ -94,7 +92,7 @@ impl ExpiryScheduler {
         let leasing = state.leases().first_deadline().map(|(pool, _)| pool);
         let mut records: Vec<_> =
             next.iter().chain(&leasing).filter_map(|&inbox| self.record_for(state, inbox, now, log_time)).collect();
-        let postponed = state.inboxes().first_postponed_ms().map(LogTime::from_millis);
+        let postponed = state.inboxes().first_postponed();
         // Any record lets a postponed change begin.
         let is_due = postponed.is_some_and(|due| log_time >= due.max(self.stepped_at + REQUEST_RETRY));
         // Log time that no record carries is lost with its leader.
@@ -104,8 +102,8 @@ impl ExpiryScheduler {
                 || state.history().images() > 0
                 || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
         };
-        let last_step = LogTime::from_millis(state.log_time_ms()).max(self.stepped_at);
-        if is_due || log_time >= last_step + Duration::from_millis(LOG_TIME_STEP_MS) && has_deadline() {
+        let last_step = state.log_time().max(self.stepped_at);
+        if is_due || log_time >= last_step + LOG_TIME_STEP && has_deadline() {
             self.stepped_at = log_time;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }

@@ -61,7 +61,7 @@ impl HistoryTrimmer {
         } else {
             self.wanted_bytes = 0;
         }
-        if now < self.retry_due || self.wanted_bytes == 0 && !state.needs_trimming(log_time.as_millis()) {
+        if now < self.retry_due || self.wanted_bytes == 0 && !state.needs_trimming(log_time) {
             return None;
         }
         self.retry_due = now + REQUEST_RETRY;

@@ -82,25 +82,21 @@ impl IdleWorkers {
     /// Whether the pool has an image for this worker that no proposed lease will take.
     pub fn has_image(&self, state: &State, inbox: InboxId, log_time: LogTime, worker: Option<&WorkerInfo>) -> bool {
         let promised = self.promised.get(&inbox).copied().unwrap_or(0);
-        state.available(inbox, log_time.as_millis(), promised + 1, worker) > promised
+        state.available(inbox, log_time, promised + 1, worker) > promised
     }
 
     /// How many images a batch may have, so that as many are left for each other worker.
     pub fn share_of(&self, state: &State, inbox: InboxId, log_time: LogTime, worker: &WorkerInfo) -> u32 {
         let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
         let workers = self.roster.count(inbox).max(idle + 1);
-        state
-            .available(inbox, log_time.as_millis(), workers * worker.batch as usize, Some(worker))
-            .div_ceil(workers)
-            .max(1) as u32
+        state.available(inbox, log_time, workers * worker.batch as usize, Some(worker)).div_ceil(workers).max(1) as u32
     }
 
     /// The first worker of a pool for which there is an image.
     pub fn take_served(&mut self, state: &State, inbox: InboxId, log_time: LogTime) -> Option<IdleWorker> {
         let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
         let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
-        let has_image =
-            |worker: Option<&WorkerInfo>| state.available(inbox, log_time.as_millis(), taken + 1, worker) > taken;
+        let has_image = |worker: Option<&WorkerInfo>| state.available(inbox, log_time, taken + 1, worker) > taken;
         if queue.peek().is_none() || !has_image(None) {
             return None;
         }

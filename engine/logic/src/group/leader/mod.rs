@@ -146,7 +146,7 @@ impl LeaderDuties {
         let space = manager.log_space();
         let enabled = state.enabled();
         let mut shown = Vec::new();
-        self.proposer.turn(cx.out, (space, cx.now.wall.as_millis()), |records| {
+        self.proposer.turn(cx.out, space, cx.now.wall, |records| {
             for Record { body, .. } in &records {
                 assert!(body.min_version() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
             }
@@ -253,10 +253,10 @@ impl LeaderDuties {
 
     /// Ends sessions that were idle for too long, and returns whether there are any. This node must serve.
     pub fn expire_sessions(&mut self, state: &State, now: Now, idle_timeout: Duration) -> bool {
-        let idle_since_ms = (self.log_time(state, now) - idle_timeout).as_millis();
-        let is_due = state.sessions().oldest_use_ms(state.enabled()).is_some_and(|used_ms| used_ms < idle_since_ms);
+        let idle_since = self.log_time(state, now) - idle_timeout;
+        let is_due = state.sessions().oldest_use(state.enabled()).is_some_and(|used_at| used_at < idle_since);
         if is_due {
-            self.proposer.propose(None, RecordBody::ExpireSessions { idle_since_ms });
+            self.proposer.propose(None, RecordBody::ExpireSessions { idle_since_ms: idle_since.as_millis() });
         }
         is_due
     }
@@ -308,7 +308,7 @@ impl LeaderDuties {
 
     /// Log time, which only leaders advance: by their monotonic clocks, so that no wrong clock ends or keeps sessions.
     fn log_time(&self, state: &State, now: Now) -> LogTime {
-        let log_time = LogTime::from_millis(state.log_time_ms());
+        let log_time = state.log_time();
         match &self.leadership {
             _ if log_time == LogTime::ZERO => LogTime::from_millis(now.wall.as_millis()), // It begins with the cluster.
             Some(leadership) => log_time.max(leadership.log_time_then + (now.mono - leadership.since)),

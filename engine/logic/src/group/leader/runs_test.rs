@@ -99,7 +99,7 @@ impl TestLeader {
 
     fn turn(&mut self) {
         let first = LogIndex(self.state.applied().0 + 1 + self.log.len() as u64);
-        self.proposer.turn(&mut self.out, (LogSpace::Enough, 0), |records| {
+        self.proposer.turn(&mut self.out, LogSpace::Enough, WallTime::ZERO, |records| {
             self.log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
         });

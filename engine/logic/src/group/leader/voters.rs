@@ -12,7 +12,7 @@ use proto::ring::Member;
 use proto::time::LogTime;
 
 use crate::group::state::State;
-use crate::io::limits::VOTER_AWAY_MS;
+use crate::io::limits::VOTER_AWAY_TIMEOUT;
 
 /// The next step towards the right voters.
 #[derive(Debug, PartialEq, Eq)]
@@ -123,9 +123,8 @@ impl VoterPlanner<'_> {
             let could_vote = stays && member.up && (self.is_in_step)(member.node);
             return if could_vote { Some(VoterGrade::Good) } else { None };
         }
-        let away_ms = self.state.members().down_ms(member.node, self.log_time.as_millis());
-        let is_dead =
-            away_ms.is_some_and(|away_ms| away_ms >= VOTER_AWAY_MS) || self.state.members().is_gone(member.node);
+        let away = self.state.members().down_for(member.node, self.log_time);
+        let is_dead = away.is_some_and(|away| away >= VOTER_AWAY_TIMEOUT) || self.state.members().is_gone(member.node);
         if is_dead {
             Some(VoterGrade::Dead)
         } else if stays {

@@ -1,6 +1,7 @@
 use proto::cluster_change::ClusterSettings;
 use proto::ids::{ClusterId, Incarnation, LogIndex, RingEpoch};
 use proto::record::{Record, RecordBody};
+use proto::time::millis;
 
 use super::*;
 
@@ -40,7 +41,7 @@ fn check(leader: u64, nodes: &str, expected: &str) {
                 peer_address,
                 rejoin: None,
             };
-            apply_at(&mut state, if text.contains('m') { VOTER_AWAY_MS } else { 1 }, down);
+            apply_at(&mut state, if text.contains('m') { millis(VOTER_AWAY_TIMEOUT) } else { 1 }, down);
         }
         if text.contains('g') {
             apply(&mut state, RecordBody::Gone { node, incarnation });
@@ -54,7 +55,7 @@ fn check(leader: u64, nodes: &str, expected: &str) {
     let lags: Vec<NodeId> = described.iter().filter(|(_, text)| text.contains('s')).map(|&(node, _)| node).collect();
     let is_in_step = |node| !lags.contains(&node);
     let node = NodeId(leader);
-    let log_time = LogTime::from_millis(VOTER_AWAY_MS + 1);
+    let log_time = LogTime::from_millis(millis(VOTER_AWAY_TIMEOUT) + 1);
     let step = VoterPlanner { node, state: &state, voters: &voters, log_time, is_in_step: &is_in_step }.next();
     let found = match step {
         VoterChange::Keep => "nothing".to_owned(),

@@ -13,7 +13,7 @@ use super::port::PortMonitor;
 use crate::group::consensus::group_address;
 use crate::io::context::Context;
 use crate::io::events::CoreLag;
-use crate::io::lag::node_lag_us;
+use crate::io::lag::node_lag;
 use crate::io::limits::{LAG_MIN, NETWORK_LAG};
 use crate::io::small_map::SmallMap;
 
@@ -47,7 +47,7 @@ impl LagReporter {
             return;
         }
         let network_lag = if has_slow_port || is_flapping { NETWORK_LAG } else { Duration::ZERO };
-        let lag = Duration::from_micros(node_lag_us(self.of_cores.values().copied())).max(network_lag);
+        let lag = node_lag(self.of_cores.values().copied()).max(network_lag);
         // One more report says that it is over.
         if lag.max(std::mem::replace(&mut self.reported_lag, lag)) >= LAG_MIN {
             cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us: micros(lag) });

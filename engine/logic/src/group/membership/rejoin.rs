@@ -26,7 +26,7 @@ use crate::group::membership::bootstrap::FormedCluster;
 use crate::group::membership::identity::Membership;
 use crate::io::context::Context;
 use crate::io::events::Effect;
-use crate::io::limits::{POSITION_START_MAX, REJOIN_REFUSED_TTL};
+use crate::io::limits::{POSITION_START_MAX, REJOIN_REFUSED_TIMEOUT};
 use crate::io::mutant::Mutant;
 use crate::io::start::{ShardConfig, StartMode};
 
@@ -93,7 +93,7 @@ impl JoinRequester {
                 self.replaces = self.replaces.max(incarnation);
                 self.leader = Some(from);
                 let now = cx.now.mono;
-                if is_refused && now >= *self.refused_since.get_or_insert(now) + REJOIN_REFUSED_TTL {
+                if is_refused && now >= *self.refused_since.get_or_insert(now) + REJOIN_REFUSED_TIMEOUT {
                     cx.out.push(Effect::NotAdmitted { text });
                 } else if !text.is_empty() && self.last_reason != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");

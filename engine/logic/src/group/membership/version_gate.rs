@@ -8,8 +8,6 @@
 //! leader:       every member has that minimum: Enable       from here on, requests that need the version are admitted
 //! ```
 
-use std::time::Duration;
-
 use proto::ids::NodeId;
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange};
@@ -22,7 +20,7 @@ use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::events::Now;
-use crate::io::limits::{REQUEST_HOPS, VERSION_REPORT_MS};
+use crate::io::limits::{REQUEST_HOPS, VERSION_REPORT_INTERVAL};
 use crate::io::mutant::Mutant;
 
 /// Nodes that a refusal names.
@@ -68,14 +66,14 @@ impl VersionGate {
         if me.incarnation != incarnation || !me.up {
             return;
         }
-        let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
+        let interval = match state.cluster().version_range_of(me, state.log_time()) {
             known if known.running != self.own.running || known.min_version < self.own.min_version => {
-                VERSION_REPORT_MS / 2
+                VERSION_REPORT_INTERVAL / 2
             }
-            _ if state.enabled() < self.own.running => state.cluster().report_interval_ms(),
+            _ if state.enabled() < self.own.running => state.cluster().report_interval(),
             _ => return,
         };
-        if self.reported_at.is_some_and(|reported_at| now < reported_at + Duration::from_millis(interval_ms)) {
+        if self.reported_at.is_some_and(|reported_at| now < reported_at + interval) {
             return;
         }
         self.reported_at = Some(now);
@@ -95,7 +93,7 @@ impl VersionGate {
         if self.own.min_version == self.own.running {
             return self.own.min_version;
         }
-        let sure = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
+        let sure = |member: &Member| match state.cluster().version_range_of(member, state.log_time()) {
             span if member.up => span.running,
             span => span.min_version,
         };
@@ -104,7 +102,7 @@ impl VersionGate {
 
     /// As leader: the version that may be enabled now, if it is not yet.
     pub fn version_to_enable(&self, state: &State) -> Option<Version> {
-        let min_version = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
+        let min_version = |member: &Member| match state.cluster().version_range_of(member, state.log_time()) {
             _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.running,
             span if Mutant::EnableAboveMinVersion.is_planted() => span.running,
             span => span.min_version,
@@ -151,7 +149,7 @@ impl VersionGate {
         let mut older = Vec::new();
         let mut down = Vec::new();
         for member in state.ring().members() {
-            let span = state.cluster().span_of(member, state.log_time_ms());
+            let span = state.cluster().version_range_of(member, state.log_time());
             if span.running < needs {
                 older.push(member.node);
             } else if span.min_version < needs && !member.up {
@@ -161,7 +159,7 @@ impl VersionGate {
         let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
         let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
         // Until every member had time to report, one that has not may run any version.
-        let report_interval = Duration::from_millis(state.cluster().report_interval_ms());
+        let report_interval = state.cluster().report_interval();
         let is_sure = self.led_since.is_some_and(|since| now.mono >= since + 2 * report_interval);
         let text = format!("this needs version {needs} on every node");
         if steps.is_empty() {

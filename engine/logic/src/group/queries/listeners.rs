@@ -40,9 +40,9 @@ impl RemoteListeners {
     }
 
     /// Another node announces that a client waits there.
-    pub fn on_listening(&mut self, inbox: InboxId, node: NodeId, now_us: u64) {
+    pub fn on_listening(&mut self, inbox: InboxId, node: NodeId, now: Timestamp) {
         if self.remote.len() < WATCHES_MAX {
-            self.remote.insert((inbox, node), Timestamp::from_micros(now_us) + ANNOUNCEMENT_TTL);
+            self.remote.insert((inbox, node), now + ANNOUNCEMENT_TTL);
         }
     }
 

@@ -245,9 +245,8 @@ impl CoreReports {
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may
     /// have to store it.
-    pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
+    pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_at: Option<Timestamp>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
-        let accepted_at = accepted_us.map(Timestamp::from_micros);
         let is_idle = cores > 0 && accepted_at.is_none_or(|at| cx.now.mono >= at + IDLE_AFTER);
         let bytes_per_second_min = if cores > 0 { state.cluster().config().repair_rate_min } else { 0 };
         let pace = RepairPace { is_idle, cores, bytes_per_second_min };

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::{BLOCK_BYTES, SNAPSHOT_PART_BYTES_MAX};
-use proto::time::micros;
 
 use crate::group::log::{LogStore, SnapshotId};
 use crate::group::snapshot::layout::SnapshotHeader;
@@ -64,11 +63,11 @@ impl GroupScrub {
             ScrubPhase::Snapshots(file) => Some(done_upto(*file)),
             ScrubPhase::Snapshot(reading) => Some(LogIndex(rank(reading.file).0.0.saturating_sub(1))),
         };
-        Some(ScrubProgress { due_ms: self.next?.wall.as_millis(), cursor })
+        Some(ScrubProgress { due: self.next?.wall, cursor })
     }
 
     pub fn resume(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
-        self.next = Some(progress.due(now, micros(self.pass_interval)));
+        self.next = Some(progress.next_pass(now, self.pass_interval));
         self.phase = match progress.cursor {
             Some(index) if !self.pass_interval.is_zero() => ScrubPhase::Snapshots(SnapshotFile::Root(index)),
             _ => ScrubPhase::Idle,
@@ -77,12 +76,12 @@ impl GroupScrub {
 
     /// Time passes: continues a pass, or begins one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut LogStore, snapshots: &LocalSnapshots) {
-        let due = self.next.get_or_insert(cx.now.after(micros(self.pass_interval))).mono;
+        let due = self.next.get_or_insert(cx.now + self.pass_interval).mono;
         if matches!(self.phase, ScrubPhase::Idle) {
             if self.pass_interval.is_zero() || cx.now.mono < due {
                 return;
             }
-            self.next = Some(cx.now.after(micros(self.pass_interval)));
+            self.next = Some(cx.now + self.pass_interval);
             self.phase = ScrubPhase::Log;
             log.begin_scrub();
         }

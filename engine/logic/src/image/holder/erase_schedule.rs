@@ -16,7 +16,7 @@ use proto::time::Timestamp;
 
 use crate::image::store::chunks::ChunkStore;
 use crate::io::events::Ticket;
-use crate::io::limits::{OVERWRITE_PAUSE, OVERWRITE_STRAYS_INTERVAL};
+use crate::io::limits::{OVERWRITE_PAUSE, OVERWRITE_STRAYS_WINDOW};
 use crate::io::mutant::Mutant;
 
 /// Schedules the passes that overwrite a core's free blocks after an erasure.
@@ -57,7 +57,7 @@ impl EraseSchedule {
     pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now: Timestamp) {
         if index > self.last_erasure.max(self.overwritten_upto) {
             self.last_erasure = index;
-            self.strays_until = now + OVERWRITE_STRAYS_INTERVAL;
+            self.strays_until = now + OVERWRITE_STRAYS_WINDOW;
             self.schedule_pass(chunks, now);
             if Mutant::ErasureNotedEarly.is_planted() {
                 self.overwritten_upto = index;
@@ -68,7 +68,7 @@ impl EraseSchedule {
     /// A chunk file was read.
     pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         if self.last_erasure > self.overwritten_upto {
-            self.strays_until = now + OVERWRITE_STRAYS_INTERVAL;
+            self.strays_until = now + OVERWRITE_STRAYS_WINDOW;
             self.schedule_pass(chunks, now);
         }
     }

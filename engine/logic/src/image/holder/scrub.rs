@@ -100,12 +100,12 @@ impl ChunkScrubber {
 
     /// For the bookmark.
     pub(super) fn progress(&self) -> ScrubProgress<ScrubCursor> {
-        ScrubProgress { due_ms: self.next.wall.as_millis(), cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
+        ScrubProgress { due: self.next.wall, cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
     }
 
     /// Continues where an earlier process ended.
     pub(super) fn resume(&mut self, progress: &ScrubProgress<ScrubCursor>, now: Now) {
-        self.next = progress.due(now, micros(self.period_max));
+        self.next = progress.next_pass(now, self.period_max);
         let Some(scans) = progress.cursor.clone().filter(|_| !self.period.is_zero()).map(DriveScans::Due) else {
             return;
         };

@@ -18,7 +18,7 @@ use super::upload::IngestUpload;
 use crate::io::context::Context;
 use crate::io::events::{ConnId, Now};
 use crate::io::limits::{
-    FRONT_UPLOADS, QUIET_MAX, RETRANSMIT_SPACING, RETRANSMIT_TIMEOUT, RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
+    FRONT_UPLOADS, QUIET_TIME_MAX, RETRANSMIT_SPACING, RETRANSMIT_TIMEOUT, RETRANSMITS_EARNED, RETRANSMITS_PER_TICK,
 };
 use crate::io::mutant::Mutant;
 
@@ -60,7 +60,7 @@ impl Retransmits {
         let is_flowing = cx.now.mono < self.flowing_until && !Mutant::AllFrontsRepeat.is_planted();
         let unearned = if is_flowing { usize::from(cx.now.mono >= self.next_at) } else { RETRANSMITS_PER_TICK };
         let allowed = unearned + earned.values().sum::<usize>();
-        let quiet_max = (idle_timeout / 3).clamp(RETRANSMIT_TIMEOUT, QUIET_MAX);
+        let quiet_max = (idle_timeout / 3).clamp(RETRANSMIT_TIMEOUT, QUIET_TIME_MAX);
         let mut uploads = Vec::from_iter(uploads.values_mut().map(Box::as_mut));
         let ranks = Vec::from_iter((0..uploads.len()).map(|position| order_of(&uploads, position)));
         let mut due = Vec::new();

@@ -16,7 +16,7 @@ use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::io::context::Context;
 use crate::io::events::{DriveId, DriveScanResult, Effect, Extent, FileId};
-use crate::io::limits::{ABSENT_TTL, PROBE_READS, READ_RETRY, RESCAN_MAX};
+use crate::io::limits::{ABSENT_TTL, PROBE_READS, READ_RETRY, RESCAN_INTERVAL_MAX};
 use crate::io::mutant::Mutant;
 
 impl Drives {
@@ -217,7 +217,7 @@ impl Drives {
         if rescan.give_up == GiveUpState::Scanning {
             rescan.give_up = GiveUpState::Done;
         }
-        rescan.wait = (rescan.wait + READ_RETRY).min(RESCAN_MAX);
+        rescan.wait = (rescan.wait + READ_RETRY).min(RESCAN_INTERVAL_MAX);
         rescan.due_at = Some(if rescan.is_loading { now } else { now + rescan.wait });
         faults.rescan = (scanned != DriveScanResult::All).then_some(rescan);
     }

@@ -5,6 +5,7 @@ use proto::pools::{GiveBackKind, InboxAction};
 use proto::record::RecordBody;
 use proto::refusal::Refusal;
 use proto::rules::Rules;
+use proto::time::LogTime;
 use proto::versions::Version;
 
 use crate::group::state::PoolFeed as PoolFixture;
@@ -60,7 +61,7 @@ fn failures_beyond_the_budget_stop_fresh_leases_until_some_are_dropped() {
         assert_eq!(feed.lease_at(lease, 0).leased.is_some(), lease <= 8);
         feed.back(lease, GiveBackKind::Reject);
     }
-    assert_eq!(feed.state.available(feed.inbox, 0, 1, None), 0);
+    assert_eq!(feed.state.available(feed.inbox, LogTime::ZERO, 1, None), 0);
     feed.change(InboxAction::Discard { places: vec![InboxSeq(1)], is_received: false, lease: 0 });
     assert!(feed.lease_at(99, 0).leased.is_some());
 }

@@ -1,6 +1,8 @@
 //! The members of the cluster: which are up, slow or leaving, and their incarnations. A holder of an image counts only
 //! while its node has the same incarnation.
 
+use std::time::Duration;
+
 use proto::cluster_change::{LeaveMode, SeatChange};
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
@@ -61,8 +63,8 @@ impl MemberTable {
     }
 
     /// For how long a node has been down; `None` if it is up.
-    pub fn down_ms(&self, node: NodeId, log_time_ms: u64) -> Option<u64> {
-        self.down.get(&node).map(|down| log_time_ms.saturating_sub(down.since_ms))
+    pub fn down_for(&self, node: NodeId, now: LogTime) -> Option<Duration> {
+        self.down.get(&node).map(|down| now - LogTime::from_millis(down.since_ms))
     }
 
     /// Whether a node is down and not expected back.

@@ -18,6 +18,7 @@ mod timelines;
 mod versions;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::capacity::NodeCapacity;
 use proto::cluster_change::ClusterSettings;
@@ -26,7 +27,7 @@ use proto::limits::OUTBOX_IMAGES_MAX;
 use proto::links::OUTBOXES;
 use proto::record::RecordBody;
 use proto::ring::Member;
-use proto::time::{LogTime, millis};
+use proto::time::LogTime;
 use proto::versions::{Version, VersionRange, VersionReport};
 
 pub(crate) use self::budget::{ItemCounts, retained_images_max};
@@ -161,13 +162,13 @@ impl ClusterState {
     }
 
     /// What is known of a member's versions at this log time. None is below the enabled one.
-    pub fn span_of(&self, member: &Member, log_ms: u64) -> VersionRange {
-        self.versions.span_of(member, LogTime::from_millis(log_ms), versions::report_interval(self.members.count()))
+    pub fn version_range_of(&self, member: &Member, now: LogTime) -> VersionRange {
+        self.versions.version_range_of(member, now, self.report_interval())
     }
 
     /// How often a member repeats its report until its version is enabled.
-    pub fn report_interval_ms(&self) -> u64 {
-        millis(versions::report_interval(self.members.count()))
+    pub fn report_interval(&self) -> Duration {
+        versions::report_interval(self.members.count())
     }
 
     pub(crate) fn config(&self) -> &ClusterConfig {

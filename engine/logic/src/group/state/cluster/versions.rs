@@ -11,7 +11,7 @@ use proto::snapshot::ReportedVersion;
 use proto::time::LogTime;
 use proto::versions::{Version, VersionRange};
 
-use crate::io::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
+use crate::io::limits::{VERSION_REPORT_INTERVAL, VERSION_REPORT_INTERVAL_PER_MEMBER, VERSION_REPORTS_MISSED};
 use crate::io::small_map::SmallMap;
 
 /// The enabled version never falls.
@@ -41,7 +41,7 @@ impl Versions {
         if !member.up && runs < Version::BASE && self.enabled >= Version::BASE { Some(runs) } else { None }
     }
 
-    pub(super) fn span_of(&self, member: &Member, now: LogTime, interval: Duration) -> VersionRange {
+    pub(super) fn version_range_of(&self, member: &Member, now: LogTime, interval: Duration) -> VersionRange {
         let min_version = self.min_version_of(member.node);
         let is_recent = |reported: &&ReportedVersion| {
             !member.up || now - LogTime::from_millis(reported.time_ms) <= interval * VERSION_REPORTS_MISSED as u32
@@ -79,5 +79,5 @@ impl Versions {
 }
 
 pub(super) fn report_interval(members: usize) -> Duration {
-    Duration::from_millis(VERSION_REPORT_MS.max(members as u64 * VERSION_REPORT_MEMBER_MS))
+    VERSION_REPORT_INTERVAL.max(VERSION_REPORT_INTERVAL_PER_MEMBER * members as u32)
 }

@@ -16,8 +16,8 @@ use crate::io::mutant::Mutant;
 
 impl InboxTable {
     /// When the next postponed change begins, by log time.
-    pub fn first_postponed_ms(&self) -> Option<u64> {
-        self.postponed_times.first().map(|(due, _)| due.as_millis())
+    pub fn first_postponed(&self) -> Option<LogTime> {
+        self.postponed_times.first().map(|&(due, _)| due)
     }
 
     /// The postponed changes from an inbox on, at this log time.

@@ -67,7 +67,7 @@ fn former_limits_hold_until_the_delay_is_over_and_repeating_does_not_extend_it()
     assert_eq!(feed.left_after(GRACE_MS - 1), 3);
     feed.postpone(keep(30_000));
     assert_eq!(feed.left_after(1), 0);
-    assert_eq!(feed.state.inboxes().first_postponed_ms(), None);
+    assert_eq!(feed.state.inboxes().first_postponed(), None);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn postponed_change_ends_with_its_inbox() {
     feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(0), unregister: true });
     feed.configure(Rules::default());
     assert!(matches!(feed.postpone(keep(1000)), ApplyOutcome::Inbox(Err((Refusal::UnknownReceiver, _)), _)));
-    assert_eq!(feed.state.inboxes().first_postponed_ms(), None);
+    assert_eq!(feed.state.inboxes().first_postponed(), None);
 }
 
 #[test]

@@ -48,10 +48,10 @@ impl KeyTable {
     }
 
     /// The grant that revokes a key. A key that has none may be a certificate, so it is never forgotten.
-    pub fn revocation(&self, key: KeyId, wall_ms: u64) -> Grant {
+    pub fn revocation(&self, key: KeyId, now: WallTime) -> Grant {
         match self.grants.get(&key) {
             Some(known) if known.is_revoked() => Grant::clone(known),
-            Some(known) => Grant { name: known.name.clone(), until_ms: wall_ms.max(1), ..Grant::revoked(key) },
+            Some(known) => Grant { name: known.name.clone(), until_ms: now.as_millis().max(1), ..Grant::revoked(key) },
             None => Grant::revoked(key),
         }
     }
@@ -149,7 +149,7 @@ impl KeyTable {
         let keys: Vec<KeyId> = self.terms.values().filter(|terms| matches(terms)).map(|terms| terms.key).collect();
         for &key in &keys {
             if !self.grants[&key].is_revoked() {
-                let revoked = self.revocation(key, now.as_millis());
+                let revoked = self.revocation(key, now);
                 Arc::make_mut(&mut self.grants).insert(key, Arc::new(revoked));
             }
         }

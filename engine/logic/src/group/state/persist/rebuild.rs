@@ -350,7 +350,7 @@ pub(crate) fn debug_dump(state: &State) -> String {
     let settings = (cluster.id(), cluster.settings(), cluster.config().copies, cluster.members(), cluster.versions());
     let decided: Vec<_> = sessions.decided(ImageId::default(), SessionId(u64::MAX)).collect();
     let open: Vec<_> = sessions.after(SessionId(0)).collect();
-    let sessions = (open, decided, sessions.oldest_use_ms(state.enabled()), sessions.senders());
+    let sessions = (open, decided, sessions.oldest_use(state.enabled()), sessions.senders());
     let described = |(index, entry): (LogIndex, ImageEntry)| (index, images.descriptions().get(entry.described), entry);
     let rows: Vec<_> = images.from(LogIndex(0)).map(described).collect();
     let images =

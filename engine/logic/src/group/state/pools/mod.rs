@@ -96,13 +96,13 @@ impl LeaseTable {
     }
 
     /// When the lease is over, if it has an image.
-    pub fn deadline_of(&self, inbox: InboxId, lease: u64) -> Option<u64> {
-        self.leased_by((inbox, lease)).map(|out| out.until_ms)
+    pub fn deadline_of(&self, inbox: InboxId, lease: u64) -> Option<LogTime> {
+        self.leased_by((inbox, lease)).map(|out| LogTime::from_millis(out.until_ms))
     }
 
     /// The pool whose lease ends first, and when.
-    pub fn first_deadline(&self) -> Option<(InboxId, u64)> {
-        self.deadlines.first().map(|&(deadline, (inbox, _))| (inbox, deadline.as_millis()))
+    pub fn first_deadline(&self) -> Option<(InboxId, LogTime)> {
+        self.deadlines.first().map(|&(deadline, (inbox, _))| (inbox, deadline))
     }
 
     /// The images that so many leases from `first` on still have.

@@ -218,7 +218,7 @@ fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
     let (session, ..) = open(&mut feed);
     feed.send(session, 1, &["gallery"], None);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
-    assert_eq!((open(&mut feed), feed.state.sessions().oldest_use_ms(feed.state.enabled())), ((session, 2, 1), None));
+    assert_eq!((open(&mut feed), feed.state.sessions().oldest_use(feed.state.enabled())), ((session, 2, 1), None));
     let image = ImageId { session, sequence: Sequence(2) };
     let refusal = Refusal::NoSpace;
     let low_water = Sequence(2);

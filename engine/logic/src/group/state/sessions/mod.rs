@@ -113,8 +113,8 @@ impl SessionTable {
     }
 
     /// The log time at which the session unused for the longest was last used, of those that expire in this version.
-    pub fn oldest_use_ms(&self, enabled: Version) -> Option<u64> {
-        self.expiring(enabled).filter_map(|lifetime| Some(self.by_use(lifetime).next()?.0.as_millis())).min()
+    pub fn oldest_use(&self, enabled: Version) -> Option<LogTime> {
+        self.expiring(enabled).filter_map(|lifetime| Some(self.by_use(lifetime).next()?.0)).min()
     }
 
     pub(crate) fn len(&self) -> u64 {

@@ -25,6 +25,7 @@ use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::rules::Rules;
+use proto::time::LogTime;
 use proto::versions::Version;
 
 use crate::group::state::{ApplyOutcome, ImageScan, State};
@@ -187,7 +188,7 @@ impl TestCluster {
         while matches!(self.change("", HistoryAction::Trim { bytes: 0 }), ApplyOutcome::History(changed, ..) if changed.is_unfinished)
         {
         }
-        assert!(!self.state.needs_trimming(self.time_ms));
+        assert!(!self.state.needs_trimming(LogTime::from_millis(self.time_ms)));
     }
 
     fn erase(&mut self, name: &str, record: LogIndex) -> ApplyOutcome {

@@ -31,10 +31,10 @@ type NearPlaces = std::vec::IntoIter<InboxSeq>;
 
 impl State {
     /// How many images of a pool this worker could lease at that log time, up to `limit`.
-    pub fn available(&self, inbox: InboxId, now_ms: u64, limit: usize, worker: Option<&WorkerInfo>) -> usize {
+    pub fn available(&self, inbox: InboxId, now: LogTime, limit: usize, worker: Option<&WorkerInfo>) -> usize {
         let has_fresh = self.inboxes.is_pool(inbox) && self.may_lease_fresh();
         let fresh = if has_fresh { limit.min(self.fresh(inbox) as usize) } else { 0 };
-        fresh + self.due_for(inbox, LogTime::from_millis(now_ms), worker).take(limit - fresh).count()
+        fresh + self.due_for(inbox, now, worker).take(limit - fresh).count()
     }
 
     /// Why this change cannot be made; `None` if it can.

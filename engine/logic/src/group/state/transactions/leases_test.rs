@@ -10,6 +10,7 @@ use proto::record::{Ready, Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::rules::Rules;
+use proto::time::LogTime;
 use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
@@ -459,7 +460,7 @@ fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
         seal: String::new(),
     };
     feed.apply(RecordBody::ChangeInbox(InboxChange { name: "b".into(), inbox: InboxId(0), body }, None));
-    assert_eq!(feed.state.expiry_of(feed.inbox), Some(feed.time_ms + DAY_MS));
+    assert_eq!(feed.state.expiry_of(feed.inbox), Some(LogTime::from_millis(feed.time_ms + DAY_MS)));
 }
 
 #[test]

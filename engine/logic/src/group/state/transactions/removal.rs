@@ -64,7 +64,7 @@ impl State {
         let now = self.log_time_unless(Mutant::AgeByWallClock);
         let mut count = 0;
         while count < PLACES_MAX as u64 {
-            let why = if self.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= now.as_millis()) {
+            let why = if self.expiry_of(inbox).is_some_and(|expiry| expiry <= now) {
                 DeletionReason::Expired
             } else if may_drop && self.overflows(inbox) {
                 DeletionReason::Dropped

@@ -99,10 +99,10 @@ impl State {
 /// Waiting images.
 impl State {
     /// When the oldest image that is not leased expires, by log time.
-    pub fn expiry_of(&self, inbox: InboxId) -> Option<u64> {
+    pub fn expiry_of(&self, inbox: InboxId) -> Option<LogTime> {
         let keep_ms = self.inboxes.rules_of(inbox).keep_ms?;
         let (_, record) = self.oldest_free(inbox)?;
-        Some((self.waiting_since(inbox, record) + Duration::from_millis(keep_ms)).as_millis())
+        Some(self.waiting_since(inbox, record) + Duration::from_millis(keep_ms))
     }
 
     /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
@@ -218,10 +218,9 @@ impl State {
 /// Retained images.
 impl State {
     /// Whether `HistoryAction::Trim` would change anything at this log time.
-    pub fn needs_trimming(&self, log_ms: u64) -> bool {
+    pub fn needs_trimming(&self, now: LogTime) -> bool {
         self.images.first_erasing().is_some()
-            || self.history.images() > 0
-                && self.next_to_trim(LogTime::from_millis(log_ms), self.default_limits()).is_some()
+            || self.history.images() > 0 && self.next_to_trim(now, self.default_limits()).is_some()
     }
 
     /// Goes on counting the retained images that a change would delete. `None` if there is no such inbox.

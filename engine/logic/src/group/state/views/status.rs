@@ -56,7 +56,7 @@ impl State {
     pub fn versions(&self) -> Vec<(NodeId, Version)> {
         let version_of = |member: &Member| {
             let outdated = self.cluster.versions().outdated(member);
-            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time.as_millis()).running)
+            outdated.unwrap_or_else(|| self.cluster.version_range_of(member, self.log_time).running)
         };
         self.members().all().map(|member| (member.node, version_of(member))).collect()
     }
