@@ -66,13 +66,14 @@ use crate::group::membership::bootstrap::Bootstrapper;
 use crate::group::membership::identity::{IdentityError, IdentityState, MemberIdentity, Membership, NodeIdentity};
 use crate::group::snapshot::LoadedSnapshot;
 use crate::group::state::State;
+use crate::io::advice::{IgnoredOption, Remedy};
 use crate::io::bookmark::ScrubProgress;
 use crate::io::context::Context;
 use crate::io::events::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
 use crate::io::limits::{BOOTSTRAP_RETRY, EXPIRY_CONTINUE, EXPIRY_INTERVAL, SHUTDOWN_TRANSFER_TIMEOUT};
 use crate::io::mutant::Mutant;
 use crate::io::requests::RequestOutcome;
-use crate::io::start::{GroupOnDisk, IgnoredOption, InitialMember, Remedy, ShardConfig, ShardStartError, StartMode};
+use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
 use crate::io::usage::ShardUsage;
 use crate::io::view::View;
 
@@ -218,7 +219,8 @@ impl Group {
     pub fn on_peer(
         &mut self,
         cx: &mut Context<'_>,
-        (from, incarnation): (CoreAddress, Incarnation),
+        from: CoreAddress,
+        incarnation: Incarnation,
         connection: u64,
         message: PeerMessage,
     ) {
@@ -494,7 +496,7 @@ impl Group {
                     self.reports.on_applied(raft_status.applied, raft_status.last);
                 }
                 let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
-                self.reports.on_status_query(cx, (from, conn, request), is_walking);
+                self.reports.on_status_query(cx, from, conn, request, is_walking);
             }
             (_, CoreNote::Stalled(node)) => self.path_monitor.on_stalled(cx, node),
             (GroupPhase::Running(running), note) => running.on_note(cx, from, note),

@@ -34,6 +34,7 @@ use crate::io::lag::LagMeter;
 use crate::io::lanes::{Lanes, Suspicion};
 use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
 use crate::io::start::{
     ChunkFileIndex, DriveInfo, GroupOnDisk, InitialMember, ShardConfig, ShardOnDisk, ShardStartError,
@@ -418,7 +419,7 @@ impl ShardStages {
         }
         let kind = message.class().kind;
         let fault = self.clients.authorize(cx, conn, &message);
-        let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
+        let must_wait = fault.as_ref().is_some_and(|rejection| rejection.refusal.is_transient());
         match message {
             _ if let Some((refusal, why)) = self.clients.redirect_reason(cx, conn, &message, kind) => {
                 cx.disconnect(conn, refusal, why);
@@ -428,7 +429,7 @@ impl ShardStages {
                 self.clients.on_image(cx, conn);
                 self.ingest.on_begin(cx, conn, quota_owner, begin, fault, &mut self.clients.quotas);
             }
-            _ if let Some((refusal, why)) = fault => {
+            _ if let Some(Rejection { refusal, text: why }) = fault => {
                 if let Some(body) = body {
                     cx.release(body.buf);
                 }
@@ -481,7 +482,7 @@ impl ShardStages {
                 let body = body.expect("the shell gives a chunk its body");
                 match self.holder.take_back(cx, ObjectId { image, fingerprint }, offset, body) {
                     Ok(()) => cx.reply(conn, ClientReply::Done { request, index: LogIndex(0) }),
-                    Err((refusal, text)) => {
+                    Err(Rejection { refusal, text }) => {
                         cx.release(body.buf);
                         cx.fail(conn, request, refusal, &text);
                     }
@@ -596,7 +597,7 @@ impl ShardStages {
             | PeerMessage::SnapshotFetch { .. }
             | PeerMessage::SnapshotPart { .. }
             | PeerMessage::SnapshotGone { .. } => match group {
-                Some(group) => group.on_peer(cx, (from, incarnation), connection, message),
+                Some(group) => group.on_peer(cx, from, incarnation, connection, message),
                 None => cx.discard(DiscardReason::Misrouted),
             },
             PeerMessage::Reply { request, body } => self.on_answer(cx, request, body),

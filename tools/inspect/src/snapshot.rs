@@ -77,7 +77,7 @@ impl SnapshotReader {
         let mut damaged_pages = Vec::new();
         let found = SnapshotHeader::decode(&map).map_err(|error| error.to_string()).and_then(|header| {
             for file in files_of(&map).into_iter().filter(|file| self.checked.insert(*file)) {
-                let damaged = (0..2).filter(|&copy| check_copy(&pages, (file, copy), header.cluster).is_err());
+                let damaged = (0..2).filter(|&copy| check_copy(&pages, file, copy, header.cluster).is_err());
                 damaged_pages.extend(damaged.map(|copy| pages.path_of(SnapshotFile::Pages(file, copy))));
             }
             if self.cluster.is_some_and(|cluster| cluster != header.cluster) {

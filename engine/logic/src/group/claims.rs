@@ -80,11 +80,11 @@ impl ClaimNotifier {
         if self.cores_awaited > 0 {
             return;
         }
-        let me = (self.node, self.incarnation);
         let count = sized(CLAIMS_MAX, 2);
         if let Some((from, upto)) = self.walk {
-            let (claims, next) =
-                state.images().claims(me, from, count, |index, image| state.urgency(index, image, Some(self.node)));
+            let (claims, next) = state.images().claims(self.node, self.incarnation, from, count, |index, image| {
+                state.urgency(index, image, Some(self.node))
+            });
             let mut by_core: SmallMap<CoreId, Vec<Claim>> = SmallMap::new();
             for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
                 by_core.entry(holder.address.core).or_default().push(claim);
@@ -100,7 +100,8 @@ impl ClaimNotifier {
                 }
             }
         } else if let Some((replaced, from)) = self.replaced.pop_front() {
-            let (claims, next) = replaced.claims(me, from, count, |_, _| RepairPriority::default());
+            let (claims, next) =
+                replaced.claims(self.node, self.incarnation, from, count, |_, _| RepairPriority::default());
             for (holder, claim) in
                 claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
             {

@@ -25,10 +25,10 @@ use proto::versions::VersionRange;
 use super::divergence_guard::{DivergenceGuard, MessageSource};
 use crate::group::audit_logger::AuditLogger;
 use crate::group::claims::ClaimNotifier;
-use crate::group::consensus::is_from_follower;
 use crate::group::consensus::{
     Audience, CommittedEntry, LogSpace, ManagerConfig, RaftManager, RepairReply, RoutedRequest, group_address,
 };
+use crate::group::consensus::{ObserverHeartbeat, is_from_follower};
 use crate::group::leader::admission::Admitter;
 use crate::group::leader::answers::refuse_all;
 use crate::group::leader::{LeaderDuties, may_propose};
@@ -48,12 +48,14 @@ use crate::group::queries::Queries;
 use crate::group::recovery::{RecoveredMember, apply};
 use crate::group::snapshot::{LoadedSnapshot, SnapshotManager};
 use crate::group::state::{ApplyOutcome, State};
+use crate::io::advice::Remedy;
 use crate::io::context::Context;
 use crate::io::events::{CoreNote, DiskError, Effect, Input, Now};
 use crate::io::limits::{BOOTSTRAP_RETRY, DOWN_AFTER, ISOLATED_AFTER, REQUEST_HOPS};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::LeaderCallPurpose;
-use crate::io::start::{GroupOnDisk, InitialMember, Remedy, ShardConfig, ShardStartError};
+use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError};
 use crate::io::usage::ShardUsage;
 use crate::io::view::{View, revoked};
 
@@ -183,7 +185,13 @@ impl GroupMember {
             }
             PeerMessage::Heartbeat { term, committed, parent } => {
                 let parent = if reachability.unreached().contains(&parent) { from.node } else { parent };
-                manager.on_beat(cx.now, (from.node, connection), (term, committed, parent), cx.out);
+                manager.on_observer_heartbeat(
+                    cx.now,
+                    from.node,
+                    connection,
+                    ObserverHeartbeat { term, committed, parent },
+                    cx.out,
+                );
                 if let Some(parent) = manager.late_parent() {
                     reachability.suspect(parent);
                 }
@@ -401,7 +409,7 @@ impl GroupMember {
         if refusal.is_none() && request.origin.node == cx.me.node {
             refusal = self.restore_detector.refusal_of(&request.body);
         }
-        if let Some((refusal, text)) = refusal {
+        if let Some(Rejection { refusal, text }) = refusal {
             return refuse_all(cx.out, &request, refusal, &text);
         }
         let mut sink = Admitter { proposer: &mut self.duties.proposer, state: &self.state, now: cx.now, out: cx.out };

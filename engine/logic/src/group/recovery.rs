@@ -11,9 +11,10 @@ use crate::group::snapshot::{
     Catalog, KeptSnapshot, LoadError, LoadedSnapshot, SnapshotHeader, SnapshotManager, files_of,
 };
 use crate::group::state::{ApplyOutcome, State};
+use crate::io::advice::Remedy;
 use crate::io::events::PageFile;
 use crate::io::mutant::Mutant;
-use crate::io::start::{GroupOnDisk, Remedy, ShardConfig, ShardStartError};
+use crate::io::start::{GroupOnDisk, ShardConfig, ShardStartError};
 
 /// What a member starts with.
 pub(super) struct RecoveredMember {

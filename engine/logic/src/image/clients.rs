@@ -27,6 +27,7 @@ use crate::io::context::Context;
 use crate::io::events::{Caller, ConnId, CoreNote};
 use crate::io::limits::CONNECTIONS_MAX;
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 use crate::io::view::GrantMap;
 
@@ -198,18 +199,21 @@ impl ClientStage {
     }
 
     /// Why a client may not ask for that, or not now; `None` if it may.
-    pub fn authorize(&mut self, cx: &Context<'_>, conn: ConnId, message: &ClientRequest) -> Option<(Refusal, String)> {
+    pub fn authorize(&mut self, cx: &Context<'_>, conn: ConnId, message: &ClientRequest) -> Option<Rejection> {
         let class = message.class();
         let client = self.conns.get(&conn)?;
         if let Some(why) = check_terms(&client.terms, class) {
-            return Some((Refusal::NotPermitted, why));
+            return Some(Rejection::new(Refusal::NotPermitted, why));
         }
         if let Some(why) = client.grant.as_deref().and_then(|grant| check_right(grant, class.right)) {
             // The key may have got more rights since this node lost its leader.
             return Some(if cx.view.has_leader {
-                (Refusal::NotPermitted, why)
+                Rejection::new(Refusal::NotPermitted, why)
             } else {
-                (Refusal::NotReady, format!("{why}, as far as this node knows; it has no leader, so try again"))
+                Rejection::new(
+                    Refusal::NotReady,
+                    format!("{why}, as far as this node knows; it has no leader, so try again"),
+                )
             });
         }
         // Only administrators may send these, to measure commits. They leave nothing in the state.
@@ -217,7 +221,7 @@ impl ClientStage {
             return None;
         }
         let quota_owner = client.quota_owner(conn);
-        self.quotas.take(quota_owner, cx.now.mono, class.kind).map(|why| (Refusal::Busy, why))
+        self.quotas.take(quota_owner, cx.now.mono, class.kind).map(|why| Rejection::new(Refusal::Busy, why))
     }
 
     /// Why a client should take this request to another node; `None` if this one serves it.

@@ -78,6 +78,7 @@ use crate::io::context::Context;
 use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
 use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::LeaderCallPurpose;
 use crate::io::start::ShardConfig;
 
@@ -192,7 +193,7 @@ impl HolderStage {
             return cx.discard_body(DiscardReason::Malformed, body);
         }
         self.unpack(object.image, cx.now);
-        if let Err((refusal, text)) = self.begin(cx, object, is_outbound) {
+        if let Err(Rejection { refusal, text }) = self.begin(cx, object, is_outbound) {
             cx.release(body.buf);
             return self.refuse(cx, from, object, refusal, text, is_outbound);
         }
@@ -641,16 +642,16 @@ impl HolderStage {
     }
 
     /// Makes an entry for bytes that arrive, and sets space aside for all of them.
-    fn begin(&mut self, cx: &mut Context<'_>, object: ObjectId, is_outbound: bool) -> Result<(), (Refusal, String)> {
+    fn begin(&mut self, cx: &mut Context<'_>, object: ObjectId, is_outbound: bool) -> Result<(), Rejection> {
         let is_known = self.objects.contains_key(&object);
         if !self.chunks.can_write() || (!is_known && self.partial_images >= PARTIAL_IMAGES_MAX) {
-            return Err((Refusal::Busy, "this node has too many uploads; try again".to_owned()));
+            return Err(Rejection::new(Refusal::Busy, "this node has too many uploads; try again"));
         }
         if is_known {
             return Ok(());
         }
         if cx.view.ring.members().is_empty() {
-            return Err((Refusal::NotReady, "the node has just started; try again".to_owned()));
+            return Err(Rejection::new(Refusal::NotReady, "the node has just started; try again"));
         }
         let length = object.fingerprint.length;
         let blocks = blocks_of_image(length);
@@ -663,14 +664,14 @@ impl HolderStage {
                     cx.me.node
                 ),
             };
-            return Err((Refusal::NoSpace, text));
+            return Err(Rejection::new(Refusal::NoSpace, text));
         }
         if is_outbound && self.is_half_full() {
             let text = format!(
                 "no space: half of node {}'s room for images is kept for receivers in this cluster",
                 cx.me.node
             );
-            return Err((Refusal::NoSpace, text));
+            return Err(Rejection::new(Refusal::NoSpace, text));
         }
         self.chunks.drives.record_demand(length);
         // Otherwise it would fail at a later chunk, and all before that would be sent again.
@@ -702,10 +703,10 @@ impl HolderStage {
         is_outbound: bool,
     ) {
         let ObjectId { image, fingerprint } = object;
-        let (refusal, text) = if refusal == Refusal::NoSpace && !self.is_settled() {
-            (Refusal::NotReady, "the node does not know its free space yet; try again".to_owned())
+        let Rejection { refusal, text } = if refusal == Refusal::NoSpace && !self.is_settled() {
+            Rejection::new(Refusal::NotReady, "the node does not know its free space yet; try again")
         } else {
-            (refusal, text)
+            Rejection::new(refusal, text)
         };
         let may_go_elsewhere = refusal == Refusal::NoSpace && !(is_outbound && self.is_half_full());
         let bytes = blocks_of_image(fingerprint.length) * BLOCK_BYTES as u64;
@@ -769,8 +770,11 @@ impl HolderStage {
             if self.undecided.contains(&object) {
                 let text = format!("no space: node {} has no room for another chunk file", cx.me.node);
                 let may_defragment = self.chunks.drives.may_defragment();
-                let (refusal, text) =
-                    if may_defragment { defragmenting_refusal(cx.me.node) } else { (Refusal::NoSpace, text) };
+                let Rejection { refusal, text } = if may_defragment {
+                    defragmenting_refusal(cx.me.node)
+                } else {
+                    Rejection::new(Refusal::NoSpace, text)
+                };
                 if let Some(ingest) = self.objects[&object].ingest {
                     self.refuse(cx, ingest, object, refusal, text, false);
                 }
@@ -808,9 +812,9 @@ fn is_claimed(objects: &BTreeMap<ObjectId, StoredObject>, packed: &PackedObjects
 }
 
 /// The refusal of an image for which there is space, but not yet in a row.
-fn defragmenting_refusal(node: NodeId) -> (Refusal, String) {
+fn defragmenting_refusal(node: NodeId) -> Rejection {
     let refusal = if Mutant::NoSpaceWhileJoining.is_planted() { Refusal::NoSpace } else { Refusal::Busy };
-    (refusal, format!("node {node} is defragmenting its store to make room for this image; try again"))
+    Rejection::new(refusal, format!("node {node} is defragmenting its store to make room for this image; try again"))
 }
 
 fn blocks_of_image(length: u64) -> u64 {

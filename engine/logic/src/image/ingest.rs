@@ -52,6 +52,7 @@ use crate::io::limits::{
     UPLOADS_PER_CLIENT_MAX,
 };
 use crate::io::mutant::sized;
+use crate::io::replies::Rejection;
 use crate::io::requests::RequestOutcome;
 use crate::io::stalls::StallDetector;
 use crate::io::view::data_cores;
@@ -83,7 +84,7 @@ impl IngestStage {
         conn: ConnId,
         quota_owner: QuotaOwner,
         begin: Begin,
-        denied: Option<(Refusal, String)>,
+        denied: Option<Rejection>,
         quotas: &mut Quotas,
     ) {
         let image = begin.image;
@@ -92,7 +93,7 @@ impl IngestStage {
         if (invalid.is_some() || self.uploads.contains_key(&image)) && quotas.on_repeated(quota_owner, cx.now.mono) {
             cx.out.push(Effect::ThrottleClient { conn });
         }
-        if let Some((refusal, text)) = invalid {
+        if let Some(Rejection { refusal, text }) = invalid {
             self.count_refusal(cx, &begin, refusal);
             return cx.reply(conn, ClientReply::Refused { image, refusal, text });
         }
@@ -134,7 +135,7 @@ impl IngestStage {
         match denied {
             // The leader gets no intent: it would judge, and tell of, inboxes that this key may not touch. Later images
             // of the session wait until the refusal is decided.
-            Some((refusal, text)) => upload.withdraw(cx, refusal, text),
+            Some(Rejection { refusal, text }) => upload.withdraw(cx, refusal, text),
             None => upload.start(cx, &self.redirects),
         }
         self.uploads.insert(image, Box::new(upload));
@@ -209,7 +210,9 @@ impl IngestStage {
         other_core: Option<CoreId>,
     ) {
         let Some(upload) = find(&mut self.uploads, object) else { return cx.discard(DiscardReason::Outdated) };
-        if let Some((refusal, text)) = upload.on_refused(cx, from, refusal, text, other_core, &mut self.redirects) {
+        if let Some(Rejection { refusal, text }) =
+            upload.on_refused(cx, from, refusal, text, other_core, &mut self.redirects)
+        {
             self.refuse(cx, object.image, refusal, text);
         }
     }
@@ -434,27 +437,27 @@ fn find(uploads: &mut BTreeMap<ImageId, Box<IngestUpload>>, object: ObjectId) ->
     uploads.get_mut(&object.image).map(Box::as_mut).filter(|upload| upload.begin.fingerprint == object.fingerprint)
 }
 
-fn validate(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
+fn validate(cx: &Context<'_>, begin: &Begin) -> Option<Rejection> {
     let view = cx.view;
     if let Some(why) = view.why_not_ready() {
-        return Some((Refusal::NotReady, why.to_owned()));
+        return Some(Rejection::new(Refusal::NotReady, why.to_owned()));
     }
     if begin.cluster != view.cluster {
         let text = format!("the session is of cluster {}, this is cluster {}", begin.cluster, view.cluster);
-        return Some((Refusal::WrongCluster, text));
+        return Some(Rejection::new(Refusal::WrongCluster, text));
     }
     if begin.fingerprint.length == 0 {
-        return Some((Refusal::ImageEmpty, "an image has at least one byte".to_owned()));
+        return Some(Rejection::new(Refusal::ImageEmpty, "an image has at least one byte"));
     }
     if begin.fingerprint.length > view.image_bytes_max {
         let text = format!(
             "the image has {} bytes, this cluster accepts at most {} (image_bytes_max)",
             begin.fingerprint.length, view.image_bytes_max
         );
-        return Some((Refusal::ImageTooLarge, text));
+        return Some(Rejection::new(Refusal::ImageTooLarge, text));
     }
     if !view.has_leader {
-        return Some((Refusal::NoLeader, NO_LEADER_TEXT.to_owned()));
+        return Some(Rejection::new(Refusal::NoLeader, NO_LEADER_TEXT));
     }
     None
 }

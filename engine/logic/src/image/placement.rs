@@ -130,7 +130,7 @@ impl HolderSelector<'_, '_> {
 
     fn next_matching(&self, holders: &[NodeId], is_good: impl Fn(&Member) -> bool) -> Option<&Member> {
         let queue = self.ring_key(&self.placement.receivers(self.begin)[0]);
-        next_holder_with_space((&self.cx.view.ring, &self.cx.view.capacities), &queue, holders, is_good)
+        next_holder_with_space(&self.cx.view.ring, &self.cx.view.capacities, &queue, holders, is_good)
     }
 
     /// The core of a member that stores it. This core's counterpart needs no hand-over, and one connection for each

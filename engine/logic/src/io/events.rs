@@ -40,7 +40,7 @@ use proto::refusal::Refusal;
 use proto::request_class::Freshness;
 use proto::time::{Timestamp, WallTime};
 
-use crate::io::start::{IgnoredOption, Remedy};
+use crate::io::advice::{IgnoredOption, Remedy};
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
 pub use crate::io::view::View;
 use crate::io::view::{GrantMap, KeyTerms};

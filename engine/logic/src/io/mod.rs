@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `events` | inputs and effects |
 //! | `start` | configuration, and what was found on disk |
+//! | `advice` | remedies and ignored options, which the node words for the operator |
 //! | `context` | time, place and view, given to every step |
 //! | `view` | what core 0 tells the other cores |
 //! | `requests` | asks the leader until it answers, and says what the answer means |
+//! | `replies` | where the reply to a request goes, and why a request is refused |
 //! | `lanes` | whether a late answer is queued or lost, and which nodes are avoided |
 //! | `lag`, `traffic` | how long this core is held up by its disks and by pauses; what it carries over the network |
 //! | `stalls`, `discards` | which work makes no progress; counts the messages that are not acted on |
@@ -19,6 +21,7 @@
 //! | `profile` | whether this build is optimised, and for real use |
 //! | `mutant` | planted mistakes that the simulator must find, and its tiny pages and bounds |
 
+pub mod advice;
 pub(crate) mod bookmark;
 pub(crate) mod context;
 pub mod discards;
@@ -31,6 +34,7 @@ pub mod mutant;
 pub(crate) mod page;
 pub mod profile;
 pub(crate) mod read_retry;
+pub mod replies;
 pub(crate) mod requests;
 pub(crate) mod small_map;
 pub(crate) mod stalls;

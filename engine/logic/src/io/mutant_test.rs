@@ -22,6 +22,7 @@ use crate::group::membership::bootstrap::Bootstrapper;
 use crate::group::membership::identity::MemberIdentity;
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::events::{Effect, LogFile, Now, SegmentId};
+use crate::io::replies::ReplyTo;
 
 const SESSION: SessionId = SessionId(4);
 
@@ -234,7 +235,8 @@ fn lost_proposal_is_answered_by_what_took_its_place() {
     for (mutant, expected) in [(Mutant::None, false), (Mutant::AnswerByIndex, true)] {
         let mut admission = Proposer::default();
         let mut out = Vec::new();
-        admission.propose(Some((CoreAddress::default(), RequestId(1))), ready(1, &[InboxId(2)]));
+        admission
+            .propose(Some(ReplyTo { core: CoreAddress::default(), request: RequestId(1) }), ready(1, &[InboxId(2)]));
         admission.turn(&mut out, LogSpace::Enough, WallTime::ZERO, |_| Ok((Term(1), LogIndex(5))));
         let applied = ApplyOutcome::Registered(InboxId(5));
         mutant.while_planted(|| admission.on_applied(&mut out, &Default::default(), LogIndex(5), Term(2), &applied));

@@ -6,6 +6,7 @@ use std::fmt;
 use proto::ids::{CoreAddress, LogIndex, NodeId};
 use proto::versions::Version;
 
+use crate::io::advice::Remedy;
 pub use crate::io::events::ChunkFileIndex;
 use crate::io::events::{DiskError, DriveId, FilesystemSpace, SegmentId, SnapshotFile};
 
@@ -62,22 +63,6 @@ pub struct ShardConfig {
     pub start_mode: StartMode,
     /// The version of the program: `Version::OWN`. Only the simulator runs others.
     pub version: Version,
-}
-
-/// A part of `ShardConfig` that counts only when a cluster forms, and differs from what the cluster has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IgnoredOption {
-    /// A setting of the cluster.
-    Setting {
-        /// The name of the field.
-        option: &'static str,
-        /// This node's value.
-        configured: u64,
-        /// The value in force.
-        cluster: u64,
-    },
-    /// Several initial members are listed, but this node already has a cluster of its own.
-    Members,
 }
 
 /// How a node without a cluster gets one.
@@ -184,18 +169,4 @@ impl ShardStartError {
     pub(crate) fn with_remedy(self, remedy: Remedy) -> ShardStartError {
         ShardStartError { remedy: Some(remedy), ..self }
     }
-}
-
-/// What an operator can do about a data directory that a node cannot run with. The caller words it, since only it knows
-/// the program's flags and commands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Remedy {
-    /// The directory lost its identity, its vote or its whole log: restore it, or else rejoin.
-    RestoreDirectory,
-    /// A snapshot that is needed lost its page files: restore them, or else rejoin.
-    RestorePageFiles,
-    /// The directory is an older copy: start with the present one, or else rejoin.
-    UsePresentDirectory,
-    /// The log is damaged, and no other voter can repair it: inspect it, and restore the directory.
-    InspectLog,
 }

@@ -30,3 +30,10 @@ pub struct ShardUsage {
     /// Messages that were discarded for a reason that only a bug causes (none).
     pub unexpected_discards: u64,
 }
+
+/// The space for images on all drives of a node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskUsage {
+    pub used_bytes: u64,
+    pub free_bytes: u64,
+}

@@ -183,7 +183,8 @@ pub(crate) fn counterpart(member: &Member, core: CoreId) -> CoreAddress {
 
 /// As `Ring::next_holder`, but a node with more space comes first, unless that costs a zone or speed.
 pub(crate) fn next_holder_with_space<'a>(
-    (ring, capacities): (&'a Ring, &Capacities),
+    ring: &'a Ring,
+    capacities: &Capacities,
     name: &str,
     holders: &[NodeId],
     is_free: impl Fn(&Member) -> bool,

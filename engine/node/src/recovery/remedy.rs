@@ -1,6 +1,7 @@
 //! Words the remedies that `logic` recommends, with the flags and commands of the program.
 
-use logic::io::start::{Remedy, ShardStartError};
+use logic::io::advice::Remedy;
+use logic::io::start::ShardStartError;
 
 const RESTORE_OR_REJOIN: &str = "restore the directory as it was. If that is impossible, start the node with --rejoin \
      to add it to the cluster again";
@@ -27,5 +28,24 @@ pub(crate) fn with_remedy(problem: &str, remedy: Option<Remedy>) -> String {
             "{problem}; nothing was changed; inspect the log with `helio log verify`. The only voter cannot recover \
              entries from other nodes: restore the directory as it was"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remedy_follows_the_problem_and_names_its_flag_or_command() {
+        assert_eq!(with_remedy("it is lost", None), "it is lost");
+        for (remedy, start, named) in [
+            (Remedy::RestoreDirectory, "it is lost; restore the directory", "--rejoin"),
+            (Remedy::RestorePageFiles, "it is lost. Nothing was changed: restore the directory", "--rejoin"),
+            (Remedy::UsePresentDirectory, "it is lost: start it with its present directory", "--rejoin"),
+            (Remedy::InspectLog, "it is lost; nothing was changed; inspect", "helio log verify"),
+        ] {
+            let text = with_remedy("it is lost", Some(remedy));
+            assert!(text.starts_with(start) && text.contains(named), "{text}");
+        }
     }
 }

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use logic::io::advice::IgnoredOption;
 use logic::io::events::Effect;
-use logic::io::start::IgnoredOption;
 use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 

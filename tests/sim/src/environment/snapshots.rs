@@ -116,7 +116,7 @@ impl SnapshotDisk {
     /// How many snapshots can be read, and how many files are damaged.
     pub fn count(&self, cluster: ClusterId) -> (usize, usize) {
         let good = self.roots().filter(|(_, bytes)| load(bytes, cluster, &self.whole).is_ok()).count();
-        let is_bad = |file: &&SnapshotFile| matches!(**file, SnapshotFile::Pages(file, copy) if check_copy(&self.whole, (file, copy), cluster).is_err());
+        let is_bad = |file: &&SnapshotFile| matches!(**file, SnapshotFile::Pages(file, copy) if check_copy(&self.whole, file, copy, cluster).is_err());
         (good, self.roots().count() - good + self.whole.keys().filter(is_bad).count())
     }
 

@@ -118,7 +118,7 @@ impl Upstream {
 
     /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the
     /// parent, and if so, whether it must send everything again.
-    pub fn on_beat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
+    pub fn on_heartbeat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
         self.is_stuck = own.0 < self.leader_commit && own.0 == self.own_commit;
         let from_scratch = self.is_stuck || self.parent != Some(parent);
         self.parent = Some(parent);
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     fn beat(upstream: &mut Upstream, parent: u64, leader_commit: u64, own: u64) -> Option<bool> {
-        upstream.on_beat(NodeId(parent), LogIndex(leader_commit), LogIndex(own))
+        upstream.on_heartbeat(NodeId(parent), LogIndex(leader_commit), LogIndex(own))
     }
 
     #[test]

@@ -690,22 +690,35 @@ impl RaftManager {
     }
 }
 
+/// What the leader regularly tells a member without a vote.
+#[derive(Clone, Copy, Debug)]
+pub struct ObserverHeartbeat {
+    /// The leader's term.
+    pub term: Term,
+    /// The leader's commit index.
+    pub committed: LogIndex,
+    /// The node from which the member is to get the log.
+    pub parent: NodeId,
+}
+
 /// Members without a vote. See `observers` and `fan_out`.
 impl RaftManager {
     /// The leader of a term says so, and whom to follow.
-    pub fn on_beat(
+    pub fn on_observer_heartbeat(
         &mut self,
         now: Now,
-        (from, connection): (NodeId, u64),
-        (term, committed, parent): (Term, LogIndex, NodeId),
+        from: NodeId,
+        connection: u64,
+        heartbeat: ObserverHeartbeat,
         effects: &mut Vec<Effect>,
     ) {
+        let ObserverHeartbeat { term, committed, parent } = heartbeat;
         let kind = convert::number_of(MessageType::MsgHeartbeat);
-        let heartbeat = RaftMessage { kind, from, to: self.config.node, term, ..RaftMessage::default() };
-        self.on_message(now, from, connection, heartbeat);
+        let message = RaftMessage { kind, from, to: self.config.node, term, ..RaftMessage::default() };
+        self.on_message(now, from, connection, message);
         if self.raw.raft.term == term.0 && self.leader() == Some(from) && parent != self.config.node {
             let own = LogIndex(self.raw.raft.raft_log.committed);
-            if let Some(from_scratch) = self.upstream.on_beat(parent, committed, own) {
+            if let Some(from_scratch) = self.upstream.on_heartbeat(parent, committed, own) {
                 effects.push(fan_out::follow_request(parent, own, from_scratch));
             }
         }

@@ -47,7 +47,7 @@ pub use commit_queue::CommittedEntry;
 pub use disk_queue::TICKET_SPACE;
 pub use leader_transfer::LogSpace;
 pub use log_repair::RepairReply;
-pub use manager::{ProposeError, ProposedBatch, RaftManager};
+pub use manager::{ObserverHeartbeat, ProposeError, ProposedBatch, RaftManager};
 pub(crate) use outgoing::group_address;
 pub use recovery_plan::RecoveryPlan;
 pub use role::{

@@ -29,7 +29,7 @@ use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
 use crate::group::leader::activity::ActivityTracker;
-use crate::group::leader::answers::{Acceptances, ReplyTo, answer, refuse, refuse_all};
+use crate::group::leader::answers::{Acceptances, answer, refuse, refuse_all};
 use crate::group::leader::copy_checks::{CopyChecks, text_of_doubted};
 use crate::group::leader::copy_fence::CopyFence;
 use crate::group::leader::expiry::ExpiryScheduler;
@@ -45,6 +45,7 @@ use crate::group::state::{ApplyOutcome, Recipients, State, is_a_pool_text, unkno
 use crate::io::events::{Effect, Now};
 use crate::io::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED, REQUEST_RETRY, RETURN_LAG_MAX, RING_CHANGE_TIMEOUT, TICK};
 use crate::io::mutant::Mutant;
+use crate::io::replies::{Rejection, ReplyTo};
 use crate::io::small_map::SmallMap;
 use crate::io::usage::ShardUsage;
 
@@ -148,10 +149,10 @@ impl RequestSink for Admitter<'_> {
     }
 
     fn admit(&mut self, mut request: RoutedRequest) {
-        if let Err((refusal, text)) = rules::check(self.state, self.proposer.proposals(), &request) {
+        if let Err(Rejection { refusal, text }) = rules::check(self.state, self.proposer.proposals(), &request) {
             return self.refuse(request, refusal, &text);
         }
-        let asker = (request.origin, request.request);
+        let asker = ReplyTo { core: request.origin, request: request.request };
         let by = match request.by.take() {
             Some(_) if self.is_done_by_worker(&request.body) => None,
             by => by,
@@ -195,7 +196,7 @@ impl Admitter<'_> {
             LeaderRequest::Intent(intent) => self.admit_image(asker, intent),
             LeaderRequest::Batch { runs } => {
                 for run in runs {
-                    self.admit_run(asker.0, run);
+                    self.admit_run(asker.core, run);
                 }
             }
             LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
@@ -208,7 +209,7 @@ impl Admitter<'_> {
             LeaderRequest::Activity { name, first } => self.answer_activity(asker, &name, first),
             LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {
-                if let Err((refusal, text)) = self.forward_images(asker, forwarding) {
+                if let Err(Rejection { refusal, text }) = self.forward_images(asker, forwarding) {
                     refuse(self.out, asker, refusal, &text);
                 }
             }
@@ -332,7 +333,7 @@ impl Admitter<'_> {
 
     fn on_copied(&mut self, asker: ReplyTo, mut copied: HolderCopies, as_of: LogIndex) {
         copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
-        if !copied.records.is_empty() && !self.proposer.fence.admits(asker.0, as_of) {
+        if !copied.records.is_empty() && !self.proposer.fence.admits(asker.core, as_of) {
             return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
         }
         let mut records = self.proposer.replacements.records_for_copied(copied);
@@ -370,7 +371,7 @@ impl Admitter<'_> {
         let (shared, images) = run.into_images();
         let Some((inboxes, low_water)) = inboxes.zip(low_water) else {
             for (image, own) in images {
-                self.admit_image((origin, own.request), own.intent(image, &shared));
+                self.admit_image(ReplyTo { core: origin, request: own.request }, own.intent(image, &shared));
                 if self.proposer.undecided.has_intent(image) {
                     self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono);
                 }
@@ -379,7 +380,7 @@ impl Admitter<'_> {
         };
         let shared = Arc::new(shared);
         for (image, own) in images {
-            let origin = Some((origin, own.request));
+            let origin = Some(ReplyTo { core: origin, request: own.request });
             let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_at: now.mono };
             let record = RecordBody::Ready(proposed.record(low_water, &inboxes));
             self.proposer
@@ -391,10 +392,13 @@ impl Admitter<'_> {
     }
 
     /// Who gets an open image, or why it is refused for good.
-    fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Recipients<'i>, (Refusal, String)> {
+    fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Recipients<'i>, Rejection> {
         let bytes_max = self.state.cluster().image_bytes_max();
         if intent.fingerprint.length > bytes_max {
-            return Err((Refusal::ImageTooLarge, format!("this cluster accepts images up to {bytes_max} bytes")));
+            return Err(Rejection::new(
+                Refusal::ImageTooLarge,
+                format!("this cluster accepts images up to {bytes_max} bytes"),
+            ));
         }
         // First, since a key is judged by the name of the input's pool. Other refusals could tell of any pool.
         if let Some(fault) = self.fault_of_input(intent) {
@@ -404,7 +408,7 @@ impl Admitter<'_> {
         if !self.proposer.undecided.has_intent(intent.image)
             && let Some(name) = self.proposer.remote_full.find(&recipients.names, self.now.mono)
         {
-            return Err((
+            return Err(Rejection::new(
                 Refusal::NoSpace,
                 format!("too much waits for {name:?} in its cluster: it must receive some"),
             ));
@@ -427,7 +431,7 @@ impl Admitter<'_> {
         }
         let recipients = match self.judge(&intent) {
             Ok(recipients) => recipients,
-            Err((refusal, text)) => return self.refuse_image(asker, intent, refusal, text),
+            Err(Rejection { refusal, text }) => return self.refuse_image(asker, intent, refusal, text),
         };
         if state.sessions().is_link_session(image.session) != intent.origin.is_some() {
             let text = "only images that come over a link name another cluster's image";
@@ -477,7 +481,7 @@ impl Admitter<'_> {
             return refuse(self.out, asker, Refusal::BadRequest, &text);
         }
         if let ClusterChange::Leave(node, LeaveMode::Safely) = change
-            && let Err((refusal, text)) = self.check_removal(node)
+            && let Err(Rejection { refusal, text }) = self.check_removal(node)
         {
             return refuse(self.out, asker, refusal, &text);
         }
@@ -502,12 +506,12 @@ impl Admitter<'_> {
     }
 
     /// A node that is down cannot hand over its last copies.
-    fn check_removal(&mut self, node: NodeId) -> Result<(), (Refusal, String)> {
+    fn check_removal(&mut self, node: NodeId) -> Result<(), Rejection> {
         if self.state.ring().member(node).is_some_and(|member| member.up) {
             return Ok(());
         }
         let Some(last) = self.proposer.copy_checks.last_copies(self.state, node, self.now) else {
-            return Err((Refusal::Busy, "the other nodes are checking their copies; try again".to_owned()));
+            return Err(Rejection::new(Refusal::Busy, "the other nodes are checking their copies; try again"));
         };
         if last.images == 0 {
             return Ok(());
@@ -520,7 +524,7 @@ impl Admitter<'_> {
             text_of_doubted(&last),
             self.state.names_of_last_copies(node, &last).join(", ")
         );
-        Err((Refusal::BadRequest, text))
+        Err(Rejection::new(Refusal::BadRequest, text))
     }
 
     fn restrict(&mut self, asker: ReplyTo, grant: Grant) {
@@ -603,7 +607,7 @@ impl Admitter<'_> {
         if unregister && name.contains('@') {
             let text = "clients of other clusters and outboxes stay registered: their places must never be used again";
             refuse(self.out, asker, Refusal::BadRequest, text);
-        } else if unregister && let Err((refusal, text)) = self.state.check_unregistration(name) {
+        } else if unregister && let Err(Rejection { refusal, text }) = self.state.check_unregistration(name) {
             refuse(self.out, asker, refusal, &text);
         } else if is_new {
             self.proposer.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
@@ -784,7 +788,7 @@ impl Proposer {
         if *at != index {
             return None;
         }
-        waiter.origin.map(|(asker, _)| asker)
+        waiter.origin.map(|asker| asker.core)
     }
 
     /// The entry at `index` was applied: answers whoever asked for it.
@@ -827,7 +831,7 @@ impl Proposer {
             ApplyOutcome::Inbox(Ok(changed), _) | ApplyOutcome::History(changed, ..) => {
                 return Some((asker, changed.clone()));
             }
-            ApplyOutcome::Inbox(Err((refusal, text)), _) => refused(*refusal, text),
+            ApplyOutcome::Inbox(Err(Rejection { refusal, text }), _) => refused(*refusal, text),
             ApplyOutcome::Denied(refusal, text) => refused(*refusal, text),
             ApplyOutcome::Dropped(Some(dropped), _) => LeaderReply::Dropped(dropped.clone()),
             ApplyOutcome::Dropped(None, _) => refused(Refusal::UnknownReceiver, "the inbox was unregistered meanwhile"),

@@ -1,6 +1,6 @@
 //! The leader's answers. Those that accept images wait until a whole batch of entries is applied, and share a message.
 
-use proto::ids::{CoreAddress, Holder, LogIndex, RequestId};
+use proto::ids::{CoreAddress, Holder, LogIndex};
 use proto::intent_batches::{AcceptedBatch, BATCH_IMAGES_MAX};
 use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::refusal::Refusal;
@@ -8,13 +8,11 @@ use proto::refusal::Refusal;
 use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
 use crate::io::events::Effect;
+use crate::io::replies::ReplyTo;
 use crate::io::small_map::SmallMap;
 
-/// Who waits for an answer.
-pub(super) type ReplyTo = (CoreAddress, RequestId);
-
 pub(super) fn answer(out: &mut Vec<Effect>, asker: ReplyTo, body: LeaderReply) {
-    let (to, request) = asker;
+    let ReplyTo { core: to, request } = asker;
     send(out, to, PeerMessage::Reply { request, body });
 }
 
@@ -25,7 +23,7 @@ pub(super) fn refuse(out: &mut Vec<Effect>, asker: ReplyTo, refusal: Refusal, te
 /// Refuses a request, or each image of a batch.
 pub(crate) fn refuse_all(out: &mut Vec<Effect>, request: &RoutedRequest, refusal: Refusal, text: &str) {
     for number in request.body.requests(request.request) {
-        refuse(out, (request.origin, number), refusal, text);
+        refuse(out, ReplyTo { core: request.origin, request: number }, refusal, text);
     }
 }
 
@@ -40,7 +38,7 @@ pub(crate) struct Acceptances(SmallMap<CoreAddress, Vec<AcceptedBatch>>);
 impl Acceptances {
     /// Notes that the record at `index` has accepted an image.
     pub(super) fn add(&mut self, state: &State, asker: ReplyTo, index: LogIndex, holders: &[Holder]) {
-        let (to, request) = asker;
+        let ReplyTo { core: to, request } = asker;
         let timeline = state.timelines().id_at(index);
         let messages = self.0.entry(to).or_default();
         if messages.last().is_none_or(|last| last.timeline != timeline || last.images.len() == BATCH_IMAGES_MAX) {

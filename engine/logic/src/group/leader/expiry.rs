@@ -5,7 +5,6 @@
 //! one is spared until it is acknowledged, or for `EVICTION_GRACE`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, InboxChange};
@@ -113,6 +112,8 @@ impl ExpiryScheduler {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use proto::rules::Rules;
 
     use super::*;

@@ -8,17 +8,14 @@ use proto::record::RecordBody;
 use proto::refusal::Refusal;
 
 use super::admission::Admitter;
-use super::answers::{ReplyTo, answer};
+use super::answers::answer;
 use crate::io::mutant::Mutant;
+use crate::io::replies::{Rejection, ReplyTo};
 
 impl Admitter<'_> {
     /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have
     /// come.
-    pub(super) fn forward_images(
-        &mut self,
-        asker: ReplyTo,
-        forwarding: ForwardRequest,
-    ) -> Result<(), (Refusal, String)> {
+    pub(super) fn forward_images(&mut self, asker: ReplyTo, forwarding: ForwardRequest) -> Result<(), Rejection> {
         let ForwardRequest { sender, key, name, inbox, mut places, receivers, is_send_only } = forwarding;
         let state = self.state;
         let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
@@ -27,7 +24,7 @@ impl Admitter<'_> {
             return Ok(());
         };
         if state.sessions().sender_of_key(key).is_some_and(|other| *other != *sender) {
-            return Err((Refusal::NotPermitted, "another sender uses this key for its images".to_owned()));
+            return Err(Rejection::new(Refusal::NotPermitted, "another sender uses this key for its images"));
         }
         let Forwarded { session, upto, .. } = forwarded;
         // First: the source of an accepted forward may be gone by now.
@@ -38,7 +35,10 @@ impl Admitter<'_> {
             state.check_inbox(&name, inbox)?;
             // Such a place is not missing: this leader may be deposed.
             if let Some(place) = places.last().filter(|place| Some(**place) > state.inboxes().last_of(inbox)) {
-                return Err((Refusal::BadRequest, format!("{name:?} has had no image at place {place} yet")));
+                return Err(Rejection::new(
+                    Refusal::BadRequest,
+                    format!("{name:?} has had no image at place {place} yet"),
+                ));
             }
 
             forwarded.missing =
@@ -51,7 +51,7 @@ impl Admitter<'_> {
                 ForwardRecord { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_send_only };
             state.check_forward(&forward)?;
             if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono) {
-                return Err((
+                return Err(Rejection::new(
                     Refusal::NoSpace,
                     format!("too much waits for {name:?} in its cluster: it must receive some"),
                 ));

@@ -12,10 +12,10 @@ use proto::pools::{InboxChange, PLACES_MAX};
 use proto::time::{LogTime, Timestamp};
 use proto::workers::WorkerInfo;
 
-use super::answers::ReplyTo;
 use super::roster::WorkerRoster;
 use crate::group::state::State;
 use crate::io::limits::{IDLE_WORKER_TTL, IDLE_WORKERS_MAX};
+use crate::io::replies::ReplyTo;
 
 /// A proposal that was not applied within this time has failed.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -175,7 +175,7 @@ mod tests {
     use crate::group::state::PoolFeed;
 
     fn idle(inbox: InboxId, lease: u64, heard_at: Timestamp) -> IdleWorker {
-        let asker = (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
+        let asker = ReplyTo { core: CoreAddress { node: NodeId(1), core: CoreId(0) }, request: RequestId(lease) };
         let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
         IdleWorker {
             asker,

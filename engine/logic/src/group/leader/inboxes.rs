@@ -16,13 +16,14 @@ use proto::timelines::ImageProof;
 use proto::workers::WorkerInfo;
 
 use super::admission::{Admitter, Proposer};
-use super::answers::{ReplyTo, answer, refuse};
+use super::answers::{answer, refuse};
 use super::rules::TEXT_OF_RESTORED;
 use crate::group::leader::idle_workers::IdleWorker;
 use crate::group::state::{ApplyOutcome, State, not_a_pool_text};
 use crate::io::events::{Effect, Now};
 use crate::io::limits::{DONE_WAIT, IDLE_WORKER_TTL};
 use crate::io::mutant::Mutant;
+use crate::io::replies::{Rejection, ReplyTo};
 
 impl Admitter<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
@@ -35,7 +36,7 @@ impl Admitter<'_> {
         let state = self.state;
         let inbox = change.inbox;
         let log_time = self.proposer.log_time;
-        let node = asker.0.node;
+        let node = asker.core.node;
         if let Some(worker) = &mut worker {
             let has_choice = matches!(change.body, InboxAction::Lease { .. })
                 && self.proposer.workers.roster.has_other_elsewhere(inbox, worker, node);
@@ -51,7 +52,7 @@ impl Admitter<'_> {
         if inbox.0 > state.applied().0 && !matches!(change.body, InboxAction::EnforceLimits { .. }) {
             return self.proposer.propose_change(asker, change, worker);
         }
-        if let Some((refusal, text)) = state.why_cannot_change_inbox(&change) {
+        if let Some(Rejection { refusal, text }) = state.why_cannot_change_inbox(&change) {
             return refuse(self.out, asker, refusal, &text);
         }
         if matches!(change.body, InboxAction::Lease { place: InboxSeq(0), .. }) {
@@ -147,7 +148,7 @@ impl Admitter<'_> {
         } else if self.proposer.workers.keep_waiting(inbox, lease, asker, self.now.mono) {
             self.proposer.activity.on_lease_request(inbox, worker.as_deref());
             if let Some(worker) = &worker {
-                self.note_worker(&change, worker, asker.0.node, false);
+                self.note_worker(&change, worker, asker.core.node, false);
             }
         } else if !self.proposer.workers.is_proposed(inbox, lease) {
             refuse(self.out, asker, Refusal::NoLeader, "the leader does not know this request; ask again");
@@ -188,17 +189,17 @@ impl Admitter<'_> {
     }
 
     /// Why the input of a result is not the image that its worker has had.
-    pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<(Refusal, String)> {
+    pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<Rejection> {
         let input = intent.input.as_ref()?;
         if self.state.inboxes().name_of(input.inbox) != Some(&input.name) {
-            return Some((
+            return Some(Rejection::new(
                 Refusal::NotWaiting,
                 format!("{:?} is not the pool that had the input any more", input.name),
             ));
         }
         let proof = ImageProof { place: input.place, digest: intent.proof };
         if intent.proof != 0 && self.state.contradicts(input.inbox, proof) {
-            return Some((Refusal::NotWaiting, TEXT_OF_RESTORED.to_owned()));
+            return Some(Rejection::new(Refusal::NotWaiting, TEXT_OF_RESTORED));
         }
         None
     }

@@ -123,7 +123,7 @@ impl Rereplicator {
                 break;
             }
             let is_fit = |member: &Member| is_free(member) && (!is_rebalancing || state.is_relieved_by(*index, member));
-            let mut member = next_holder_with_space((ring, state.cluster().capacities()), receiver, served, is_fit);
+            let mut member = next_holder_with_space(ring, state.cluster().capacities(), receiver, served, is_fit);
             // The ring looks at only a few nodes, and may miss a small zone.
             if let Some(zone) = crowded_zone.as_deref().filter(|zone| member.is_none_or(|member| member.zone == *zone))
             {

@@ -19,11 +19,12 @@ use proto::versions::Version;
 use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
 use crate::io::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED};
+use crate::io::replies::Rejection;
 
 pub(super) const TEXT_OF_RESTORED: &str =
     "that place does not have the image that was read there: the cluster was restored from an older copy";
 
-type RuleResult = Result<(), (Refusal, String)>;
+type RuleResult = Result<(), Rejection>;
 
 /// `proposals` are the records that are not applied yet.
 pub(super) fn check(state: &State, proposals: usize, request: &RoutedRequest) -> RuleResult {
@@ -73,7 +74,7 @@ fn remote_name_has_its_link(state: &State, request: &LeaderRequest) -> RuleResul
         && state.links().get(link).is_none()
     {
         let text = format!("this cluster has no link {link:?}: add it with `helio link add {link} HOST:PORT`");
-        return Err((Refusal::UnknownReceiver, text));
+        return Err(Rejection::new(Refusal::UnknownReceiver, text));
     }
     Ok(())
 }
@@ -93,7 +94,7 @@ fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> RuleResult 
     {
         // This leader may be deposed, and only lack the image.
         let refusal = if state.inboxes().is_waiting(inbox, upto) { Refusal::NotWaiting } else { Refusal::Busy };
-        return Err((refusal, TEXT_OF_RESTORED.to_owned()));
+        return Err(Rejection::new(refusal, TEXT_OF_RESTORED));
     }
     Ok(())
 }
@@ -103,7 +104,7 @@ fn retention_has_a_meaning(state: &State, request: &LeaderRequest) -> RuleResult
     let HistoryAction::Retain { retention: Some(retention) } = body else { return Ok(()) };
     let is_named = state.inboxes().id_of(name) == Some(*inbox);
     let before = if is_named { state.inboxes().retention_of(*inbox) } else { None };
-    retention.check_consistent(before).map_err(|text| (Refusal::BadRequest, text.to_owned()))
+    retention.check_consistent(before).map_err(|text| Rejection::new(Refusal::BadRequest, text))
 }
 
 fn core_speaks_for_itself(request: &RoutedRequest) -> RuleResult {
@@ -116,5 +117,5 @@ fn core_speaks_for_itself(request: &RoutedRequest) -> RuleResult {
 }
 
 fn require(holds: bool, refusal: Refusal, text: &str) -> RuleResult {
-    if holds { Ok(()) } else { Err((refusal, text.to_owned())) }
+    if holds { Ok(()) } else { Err(Rejection::new(refusal, text.to_owned())) }
 }

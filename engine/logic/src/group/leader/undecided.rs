@@ -19,12 +19,12 @@ use proto::record::{Ready, RecordBody};
 use proto::refusal::Refusal;
 use proto::time::Timestamp;
 
-use crate::group::leader::answers::ReplyTo;
 use crate::group::state::{
     AcceptanceStatus, Recipients, State, content_checksum, earlier_content_checksum, with_input,
 };
 use crate::io::limits::{INTENT_TTL, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER};
 use crate::io::mutant::Mutant;
+use crate::io::replies::{Rejection, ReplyTo};
 
 /// Images whose acceptance waits for enough copies, or for their turn in a session.
 #[derive(Debug, Default)]
@@ -107,7 +107,7 @@ impl UndecidedImages {
                 pending.intent.after = intent.after;
                 if !pending.askers.contains(&asker) {
                     // Each core has one open request for an image.
-                    pending.askers.retain(|(core, _)| *core != asker.0);
+                    pending.askers.retain(|former| former.core != asker.core);
                     pending.askers.push(asker);
                 }
             }
@@ -308,7 +308,9 @@ impl OpenImage {
                 }
                 // Its ingest is told when it asks again.
                 Err(_) if state.sessions().is_link_session(image.session) => None,
-                Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
+                Err(Rejection { refusal, text }) => {
+                    Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text })
+                }
             }
         })
     }

@@ -13,6 +13,7 @@ use proto::time::{Timestamp, micros};
 use super::UndecidedImages;
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::limits::WITHDRAW_AFTER;
+use crate::io::replies::ReplyTo;
 
 const BYTES: Fingerprint = Fingerprint { length: 10, checksum: 1 };
 const NODES: u64 = HOLDERS_MAX as u64 + 2;
@@ -45,8 +46,8 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
     (state, session)
 }
 
-fn asker() -> (CoreAddress, RequestId) {
-    (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(1))
+fn asker() -> ReplyTo {
+    ReplyTo { core: CoreAddress { node: NodeId(1), core: CoreId(0) }, request: RequestId(1) }
 }
 
 fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str]) -> Intent {

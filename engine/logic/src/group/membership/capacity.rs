@@ -10,6 +10,7 @@ use crate::group::state::State;
 use crate::io::context::Context;
 use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::sized;
+use crate::io::usage::DiskUsage;
 
 /// Percent of its space from which a node is filling, and from which it is full.
 const FILLING_PERCENT: u64 = 70;
@@ -25,13 +26,13 @@ pub(crate) struct CapacityReporter {
 
 impl CapacityReporter {
     /// Time passes. `drives`: the bytes that images take, and the space for more, once they are known.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<DiskUsage>) {
         if cx.now.mono < self.due || !cx.view.has_leader || state.enabled() < Version::BASE {
             return;
         }
         let known = state.cluster().capacities().get(&cx.me.node).copied();
         let drives = match (drives, known) {
-            (Some((used, free_bytes)), _) => classify(known.unwrap_or_default(), used, free_bytes),
+            (Some(usage), _) => classify(known.unwrap_or_default(), usage.used_bytes, usage.free_bytes),
             (None, Some(known)) => known,
             (None, None) => return,
         };

@@ -11,6 +11,7 @@ use proto::time::Timestamp;
 use crate::group::consensus::RaftManager;
 use crate::group::state::State;
 use crate::io::events::Now;
+use crate::io::replies::Rejection;
 
 /// How long clients wait for a leader, and then for its timeline, which a full log may refuse.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,7 +48,7 @@ impl RestoreDetector {
     }
 
     /// A client of this node must not finish places while they may be those of a lost past.
-    pub fn refusal_of(&self, request: &LeaderRequest) -> Option<(Refusal, String)> {
+    pub fn refusal_of(&self, request: &LeaderRequest) -> Option<Rejection> {
         let names_places = match request {
             LeaderRequest::Drop(..) | LeaderRequest::ChangeInbox(..) | LeaderRequest::ChangeHistory(_) => true,
             LeaderRequest::Intent(intent) => intent.input.is_some(),
@@ -57,7 +58,7 @@ impl RestoreDetector {
         if !(names_places && self.is_unsettled()) {
             return None;
         }
-        Some((Refusal::NoLeader, "this node was copied, and has had no leader since".to_owned()))
+        Some(Rejection::new(Refusal::NoLeader, "this node was copied, and has had no leader since"))
     }
 
     /// A turn ends. Returns whether anything has changed.

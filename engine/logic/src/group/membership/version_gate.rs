@@ -22,6 +22,7 @@ use crate::io::context::Context;
 use crate::io::events::Now;
 use crate::io::limits::{REQUEST_HOPS, VERSION_REPORT_INTERVAL};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 
 /// Nodes that a refusal names.
 const NODES_SHOWN: usize = 20;
@@ -115,14 +116,14 @@ impl VersionGate {
     }
 
     /// Why a request cannot be passed on or judged now.
-    pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
+    pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<Rejection> {
         if exceeds_provisional_limits(state, request) {
-            return Some((Refusal::Busy, "the cluster is still choosing its default limits; try again".to_owned()));
+            return Some(Rejection::new(Refusal::Busy, "the cluster is still choosing its default limits; try again"));
         }
         // A script makes its first route a moment after a new cluster has formed. Its rules would briefly mind case.
         if matches!(request, LeaderRequest::ChangeRoute(_))
             && state.routes().rules().is_empty()
-            && let Some(busy @ (Refusal::Busy, _)) =
+            && let Some(busy @ Rejection { refusal: Refusal::Busy, .. }) =
                 self.refusal(state, Version::CASELESS_ROUTES.min(self.own.running), now)
         {
             return Some(busy);
@@ -137,12 +138,12 @@ impl VersionGate {
     /// Whether this node's version is not enabled, and no member is known to prevent that; or the limits that come
     /// with it are still to rise.
     pub fn is_enabling(&self, state: &State, now: Now) -> bool {
-        self.refusal(state, self.own.running, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
+        self.refusal(state, self.own.running, now).is_some_and(|rejection| rejection.refusal == Refusal::Busy)
             || state.cluster().awaits_capacities()
     }
 
     /// Why a request that needs this version is refused; `None` if the version is enabled.
-    fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<(Refusal, String)> {
+    fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<Rejection> {
         if needs <= state.enabled() {
             return None;
         }
@@ -163,13 +164,16 @@ impl VersionGate {
         let is_sure = self.led_since.is_some_and(|since| now.mono >= since + 2 * report_interval);
         let text = format!("this needs version {needs} on every node");
         if steps.is_empty() {
-            return Some((Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")));
+            return Some(Rejection::new(Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")));
         }
         if !is_sure {
-            return Some((Refusal::Busy, format!("{text}, and not all have reported theirs yet; try again")));
+            return Some(Rejection::new(
+                Refusal::Busy,
+                format!("{text}, and not all have reported theirs yet; try again"),
+            ));
         }
         let text = format!("{text}: {}; `helio status` shows the versions", steps.join(", and "));
-        Some((Refusal::VersionUnsupported, text))
+        Some(Rejection::new(Refusal::VersionUnsupported, text))
     }
 }
 

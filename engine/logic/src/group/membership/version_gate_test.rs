@@ -10,6 +10,7 @@ use proto::versions::{Version, VersionRange, VersionReport};
 use super::VersionGate;
 use crate::group::state::{State, StateBuilder};
 use crate::io::events::Now;
+use crate::io::replies::Rejection;
 
 fn report(node: u64, min_version: u16, runs: u16) -> RecordBody {
     let versions = VersionRange { min_version: Version(min_version), running: Version(runs) };
@@ -51,8 +52,8 @@ fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
         Now { mono: Timestamp::from_micros(60_000_000), wall: WallTime::from_millis(0) },
     ) {
         None => "admitted".to_owned(),
-        Some((Refusal::Busy, _)) => "later".to_owned(),
-        Some((_, text)) => {
+        Some(Rejection { refusal: Refusal::Busy, .. }) => "later".to_owned(),
+        Some(Rejection { text, .. }) => {
             text.replace("this needs version 8 on every node: ", "").replace("; `helio status` shows the versions", "")
         }
     };
@@ -136,7 +137,7 @@ fn node_that_has_just_started_blames_nobody() {
         Version(8),
         Now { mono: Timestamp::from_micros(1_000_000), wall: WallTime::from_millis(0) },
     );
-    assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
+    assert_eq!(refusal.map(|rejection| rejection.refusal), Some(Refusal::Busy));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use super::requester::Requester;
 use crate::group::state::{FetchedDescriptions, ImageScan, State};
 use crate::io::events::ConnId;
 use crate::io::limits::{DESCRIPTION_QUERIES_MAX, DESCRIPTION_READS_MAX};
+use crate::io::replies::ReplyTo;
 
 /// A reply that is held back. It is computed again when its descriptions arrive, since the state may have changed.
 #[derive(Debug)]
@@ -18,7 +19,7 @@ pub(super) enum PendingReply {
     Query(Requester, Box<ClientRequest>),
     Scan(Requester, RequestId, Box<ImageScan>),
     Pull(ConnId),
-    Lease((CoreAddress, RequestId), InboxChanged, Option<u64>), // with the first lease of a batch
+    Lease(ReplyTo, InboxChanged, Option<u64>), // with the first lease of a batch
     /// Another node has lost these descriptions.
     Peer(CoreAddress),
 }

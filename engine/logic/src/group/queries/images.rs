@@ -14,6 +14,7 @@ use super::{Queries, absent_image_text, answer_watch, deadline_after, unregister
 use crate::group::state::{FetchedDescriptions, ImageScan, PackedDescriptions, State};
 use crate::io::context::Context;
 use crate::io::events::CoreNote;
+use crate::io::replies::{Rejection, ReplyTo};
 
 const UNREADABLE_DESCRIPTIONS_TEXT: &str = "this node cannot read the names of those images now; try again";
 
@@ -80,14 +81,17 @@ impl Queries {
             }
             ClientRequest::Query { request, query, is_lenient: _ } => {
                 if let Some((route, target)) = query.missed()
-                    && let Err((refusal, text)) = state.check_missed(route, target, requester.grant.as_deref())
+                    && let Err(Rejection { refusal, text }) =
+                        state.check_missed(route, target, requester.grant.as_deref())
                 {
                     return requester.refuse(cx, request, refusal, &text);
                 }
                 let inbox = state.inboxes().inbox_of(&query.name).map(|(inbox, _)| inbox);
                 let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
                 return match state.check_inbox(&query.name, wanted) {
-                    Err((refusal, text)) if !query.name.is_empty() => requester.refuse(cx, request, refusal, &text),
+                    Err(Rejection { refusal, text }) if !query.name.is_empty() => {
+                        requester.refuse(cx, request, refusal, &text)
+                    }
                     _ => self.scan(cx, state, requester, request, Box::new(ImageScan::new(*query, inbox))),
                 };
             }
@@ -107,7 +111,8 @@ impl Queries {
         mut scan: Box<ImageScan>,
     ) {
         // It may have been unregistered while a description was read.
-        if let Some(Err((refusal, text))) = scan.inbox().map(|(name, inbox)| state.check_inbox(name, inbox)) {
+        if let Some(Err(Rejection { refusal, text })) = scan.inbox().map(|(name, inbox)| state.check_inbox(name, inbox))
+        {
             return requester.refuse(cx, request, refusal, &text);
         }
         match scan.step(state, requester.grant.as_deref()) {
@@ -125,7 +130,7 @@ impl Queries {
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        requester: (CoreAddress, RequestId),
+        requester: ReplyTo,
         changed: InboxChanged,
         batch: Option<u64>,
     ) {
@@ -136,16 +141,17 @@ impl Queries {
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        requester: (CoreAddress, RequestId),
+        requester: ReplyTo,
         mut changed: InboxChanged,
         batch: Option<u64>,
         fetched: FetchedDescriptions,
     ) {
         if let Some(first) = batch {
             return match state.read(&fetched, |reader| reader.leases(first, &changed)) {
-                Ok(leases) => {
-                    cx.send(requester.0, PeerMessage::Reply { request: requester.1, body: LeaderReply::Leased(leases) })
-                }
+                Ok(leases) => cx.send(
+                    requester.core,
+                    PeerMessage::Reply { request: requester.request, body: LeaderReply::Leased(leases) },
+                ),
                 Err(missing) => {
                     self.description_waits.add(PendingReply::Lease(requester, changed, batch), fetched, missing)
                 }
@@ -167,7 +173,10 @@ impl Queries {
                 }
             }
         }
-        cx.send(requester.0, PeerMessage::Reply { request: requester.1, body: LeaderReply::InboxChanged(changed) });
+        cx.send(
+            requester.core,
+            PeerMessage::Reply { request: requester.request, body: LeaderReply::InboxChanged(changed) },
+        );
     }
 
     /// Another node has lost descriptions.

@@ -21,6 +21,7 @@ use crate::io::free_space;
 use crate::io::limits::REPORT_INTERVAL;
 use crate::io::small_map::SmallMap;
 use crate::io::stalls::StallDetector;
+use crate::io::usage::DiskUsage;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
@@ -71,7 +72,9 @@ impl CoreReports {
     pub fn on_status_query(
         &mut self,
         cx: &mut Context<'_>,
-        (core, conn, request): (CoreId, ConnId, RequestId),
+        core: CoreId,
+        conn: ConnId,
+        request: RequestId,
         lack_claims: bool,
     ) {
         let missing: BTreeSet<CoreId> = (0..self.cores).map(CoreId).collect();
@@ -157,11 +160,11 @@ impl CoreReports {
     }
 
     /// The bytes that images take on this node and its space for more, once all cores know them.
-    pub fn disk_usage(&self) -> Option<(u64, u64)> {
+    pub fn disk_usage(&self) -> Option<DiskUsage> {
         let all = self.last.values().map(|report| &report.status);
-        let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
+        let used_bytes = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
         let is_known = self.all_cores_reported() && self.last.values().all(|report| report.store.is_settled);
-        if is_known { Some((used, self.free_bytes())) } else { None }
+        if is_known { Some(DiskUsage { used_bytes, free_bytes: self.free_bytes() }) } else { None }
     }
 
     /// See `Condition::reads_all`. The cores must have reported since they heard their claims.

@@ -32,7 +32,7 @@ pub fn check_descriptions(state: &State, pages: &dyn PageSource) -> Result<(), L
 }
 
 /// Whether one copy of a page file is intact.
-pub fn check_copy(pages: &dyn PageSource, (file, copy): (PageFile, u8), cluster: ClusterId) -> Result<(), LoadError> {
+pub fn check_copy(pages: &dyn PageSource, file: PageFile, copy: u8, cluster: ClusterId) -> Result<(), LoadError> {
     let mut checking = SnapshotChecker::for_pages(file, cluster);
     for offset in (0..).step_by(SNAPSHOT_PART_BYTES_MAX) {
         let read = pages.read(SnapshotFile::Pages(file, copy), offset, SNAPSHOT_PART_BYTES_MAX as u32);

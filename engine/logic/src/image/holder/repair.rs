@@ -29,6 +29,7 @@ use crate::io::context::Context;
 use crate::io::events::{Body, CoreNote, RepairPace, RepairPriority};
 use crate::io::limits::{FETCH_RETRY, FETCH_TIMEOUT, REPAIR_SCAN_MAX};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// Requests of repairs have this bit, those of deliveries never.
@@ -410,9 +411,9 @@ impl HolderStage {
         object: ObjectId,
         offset: u64,
         body: Body,
-    ) -> Result<(), (Refusal, String)> {
+    ) -> Result<(), Rejection> {
         if u64::from(body.length) != chunk_length(object.fingerprint.length, offset) {
-            return Err((Refusal::BadRequest, "the image has no chunk of this offset and length".to_owned()));
+            return Err(Rejection::new(Refusal::BadRequest, "the image has no chunk of this offset and length"));
         }
         self.unpack(object.image, cx.now);
         self.begin(cx, object, false)?;

@@ -30,6 +30,7 @@ use crate::io::limits::{
     DISPLACED_MAX, HEDGE_FACTOR, INTENT_TTL, QUIET_PROGRESS_INTERVAL, REQUEST_RETRY, RETRANSMIT_TIMEOUT, STALL_TIMEOUT,
 };
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 use crate::io::requests::LeaderCallPurpose;
 
 /// The state of one image, from its first chunk to its acceptance.
@@ -267,7 +268,7 @@ impl IngestUpload {
         text: String,
         other_core: Option<CoreId>,
         redirects: &mut CoreRedirects,
-    ) -> Option<(Refusal, String)> {
+    ) -> Option<Rejection> {
         let Some(position) = self.replicas.iter().position(|replica| replica.address == from) else {
             cx.discard(DiscardReason::Outdated);
             return None;
@@ -288,13 +289,13 @@ impl IngestUpload {
                 }
                 if is_untried {
                     // "No space" would be final, and evict history.
-                    return Some((Refusal::Busy, "a node that may have room is not ready; try again".to_owned()));
+                    return Some(Rejection::new(Refusal::Busy, "a node that may have room is not ready; try again"));
                 }
                 let text = format!("no node has room for another copy ({text}); free space or add disks");
                 self.withdraw(cx, refusal, text);
             }
             _ if self.replace(cx, position) => {}
-            _ => return Some((refusal, text)),
+            _ => return Some(Rejection::new(refusal, text)),
         }
         None
     }

@@ -12,10 +12,10 @@ use raft::eraftpb::MessageType;
 use raft::{GetEntriesContext, StateRole, Storage};
 
 use super::disk::RaftTestDisk;
-use crate::group::consensus::TICKET_SPACE;
 use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager};
 use crate::group::consensus::random::SplitMix64;
 use crate::group::consensus::{Audience, ManagerConfig, RequestSink, RoutedRequest, convert};
+use crate::group::consensus::{ObserverHeartbeat, TICKET_SPACE};
 use crate::group::log::layout::SegmentHeader;
 use crate::io::events::{DiskError, Effect, LogWrite, Now, SegmentId, Ticket};
 
@@ -370,7 +370,13 @@ impl RaftTestCluster {
         let manager = self.node(to).up();
         match message {
             PeerMessage::Heartbeat { term, committed, parent } => {
-                manager.on_beat(now, (sender, connection), (term, committed, parent), &mut effects);
+                manager.on_observer_heartbeat(
+                    now,
+                    sender,
+                    connection,
+                    ObserverHeartbeat { term, committed, parent },
+                    &mut effects,
+                );
             }
             PeerMessage::FollowLog { after, restarts } => manager.on_follow(sender, after, restarts),
             PeerMessage::LogEntries { entries } => manager.on_passed(sender, entries, &mut effects),

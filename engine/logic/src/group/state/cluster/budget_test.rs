@@ -9,6 +9,7 @@ use proto::time::LogTime;
 use proto::versions::Version;
 
 use crate::group::state::PoolFeed as PoolFixture;
+use crate::io::replies::Rejection;
 
 fn pool(is_new: bool, images: usize) -> PoolFixture {
     let mut feed = PoolFixture::of(true, Rules::default());
@@ -32,7 +33,7 @@ fn state_far_above_the_smallest_budget_opens_and_drains_but_does_not_grow() {
     assert_eq!(feed.state.check_memory(None), Ok(()));
     tell(&mut feed, 2, 16_000);
     feed.state = feed.snapshot(|_| {});
-    let (refusal, text) = feed.state.check_memory(None).unwrap_err();
+    let Rejection { refusal, text } = feed.state.check_memory(None).unwrap_err();
     assert!(refusal == Refusal::NoSpace && text.contains("node 2"), "{text}");
     assert_eq!(feed.state.check_session("cam", false), Ok(()), "keys have their own share");
     for place in 1..=400 {
@@ -48,7 +49,7 @@ fn full_share_of_keys_forgets_none_and_stops_neither_images_nor_temporary_sessio
     let mut feed = pool(false, 0);
     tell(&mut feed, 1, 16_000);
     (2..60).for_each(|key| _ = feed.apply(RecordBody::OpenSession { sender: "cam".into(), key }));
-    assert_eq!(feed.state.check_session("cam", false).unwrap_err().0, Refusal::NoSpace);
+    assert_eq!(feed.state.check_session("cam", false).unwrap_err().refusal, Refusal::NoSpace);
     assert_eq!((feed.state.check_session("cam", true), feed.state.check_memory(None)), (Ok(()), Ok(())));
     assert!((1..60).all(|key| feed.state.sessions().sender_of_key(key).is_some()));
 }

@@ -4,7 +4,7 @@
 use proto::archives::{ARCHIVES_MAX, KnownArchive};
 use proto::refusal::Refusal;
 
-use crate::group::state::shared::Rejection;
+use crate::io::replies::Rejection;
 
 /// In the order of their first notes.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ impl Archives {
                 "the cluster knows {ARCHIVES_MAX} archives of pools, which is the most: `helio archive --list` shows \
                  them, and `helio archive --forget` removes one that is gone"
             );
-            return Err((Refusal::BadRequest, text));
+            return Err(Rejection::new(Refusal::BadRequest, text));
         }
         self.0.push(new);
         Ok(())
@@ -64,6 +64,6 @@ mod tests {
     fn full_list_refuses_only_a_new_archive() {
         let mut archives = Archives::restore((1..=ARCHIVES_MAX as u64).map(|id| archive("a", "/x", id)).collect());
         assert!(archives.add(archive("a", "/x", 1)).is_ok());
-        assert!(archives.add(archive("b", "/x", 1)).unwrap_err().1.contains("--forget"));
+        assert!(archives.add(archive("b", "/x", 1)).unwrap_err().text.contains("--forget"));
     }
 }

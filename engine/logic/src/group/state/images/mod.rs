@@ -142,7 +142,8 @@ impl ImageTable {
     /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
     pub(crate) fn claims(
         &self,
-        node: (NodeId, Incarnation),
+        node: NodeId,
+        incarnation: Incarnation,
         from: LogIndex,
         count: usize,
         urgency_of: impl Fn(LogIndex, &ImageEntry) -> RepairPriority,
@@ -151,7 +152,9 @@ impl ImageTable {
         let mut rows = self.from(from);
         for (index, row) in rows.by_ref().take(count) {
             let ImageEntry { id, fingerprint, ref holders, .. } = row;
-            for holder in holders.all().filter(|holder| (holder.address.node, holder.incarnation) == node) {
+            for holder in
+                holders.all().filter(|holder| holder.address.node == node && holder.incarnation == incarnation)
+            {
                 let is_new_copy = holders.incoming.contains(&holder);
                 claims.push((
                     holder,

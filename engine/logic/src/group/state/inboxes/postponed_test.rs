@@ -8,6 +8,7 @@ use proto::refusal::Refusal;
 use super::*;
 use crate::group::state::{ApplyOutcome, PoolFeed as PoolFixture, debug_dump};
 use crate::io::limits::SEARCH_IMAGES_MAX;
+use crate::io::replies::Rejection;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -107,7 +108,10 @@ fn postponed_change_ends_with_its_inbox() {
     feed.postpone(keep(1000));
     feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(0), unregister: true });
     feed.configure(Rules::default());
-    assert!(matches!(feed.postpone(keep(1000)), ApplyOutcome::Inbox(Err((Refusal::UnknownReceiver, _)), _)));
+    assert!(matches!(
+        feed.postpone(keep(1000)),
+        ApplyOutcome::Inbox(Err(Rejection { refusal: Refusal::UnknownReceiver, .. }), _)
+    ));
     assert_eq!(feed.state.inboxes().first_postponed(), None);
 }
 

@@ -11,7 +11,7 @@ use proto::links::{Link, LinkAction, LinkChange, Origin, link_of};
 use proto::refusal::Refusal;
 
 use super::routes::RouteTable;
-use crate::group::state::shared::Rejection;
+use crate::io::replies::Rejection;
 
 /// Each cluster has at most one link. One that is removed stays, closed.
 #[derive(Clone, Debug, Default)]
@@ -39,14 +39,14 @@ impl LinkTable {
     pub(crate) fn check(&self, receiver: &str, length: u64) -> Result<(), Rejection> {
         let Some(name) = link_of(receiver) else { return Ok(()) };
         match self.get(name) {
-            None => Err((Refusal::UnknownReceiver, unknown_receiver_text(receiver))),
+            None => Err(Rejection::new(Refusal::UnknownReceiver, unknown_receiver_text(receiver))),
             Some(link) if !link.is_open => {
                 let text = format!("the link {name:?} was removed; `helio link add` opens it again");
-                Err((Refusal::UnknownReceiver, text))
+                Err(Rejection::new(Refusal::UnknownReceiver, text))
             }
             Some(link) if length > link.image_bytes_max => {
                 let text = format!("the cluster {name:?} accepts images up to {} bytes", link.image_bytes_max);
-                Err((Refusal::ImageTooLarge, text))
+                Err(Rejection::new(Refusal::ImageTooLarge, text))
             }
             Some(_) => Ok(()),
         }

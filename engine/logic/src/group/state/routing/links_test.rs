@@ -7,6 +7,7 @@ use proto::seals::digest;
 
 use super::*;
 use crate::group::state::{ApplyOutcome, State, content_checksum};
+use crate::io::replies::Rejection;
 
 const US: ClusterId = ClusterId(1);
 const EAST: ClusterId = ClusterId(2);
@@ -109,7 +110,7 @@ fn what_the_other_cluster_can_never_accept_is_refused_with_the_remedy() {
     let mut feed = LinkFixture::new();
     let session = feed.session("camera");
     let refusal = |feed: &LinkFixture, name: &str, length| {
-        feed.state.inboxes_for(session, &[name.to_owned()], length, None, 0).map_err(|(refusal, text)| {
+        feed.state.inboxes_for(session, &[name.to_owned()], length, None, 0).map_err(|Rejection { refusal, text }| {
             assert!(!text.is_empty());
             refusal
         })
@@ -178,7 +179,8 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
     let check = |feed: &LinkFixture, session, names: &[&str], seals: &[&str], expected: &str| {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let judged = feed.state.inboxes_for(session, &names, 1, None, digest(seals.iter().copied()));
-        let told = judged.map_or_else(|(refusal, text)| format!("{refusal:?}: {text}"), |_| "accepted".to_owned());
+        let told =
+            judged.map_or_else(|Rejection { refusal, text }| format!("{refusal:?}: {text}"), |_| "accepted".to_owned());
         assert!(told.starts_with(expected), "{told}");
     };
     check(&feed, session, &["archive"], &[], "accepted");

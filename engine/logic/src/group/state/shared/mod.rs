@@ -15,7 +15,6 @@ mod interned;
 mod outcome;
 
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::refusal::Refusal;
 use proto::time::{LogTime, WallTime};
 use proto::versions::Version;
 
@@ -29,8 +28,6 @@ use crate::io::table::PackedTable;
 
 /// Where an image is in an inbox.
 pub(crate) type Place = (InboxId, InboxSeq);
-/// Why something is refused, and a text with the remedy.
-pub(crate) type Rejection = (Refusal, String);
 
 /// The clocks and the enabled version under which a record is applied.
 #[derive(Clone, Copy, Debug)]

@@ -7,6 +7,8 @@ use proto::inboxes::InboxDropped;
 use proto::pools::InboxChanged;
 use proto::refusal::Refusal;
 
+use crate::io::replies::Rejection;
+
 /// What applying a record did.
 #[derive(Debug, PartialEq)]
 pub enum ApplyOutcome {
@@ -21,7 +23,7 @@ pub enum ApplyOutcome {
     /// The same for a result. Its input is gone, and perhaps nobody waits for that one's record any more.
     Result(Vec<InboxId>, Vec<Freed>),
     /// What a change of an inbox or a route did or why it could not, and the records that nobody waits for any more.
-    Inbox(Result<InboxChanged, (Refusal, String)>, Vec<Freed>),
+    Inbox(Result<InboxChanged, Rejection>, Vec<Freed>),
     /// What a change of history did, the inboxes that have lost waiting images, and the bytes that nobody needs any
     /// more.
     History(InboxChanged, Vec<InboxId>, Vec<Freed>),

@@ -13,8 +13,9 @@ use proto::routes::{ROUTES_MAX, Route, RouteChange};
 use proto::rules::Rules;
 
 use crate::group::state::State;
-use crate::group::state::shared::{ApplyOutcome, Rejection};
+use crate::group::state::shared::ApplyOutcome;
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 
 impl State {
     /// Why a change of a link is refused, if it is.
@@ -25,7 +26,7 @@ impl State {
     /// Whether the routes allow unregistering this name.
     pub fn check_unregistration(&self, name: &str) -> Result<(), Rejection> {
         let Some(route) = self.routes.route_to(|target| target == name) else { return Ok(()) };
-        Err((
+        Err(Rejection::new(
             Refusal::BadRequest,
             format!("the route {route:?} sends to {name:?}: change it first, with `helio route remove`"),
         ))
@@ -35,7 +36,7 @@ impl State {
     pub(super) fn check_registration(&self, name: &str, seal: &str) -> Result<(), Rejection> {
         let is_route = self.routes.contains(name);
         if is_route && self.inboxes.id_of(name).is_none() {
-            return Err((Refusal::BadRequest, self.no_inbox_text(name)));
+            return Err(Rejection::new(Refusal::BadRequest, self.no_inbox_text(name)));
         }
         if !seal.is_empty()
             && let Some(route) = (if is_route { Some(name) } else { self.routes.route_to(|target| target == name) })
@@ -43,7 +44,7 @@ impl State {
             let text = format!(
                 "{name:?} cannot have a public key, since the route {route:?} carries plain images: seal for another inbox"
             );
-            return Err((Refusal::BadRequest, text));
+            return Err(Rejection::new(Refusal::BadRequest, text));
         }
         Ok(())
     }
@@ -74,7 +75,7 @@ impl State {
         } else {
             return Ok(());
         };
-        Err((Refusal::BadRequest, text))
+        Err(Rejection::new(Refusal::BadRequest, text))
     }
 
     /// Applies `RecordBody::Register`.
@@ -156,7 +157,7 @@ impl State {
             return Ok(());
         }
         if self.inboxes.name_of(*inbox) != Some(name) {
-            return Err((Refusal::UnknownReceiver, format!("{name:?} was unregistered meanwhile")));
+            return Err(Rejection::new(Refusal::UnknownReceiver, format!("{name:?} was unregistered meanwhile")));
         }
         self.check_rules(name, Some(*inbox), false, change)
     }
@@ -176,7 +177,7 @@ impl State {
 
     fn check_route(&self, route: &Route) -> Result<(), Rejection> {
         if !self.routes.contains(&route.name) && self.routes.all().len() >= ROUTES_MAX {
-            return Err((
+            return Err(Rejection::new(
                 Refusal::BadRequest,
                 format!("the cluster has {ROUTES_MAX} routes, and cannot have more: remove one"),
             ));
@@ -184,7 +185,7 @@ impl State {
         for target in route.targets() {
             self.links.check(target, 0)?;
             if self.inboxes.id_of(target).is_none() {
-                return Err((Refusal::UnknownReceiver, self.no_inbox_text(target)));
+                return Err(Rejection::new(Refusal::UnknownReceiver, self.no_inbox_text(target)));
             }
         }
         if let Some(sealed) = route.targets().chain([&*route.name]).find(|name| !self.inboxes.seal_of(name).is_empty())
@@ -192,10 +193,10 @@ impl State {
             let text = format!(
                 "{sealed:?} takes only sealed images, whose details no rule can read: senders must name it themselves"
             );
-            return Err((Refusal::BadRequest, text));
+            return Err(Rejection::new(Refusal::BadRequest, text));
         }
         // A default that was added counts towards the limits.
-        route.check().map_err(|error| (Refusal::BadRequest, error.to_string()))
+        route.check().map_err(|error| Rejection::new(Refusal::BadRequest, error.to_string()))
     }
 }
 

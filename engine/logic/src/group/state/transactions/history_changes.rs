@@ -18,9 +18,10 @@ use super::undo;
 use crate::group::state::State;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
+use crate::group::state::shared::{ApplyOutcome, Freed, Place};
 use crate::io::limits::TRIM_IMAGES_MAX;
 use crate::io::mutant::{Mutant, sized};
+use crate::io::replies::Rejection;
 
 /// What one record has deleted so far.
 struct HistoryTransaction<'a> {
@@ -77,7 +78,7 @@ impl HistoryTransaction<'_> {
                 self.state.history.set_default_retention(Duration::from_millis(for_ms))
             }
             HistoryAction::DeleteWaiting { .. } if self.state.inboxes.is_pool(inbox) => {
-                return Err((Refusal::BadRequest, is_a_pool_text(&change.name)));
+                return Err(Rejection::new(Refusal::BadRequest, is_a_pool_text(&change.name)));
             }
             HistoryAction::DeleteWaiting { upto } => self.delete_waiting(inbox, upto),
             HistoryAction::DeleteRetained { upto } => {
@@ -96,7 +97,7 @@ impl HistoryTransaction<'_> {
                 Some(_) if self.state.find_place(inbox, record).is_none_or(|place| self.remove((inbox, place))) => {}
                 Some(_) => {
                     let text = "it waits behind other images in an ordered inbox: receive or drop those first, or ask an administrator";
-                    return Err((Refusal::BadRequest, text.to_owned()));
+                    return Err(Rejection::new(Refusal::BadRequest, text.to_owned()));
                 }
             },
             HistoryAction::EraseAll { ref originals, .. } if !change.name.is_empty() => {
@@ -243,7 +244,7 @@ impl HistoryTransaction<'_> {
 }
 
 fn wrong_image_error(record: LogIndex, original: ImageId) -> Rejection {
-    (Refusal::BadRequest, format!("record {record} does not have the bytes of image {original}"))
+    Rejection::new(Refusal::BadRequest, format!("record {record} does not have the bytes of image {original}"))
 }
 
 #[cfg(test)]

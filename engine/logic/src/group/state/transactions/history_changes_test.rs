@@ -387,7 +387,7 @@ fn only_the_default_history_gives_way() {
     cluster.change("", HistoryAction::Trim { bytes: 1 });
     assert_eq!(cluster.show("a"), "39r 40r");
     assert_eq!(after(&mut cluster, 7000, false), [0, 40]);
-    assert_eq!(cluster.state.check_memory(None).unwrap_err().0, Refusal::NoSpace);
+    assert_eq!(cluster.state.check_memory(None).unwrap_err().refusal, Refusal::NoSpace);
 }
 
 #[test]

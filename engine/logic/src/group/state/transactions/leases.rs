@@ -18,9 +18,10 @@ use super::configuration::not_a_pool_text;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
+use crate::group::state::shared::{ApplyOutcome, Freed, Place};
 use crate::group::state::{State, mutants};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 
 /// For each image that it asks for, a lease looks at so many places for one that is near.
 const NEAR_PLACES: usize = 8;
@@ -51,7 +52,7 @@ impl State {
                 if self.inboxes.is_pool(change.inbox) {
                     None
                 } else {
-                    Some((Refusal::BadRequest, not_a_pool_text(name)))
+                    Some(Rejection::new(Refusal::BadRequest, not_a_pool_text(name)))
                 }
             }
         }

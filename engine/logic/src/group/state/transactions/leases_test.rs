@@ -97,7 +97,7 @@ impl PoolFixture {
 
     fn try_change(&mut self, body: InboxAction) -> Result<InboxChanged, Refusal> {
         match self.apply(RecordBody::ChangeInbox(InboxChange { name: "a".into(), inbox: self.inbox, body }, None)) {
-            ApplyOutcome::Inbox(changed, _) => changed.map_err(|(refusal, _)| refusal),
+            ApplyOutcome::Inbox(changed, _) => changed.map_err(|rejection| rejection.refusal),
             other => panic!("{other:?}"),
         }
     }

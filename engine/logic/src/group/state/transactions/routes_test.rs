@@ -11,6 +11,7 @@ use proto::versions::Version;
 
 use super::*;
 use crate::group::state::{AcceptanceStatus, StateBuilder, content_checksum};
+use crate::io::replies::Rejection;
 
 const EAST: ClusterId = ClusterId(2);
 
@@ -31,7 +32,7 @@ fn label(text: &str) -> Details {
 }
 
 fn refusal_of(outcome: ApplyOutcome) -> Option<Refusal> {
-    if let ApplyOutcome::Inbox(Err((refusal, _)), _) = outcome { Some(refusal) } else { None }
+    if let ApplyOutcome::Inbox(Err(Rejection { refusal, .. }), _) = outcome { Some(refusal) } else { None }
 }
 
 impl TestCluster {
@@ -98,7 +99,7 @@ impl TestCluster {
 
     /// The record that a leader makes now.
     fn propose(&self, intent: &Intent) -> Result<Ready, Refusal> {
-        let addressed = self.state.resolve_recipients(intent).map_err(|(refusal, _)| refusal)?;
+        let addressed = self.state.resolve_recipients(intent).map_err(|rejection| rejection.refusal)?;
         Ok(Ready {
             image: intent.image,
             low_water: intent.low_water,
@@ -263,7 +264,7 @@ fn target_that_drops_its_oldest_blocks_no_other() {
 fn image_without_a_match_or_default_is_refused() {
     let mut cluster = TestCluster::with_route("line", &[("other", "a")], "");
     let intent = cluster.intent("cam", "b line");
-    let (refusal, text) = cluster.state.resolve_recipients(&intent).unwrap_err();
+    let Rejection { refusal, text } = cluster.state.resolve_recipients(&intent).unwrap_err();
     assert!(is_unrouted(refusal, &text), "{text}");
     cluster.set_route("line", &[("other", "a")], "pool");
     assert_eq!(cluster.deliver(&intent), "b pool");
@@ -352,7 +353,7 @@ fn result_that_a_rule_leads_into_its_own_pool_is_refused() {
     assert_eq!(cluster.send_as("cam", "line"), "a pool");
     for reuses_input in [false, true] {
         let intent = Intent { reuses_input, ..cluster.passing("line") };
-        let (refusal, text) = cluster.state.resolve_recipients(&intent).unwrap_err();
+        let Rejection { refusal, text } = cluster.state.resolve_recipients(&intent).unwrap_err();
         assert!(is_unrouted(refusal, &text) && text.contains("its pool"), "{text}");
     }
 }

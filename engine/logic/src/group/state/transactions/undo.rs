@@ -12,7 +12,8 @@ use proto::workers::WORKER_NAME_BYTES_MAX;
 
 use crate::group::state::State;
 use crate::group::state::images::{ImageEntry, ReceiverInboxes};
-use crate::group::state::shared::{Place, Rejection};
+use crate::group::state::shared::Place;
+use crate::io::replies::Rejection;
 
 /// So many of a pool's newest images are searched for the one that a first request has put back.
 const REPETITION_SEARCH_MAX: usize = 1024;
@@ -37,7 +38,7 @@ pub(super) fn has_returned(state: &State, at: Place) -> bool {
 
 /// The record of an image that this reviewer has finished, if it can return.
 pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u64) -> Result<LogIndex, Rejection> {
-    let refused = |text: &str| Err((Refusal::NotWaiting, text.to_owned()));
+    let refused = |text: &str| Err(Rejection::new(Refusal::NotWaiting, text.to_owned()));
     if state.inboxes.is_waiting(place.0, place.1) {
         return refused("the image is not finished; a rejected one is retried instead");
     }
@@ -51,7 +52,7 @@ pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u
     let kept_name = &reviewer[..reviewer.floor_char_boundary(WORKER_NAME_BYTES_MAX)];
     if state.history.finisher_of(place).is_none_or(|name| name != kept_name) {
         let text = format!("{reviewer:?} has not decided this image: only its reviewer can undo that");
-        return Err((Refusal::NotPermitted, text));
+        return Err(Rejection::new(Refusal::NotPermitted, text));
     }
     state.why_full(place.0, state.images.length_of(record), None).map_or(Ok(record), Err)
 }
@@ -66,7 +67,8 @@ pub(super) fn untouched_result(
     reviewer: &str,
 ) -> Result<Option<LogIndex>, Rejection> {
     let images = &state.images;
-    let too_late = |why: &str| (Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
+    let too_late =
+        |why: &str| Rejection::new(Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
     // The time tells it from further outputs, and from the results of other pools that got the same image.
     let decided_at = state.history.received_at(place);
     let results = images.results_of(input).map(|record| (record, images.at(record)));
@@ -76,7 +78,7 @@ pub(super) fn untouched_result(
     };
     if named != Some(result.id) {
         let text = format!("this decision has sent on image {}: name that as its result", result.id);
-        return Err((Refusal::BadRequest, text));
+        return Err(Rejection::new(Refusal::BadRequest, text));
     }
     if let Some(why) = result.receivers.as_slice().iter().find_map(|inbox| why_in_use(state, *inbox, record)) {
         return Err(too_late(&why));

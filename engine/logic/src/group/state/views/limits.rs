@@ -20,9 +20,10 @@ use crate::group::state::State;
 use crate::group::state::cluster::{ItemCounts, retained_images_max};
 use crate::group::state::history::TrimSchedule;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{Amount, Place, Rejection};
+use crate::group::state::shared::{Amount, Place};
 use crate::io::limits::SEARCH_IMAGES_MAX;
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 
 /// From this use of the memory for images on, nothing is retained by default.
 const MEMORY_PERCENT_MAX: u64 = 95;
@@ -53,7 +54,7 @@ impl State {
             self.history.images(),
             memory.node.0
         );
-        Err((Refusal::NoSpace, text))
+        Err(Rejection::new(Refusal::NoSpace, text))
     }
 
     /// The same for a session. Tracks and temporary ones have a reserve, so that idempotency keys stop nobody else.
@@ -69,7 +70,7 @@ impl State {
             self.sessions.len(),
             memory.node.0
         );
-        Err((Refusal::NoSpace, text))
+        Err(Rejection::new(Refusal::NoSpace, text))
     }
 
     /// Whether there is memory for a first attempt at another image.
@@ -140,7 +141,7 @@ impl State {
         let text = format!(
             "too much waits for {name:?} ({flag} {limit}): {remedy}, or `helio {command} --{flag}` allows more"
         );
-        Some((Refusal::NoSpace, text))
+        Some(Rejection::new(Refusal::NoSpace, text))
     }
 
     /// See `InboxStatus::is_full`.

@@ -11,20 +11,20 @@ use proto::refusal::Refusal;
 use super::fates::shown_description;
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
-use crate::group::state::shared::Rejection;
+use crate::io::replies::Rejection;
 
 /// See `State::check_missed`.
 pub(super) fn check_missed(state: &State, route: &str, target: &str, grant: Option<&Grant>) -> Result<(), Rejection> {
     if grant.is_some_and(|grant| !grant.may_read(route)) {
         let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
-        return Err((Refusal::NotPermitted, text));
+        return Err(Rejection::new(Refusal::NotPermitted, text));
     }
     if state.routes.rules().get(route).is_none_or(|route| route.targets().all(|other| other != target)) {
         let text = format!(
             "the route {route:?} sends nothing to {target:?}: name one of the targets that `helio route list {route}` shows, or add \
              a rule with its conditions first"
         );
-        return Err((Refusal::BadRequest, text));
+        return Err(Rejection::new(Refusal::BadRequest, text));
     }
     Ok(())
 }

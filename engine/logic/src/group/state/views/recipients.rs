@@ -20,9 +20,10 @@ use proto::seals::digest;
 use super::missed;
 use crate::group::state::routing::{sender_of, unknown_receiver_text};
 use crate::group::state::sessions::content_checksum;
-use crate::group::state::shared::{ApplyRule, Place, Rejection};
+use crate::group::state::shared::{ApplyRule, Place};
 use crate::group::state::{State, mutants};
 use crate::io::mutant::Mutant;
+use crate::io::replies::Rejection;
 
 /// Who gets an image.
 #[derive(Clone, Debug)]
@@ -59,7 +60,7 @@ impl State {
             let names = intent.receivers.iter().map(String::as_str);
             let content = self.output_checksum(intent.fingerprint, &intent.description, names);
             if self.output_refusal(&output, content) == Some(Refusal::Repeated) {
-                return Err((Refusal::Repeated, "this output was accepted before".to_owned()));
+                return Err(Rejection::new(Refusal::Repeated, "this output was accepted before"));
             }
         }
         let mut recipients = match earlier {
@@ -86,7 +87,7 @@ impl State {
     /// The source of a forward and the inboxes that it names, or why it does not count now.
     pub fn check_forward(&self, forward: &ForwardRecord) -> Result<(LogIndex, Vec<InboxId>), Rejection> {
         let ForwardRecord { session, source, ref receivers, .. } = *forward;
-        let record = self.source_at(source).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
+        let record = self.source_at(source).ok_or_else(|| Rejection::new(Refusal::NotWaiting, "the image is gone"))?;
         let name = &self.inboxes.at(source.0).name;
         let length = self.images.length_of(record);
         let seals = self.seals_to_share(name, receivers)?;
@@ -94,8 +95,10 @@ impl State {
             if forward.is_send_only && receiver != &**name {
                 self.check_replay_target(&self.sessions.sender_of(session), receiver)?;
             }
-            let inbox =
-                self.inboxes.id_of(receiver).ok_or_else(|| (Refusal::UnknownReceiver, self.no_inbox_text(receiver)))?;
+            let inbox = self
+                .inboxes
+                .id_of(receiver)
+                .ok_or_else(|| Rejection::new(Refusal::UnknownReceiver, self.no_inbox_text(receiver)))?;
             // Old images must not push unread ones out of an inbox that drops its oldest.
             if let Some(rejection) = self.why_full(inbox, length, None) {
                 return Err(rejection);
@@ -120,7 +123,7 @@ impl State {
             "the route {receiver:?} decides which images of {sender:?} reach that inbox, and a replay follows no rules: \
              save them with `helio find --out` and send them, or ask an administrator to replay them"
         );
-        Err((Refusal::NotPermitted, text))
+        Err(Rejection::new(Refusal::NotPermitted, text))
     }
 
     /// Receivers for whom no more images should come over a link, if the session is that of one.
@@ -149,7 +152,7 @@ impl State {
             Some(_) => format!("{name:?} was registered anew, and has another inbox now"),
             None => self.no_inbox_text(name),
         };
-        Err((Refusal::UnknownReceiver, text))
+        Err(Rejection::new(Refusal::UnknownReceiver, text))
     }
 
     /// Why no inbox has this name, with the remedy.
@@ -219,11 +222,14 @@ impl State {
             return Ok(Recipients { names: Cow::Borrowed(&intent.receivers), inboxes: Vec::new(), routed: None });
         }
         if intent.seals != 0 {
-            return Err((Refusal::WrongSeal, "a route takes no sealed images: send them to their inboxes".to_owned()));
+            return Err(Rejection::new(
+                Refusal::WrongSeal,
+                "a route takes no sealed images: send them to their inboxes",
+            ));
         }
         let sender = self.sessions.sender_of(intent.image.session);
         let sender = self.links.shown_sender(&sender_of(&sender, intent.origin.as_ref()));
-        let refused = |why: String| Err((Refusal::BadRequest, format!("{}: {why}", Reason::Unrouted)));
+        let refused = |why: String| Err(Rejection::new(Refusal::BadRequest, format!("{}: {why}", Reason::Unrouted)));
         let mut names: Vec<String> = Vec::new();
         let mut matched = Vec::new();
         let mut case_misses = Vec::new();
@@ -311,7 +317,7 @@ impl State {
                 "{limit} images wait for {receiver:?} already; `helio link list` shows why, and \
                  `helio link drop` deletes them"
             );
-            return Err((Refusal::NoSpace, text));
+            return Err(Rejection::new(Refusal::NoSpace, text));
         }
         Ok(outbox)
     }
@@ -340,7 +346,7 @@ impl State {
             }
             _ => "the image is sealed for other keys than its receivers have now; send it again".to_owned(),
         };
-        Err((Refusal::WrongSeal, text))
+        Err(Rejection::new(Refusal::WrongSeal, text))
     }
 
     /// The number of the receivers' seals, if all can open an image of that inbox.
@@ -351,14 +357,14 @@ impl State {
         {
             let text =
                 format!("{name:?} and {other:?} do not have the same public key: save the images, and send them anew");
-            return Err((Refusal::WrongSeal, text));
+            return Err(Rejection::new(Refusal::WrongSeal, text));
         }
         Ok(digest(receivers.iter().map(|_| seal)))
     }
 }
 
 fn unknown(receiver: &str) -> Rejection {
-    (Refusal::UnknownReceiver, unknown_receiver_text(receiver))
+    Rejection::new(Refusal::UnknownReceiver, unknown_receiver_text(receiver))
 }
 
 fn unmatched_route_text(route: &Route, sender: &str, case_misses: &[usize]) -> String {
