@@ -8,7 +8,7 @@
 //! byte anywhere in a frame is detected; decoding takes memory in proportion to the input.
 
 use proto::codec::Encoder;
-use proto::frame::{FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameLimits, Kind};
+use proto::frame::{FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use samples::{BODY_BYTES, Message, SOURCE, TARGET};
 
 use crate::memory;
@@ -25,7 +25,9 @@ const HEADER_CRC_AT: usize = FRAME_HEADER_BYTES - 4;
 pub fn check(data: &[u8]) {
     match data {
         [RAW, frame @ ..] => check_raw(frame),
-        [kind, extra, meta @ ..] => check_meta(Kind::all()[usize::from(*kind) % Kind::all().len()], *extra, meta),
+        [kind, extra, meta @ ..] => {
+            check_meta(FrameKind::all()[usize::from(*kind) % FrameKind::all().len()], *extra, meta)
+        }
         _ => {}
     }
 }
@@ -54,7 +56,7 @@ fn check_raw(frame: &[u8]) {
     }
 }
 
-fn check_meta(kind: Kind, extra: u8, meta: &[u8]) {
+fn check_meta(kind: FrameKind, extra: u8, meta: &[u8]) {
     let frame = [&header_for(kind, u32::from(extra), meta)[..], meta].concat();
     if let Some(message) = decode(&frame) {
         assert_eq!(check_message(&message, usize::from(extra)), kind);
@@ -62,7 +64,7 @@ fn check_meta(kind: Kind, extra: u8, meta: &[u8]) {
 }
 
 /// The message survives another round trip, and damage to its frame is detected.
-fn check_message(message: &Message, extra: usize) -> Kind {
+fn check_message(message: &Message, extra: usize) -> FrameKind {
     let mut encoder = Encoder::new();
     let mut frame = message.encode(&mut encoder);
     assert_eq!(frame, message.encode(&mut encoder), "a second encoding differs");
@@ -80,7 +82,7 @@ fn check_message(message: &Message, extra: usize) -> Kind {
 }
 
 /// A correct header for `meta`, whatever it contains.
-fn header_for(kind: Kind, body_crc32: u32, meta: &[u8]) -> [u8; FRAME_HEADER_BYTES] {
+fn header_for(kind: FrameKind, body_crc32: u32, meta: &[u8]) -> [u8; FRAME_HEADER_BYTES] {
     let mut header = [0; FRAME_HEADER_BYTES];
     header[..4].copy_from_slice(b"HELI");
     header[4..6].copy_from_slice(&proto::frame::FRAME_VERSION.to_le_bytes());
@@ -114,7 +116,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let metas = frames.iter().map(|frame| {
         let (header, meta) = frame.split_first_chunk().expect("a frame has a header");
         let header = FrameHeader::parse(header, FrameLimits::PEER).expect("it was encoded above");
-        let kind = Kind::all().iter().position(|kind| *kind == header.kind()).expect("all kinds are there");
+        let kind = FrameKind::all().iter().position(|kind| *kind == header.kind()).expect("all kinds are there");
         [&[kind as u8, 7], meta].concat()
     });
     let raw = frames.iter().step_by(9).map(|frame| [&[RAW], &frame[..]].concat());

@@ -7,7 +7,7 @@
 //! Properties: each identity has only one encoding, and decoding it returns the same identity; a flipped bit or a
 //! missing byte is detected; memory in proportion to the file.
 
-use logic::group::membership::identity::{Identity, IdentityState, MemberIdentity, Membership};
+use logic::group::membership::identity::{IdentityState, MemberIdentity, Membership, NodeIdentity};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::limits::NODES_MAX;
 use proto::versions::Version;
@@ -38,8 +38,8 @@ pub fn check(data: &[u8]) {
     }
 }
 
-fn decode(bytes: &[u8]) -> Option<Identity> {
-    memory::within(HEAP_PER_BYTE * bytes.len() + HEAP_BYTES, || Identity::decode(bytes).ok())
+fn decode(bytes: &[u8]) -> Option<NodeIdentity> {
+    memory::within(HEAP_PER_BYTE * bytes.len() + HEAP_BYTES, || NodeIdentity::decode(bytes).ok())
 }
 
 fn check_bytes(bytes: &[u8]) {
@@ -71,7 +71,7 @@ fn check_made(script: &mut Script<'_>) {
     } else {
         IdentityState::Empty
     };
-    let identity = Identity { node, cores, nonce, state, floor: Version(7 + cores % 3), has_diverged: false };
+    let identity = NodeIdentity { node, cores, nonce, state, min_version: Version(7 + cores % 3), has_diverged: false };
     let mut bytes = identity.encode();
     assert_eq!(decode(&bytes), Some(identity));
     let bit = script.below(bytes.len() * 8);
@@ -92,8 +92,15 @@ pub fn seeds() -> Vec<Vec<u8>> {
         voters: vec![NodeId(1), NodeId(3)],
     };
     let identities = [IdentityState::Empty, IdentityState::Member(membership)].map(|state| {
-        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state, has_diverged: false, floor: Version::FIRST }
-            .encode()
+        NodeIdentity {
+            node: NodeId(2),
+            cores: 4,
+            nonce: 0xfeed_beef,
+            state,
+            has_diverged: false,
+            min_version: Version::FIRST,
+        }
+        .encode()
     });
     let raw = identities.iter().map(|bytes| [&[0], &bytes[..]].concat());
     let forged = identities.iter().map(|bytes| [&[0], &bytes[..bytes.len() - 4]].concat());

@@ -13,8 +13,8 @@ mod damage;
 pub(crate) mod disk;
 pub(crate) mod history;
 
-use logic::group::log::vote::Healing;
-use logic::group::log::{Judgement, Log, RecoverError, Trace};
+use logic::group::log::vote::LogLoss;
+use logic::group::log::{IdentifierStatus, LogStore, LogVerdict, RecoverError};
 use raft::Storage;
 use raft::eraftpb::Entry;
 
@@ -52,7 +52,7 @@ pub fn check(data: &[u8]) {
 /// A log, its disk, and what both must contain.
 struct Life {
     disk: Disk,
-    log: Log,
+    log: LogStore,
     /// The content as raft sees it.
     memory: Content,
     /// The content on disk after the last finished flush.
@@ -146,7 +146,7 @@ impl Life {
         match self.disk.recover(self.term) {
             Err(RecoverError::Uncertain(finding)) => {
                 assert!(has_identifier && !is_intact, "{finding}");
-                assert!(matches!(finding.identifier, Trace::Present { .. }), "{finding}");
+                assert!(matches!(finding.identifier, IdentifierStatus::Present { .. }), "{finding}");
                 // Such a log is refused. The script continues as if the cut had come before the flush, or after it.
                 self.disk = if script.flag() { before } else { whole };
                 let (log, content) = self.disk.recover(self.term).expect("no flush was under way");
@@ -165,7 +165,7 @@ impl Life {
     }
 
     /// After a start, raft sees what is on disk.
-    fn take_over(&mut self, log: Log, content: Content) {
+    fn take_over(&mut self, log: LogStore, content: Content) {
         self.committed = log.commit().0;
         self.log = log;
         self.memory = content.clone();
@@ -180,7 +180,7 @@ impl Life {
             self.disk.write_some(&mend.writes, || !is_cut || script.flag());
             let (log, content) = self.disk.recover(self.term).expect("a repair that was cut off does no harm");
             assert_eq!(content, self.durable, "the repair changed entries that were kept");
-            assert!(is_cut || (log.judgement() == Judgement::Clean && !log.needs_fixup()), "{:?}", log.judgement());
+            assert!(is_cut || (log.judgement() == LogVerdict::Clean && !log.needs_fixup()), "{:?}", log.judgement());
             self.take_over(log, content);
         }
     }
@@ -191,7 +191,7 @@ impl Life {
             return;
         }
         let (log, content) = self.disk.recover(self.term).expect("flushed entries are intact");
-        assert_eq!((log.judgement(), log.needs_fixup()), (Judgement::Clean, false));
+        assert_eq!((log.judgement(), log.needs_fixup()), (LogVerdict::Clean, false));
         assert_eq!(content, self.durable);
         assert_eq!(log.last_index(), Ok(content.len() as u64));
         self.take_over(log, content);
@@ -232,7 +232,7 @@ impl Life {
                 let is_late = !same.1 && matches!(outcome, Err(RecoverError::Uncertain(_)));
                 assert!(outcome.is_ok() || is_late, "{outcome:?}");
             }
-            Err(RecoverError::Rot(_) | RecoverError::Uncertain(_)) => {
+            Err(RecoverError::Corrupt(_) | RecoverError::Uncertain(_)) => {
                 assert_ne!(same, (true, true));
                 heal(rotten, self.term);
             }
@@ -263,21 +263,21 @@ impl Life {
 /// A log that lost entries is cut off after its intact part, if it can be healed, and has exactly that at the next
 /// start.
 fn heal(mut disk: Disk, term: u64) {
-    let Ok((mut log, content)) = disk.recover_as(term, Healing::Rot) else { return };
+    let Ok((mut log, content)) = disk.recover_as(term, LogLoss::Corruption) else { return };
     log.check_invariants();
     disk.settle(&mut log);
-    let (again, found) = disk.recover_as(term, Healing::Rot).expect("healing does no further harm");
-    assert!(!again.needs_fixup() || again.lost() != Healing::Whole, "{:?}", again.judgement());
+    let (again, found) = disk.recover_as(term, LogLoss::Corruption).expect("healing does no further harm");
+    assert!(!again.needs_fixup() || again.loss() != LogLoss::Nothing, "{:?}", again.judgement());
     assert_eq!(found, content);
 }
 
 /// A log that was accepted, however damaged the disk was, is repaired, takes more entries, and has them after the next
 /// start.
-fn go_on(mut disk: Disk, mut log: Log, mut content: Content, term: u64) -> Result<(), RecoverError> {
+fn go_on(mut disk: Disk, mut log: LogStore, mut content: Content, term: u64) -> Result<(), RecoverError> {
     log.check_invariants();
     disk.settle(&mut log);
     let (again, found) = disk.recover(u64::MAX)?;
-    assert!(again.judgement() == Judgement::Clean && !again.needs_fixup(), "{:?}", again.judgement());
+    assert!(again.judgement() == LogVerdict::Clean && !again.needs_fixup(), "{:?}", again.judgement());
     assert_eq!(found, content);
     for bytes in [0usize, 700] {
         let index = content.len() as u64 + 1;

@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 
-use logic::group::consensus::{Audience, Desk, ManagerConfig, RaftManager, Request};
-use logic::group::log::vote::{Healing, Vote};
+use logic::group::consensus::{Audience, ManagerConfig, ObserverHeartbeat, RaftManager, RequestSink, RoutedRequest};
+use logic::group::log::vote::{LogLoss, Vote};
 use logic::group::log::{LogFlush, RecoverError};
 use logic::io::events::{Effect, LogWrite, Now, SegmentId, Ticket};
 use proto::ids::{LogIndex, NodeId, Term};
@@ -73,10 +73,10 @@ pub fn check(data: &[u8]) {
 /// Ignores requests of clients, which are not tested here.
 struct Nobody;
 
-impl Desk for Nobody {
-    fn forward(&mut self, _to: NodeId, _request: Request) {}
-    fn refuse(&mut self, _request: Request, _refusal: Refusal, _text: &str) {}
-    fn admit(&mut self, _request: Request) {}
+impl RequestSink for Nobody {
+    fn forward(&mut self, _to: NodeId, _request: RoutedRequest) {}
+    fn refuse(&mut self, _request: RoutedRequest, _refusal: Refusal, _text: &str) {}
+    fn admit(&mut self, _request: RoutedRequest) {}
 }
 
 /// A disk operation under way.
@@ -141,7 +141,7 @@ impl Node {
                 voted: NodeId(2),
                 cluster: STORE.cluster,
                 node: NODE,
-                healing: Healing::Whole,
+                log_loss: LogLoss::Nothing,
                 others_vote: true,
             };
             (Disk::aged(SEGMENT_BYTES), [vote.encode(), vote.encode()])
@@ -180,8 +180,8 @@ impl Node {
         for effect in effects {
             match effect {
                 Effect::Send { to, message: PeerMessage::Raft(message), .. } => self.check_sent(to.node, &message),
-                Effect::Send { message: PeerMessage::Beat { term, .. }, .. } => assert!(term <= self.vote.term),
-                Effect::Send { message: PeerMessage::Follow { .. } | PeerMessage::Passed { .. }, .. } => {}
+                Effect::Send { message: PeerMessage::Heartbeat { term, .. }, .. } => assert!(term <= self.vote.term),
+                Effect::Send { message: PeerMessage::FollowLog { .. } | PeerMessage::LogEntries { .. }, .. } => {}
                 Effect::LogFlush { ticket, writes, .. } => {
                     self.ops.push_back(Op::Flush(ticket, writes.clone()));
                     let mut whole = self.disk.clone();
@@ -275,9 +275,9 @@ impl Node {
     fn propose(&mut self, script: &mut Script<'_>) {
         let batch: Vec<Vec<u8>> = (0..=script.below(3)).map(|_| vec![b'p'; 1 + script.below(200)]).collect();
         let count = batch.len() as u64;
-        let last = self.manager.state().last;
+        let last = self.manager.status().last;
         if let Ok(proposed) = self.manager.propose(batch, self.manager.log_space()) {
-            assert_eq!((proposed.first.0, self.manager.state().last.0), (last.0 + 1, last.0 + count));
+            assert_eq!((proposed.first.0, self.manager.status().last.0), (last.0 + 1, last.0 + count));
         }
     }
 
@@ -327,7 +327,7 @@ impl Node {
 
     /// Answers of the others when they agree: votes, or acknowledgements of all entries.
     fn hear_majority(&mut self, script: &mut Script<'_>) {
-        let state = self.manager.state();
+        let state = self.manager.status();
         let (kind, term) = match script.below(3) {
             0 => (REQUEST_PRE_VOTE_RESPONSE, Term(state.term.0 + 1)),
             1 => (REQUEST_VOTE_RESPONSE, state.term),
@@ -341,7 +341,7 @@ impl Node {
 
     /// Any message, with positions near those that matter.
     fn hear(&mut self, script: &mut Script<'_>) {
-        let state = self.manager.state();
+        let state = self.manager.status();
         let how = script.byte();
         let kind = if how == 0xff { script.byte() } else { USUAL[usize::from(how) % USUAL.len()] };
         let from = NodeId(2 + u64::from(script.byte() % 8).min(4) % 4);
@@ -378,24 +378,30 @@ impl Node {
     fn deliver_to_observer(&mut self, message: RaftMessage) {
         let RaftMessage { from, term, index, entries, commit, reject, .. } = message;
         let message = match (entries.is_empty(), reject) {
-            (false, _) => PeerMessage::Passed { entries },
-            (true, false) => PeerMessage::Beat { term, committed: commit, parent: from },
-            (true, true) => PeerMessage::Follow { after: index, anew: commit.0 > 0 },
+            (false, _) => PeerMessage::LogEntries { entries },
+            (true, false) => PeerMessage::Heartbeat { term, committed: commit, parent: from },
+            (true, true) => PeerMessage::FollowLog { after: index, restarts: commit.0 > 0 },
         };
         if message.check().is_err() {
             return; // The codec rejects it.
         }
         let mut effects = Vec::new();
         match message {
-            PeerMessage::Passed { entries } => {
+            PeerMessage::LogEntries { entries } => {
                 let newest = entries.iter().map(|entry| entry.term).max().unwrap_or_default();
-                self.replaced = self.replaced.max(newest).max(self.manager.state().term);
+                self.replaced = self.replaced.max(newest).max(self.manager.status().term);
                 self.manager.on_passed(from, entries, &mut effects);
             }
-            PeerMessage::Beat { term, committed, parent } => {
-                self.manager.on_beat(self.now, (from, self.link), (term, committed, parent), &mut effects);
+            PeerMessage::Heartbeat { term, committed, parent } => {
+                self.manager.on_observer_heartbeat(
+                    self.now,
+                    from,
+                    self.link,
+                    ObserverHeartbeat { term, committed, parent },
+                    &mut effects,
+                );
             }
-            PeerMessage::Follow { after, anew } => self.manager.on_follow(from, after, anew),
+            PeerMessage::FollowLog { after, restarts } => self.manager.on_follow(from, after, restarts),
             _ => unreachable!("made above"),
         }
         self.carry_out(effects);
@@ -407,7 +413,7 @@ impl Node {
         match self.written.get((index as usize).wrapping_sub(1)) {
             _ if index == 0 && how < 200 => 0,
             Some((term, _)) if how < 200 => *term,
-            _ => near(script, self.manager.state().term.0),
+            _ => near(script, self.manager.status().term.0),
         }
     }
 
@@ -416,7 +422,7 @@ impl Node {
         if PeerMessage::Raft(message.clone()).check().is_err() {
             return;
         }
-        let last = self.manager.state().last;
+        let last = self.manager.status().last;
         let replaces = |entry: &RaftEntry| {
             let here = self.written.get((entry.index.0 as usize).wrapping_sub(1));
             entry.index <= last && here.is_none_or(|(term, _)| *term != entry.term.0)
@@ -429,7 +435,7 @@ impl Node {
     }
 
     fn check(&mut self) {
-        let state = self.manager.state();
+        let state = self.manager.status();
         assert!(state.committed.0 >= self.committed && state.committed <= state.last, "{state:?}");
         assert!(state.applied.0 == self.applied && self.applied <= self.handed && self.handed <= state.committed.0);
         self.committed = state.committed.0;

@@ -13,17 +13,17 @@ mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::state::{Outcome, State};
-use proto::cluster_change::{Leaving, Seat, Settings};
+use logic::group::state::{ApplyOutcome, State};
+use proto::cluster_change::{ClusterSettings, LeaveMode, SeatChange};
 use proto::codec::{Encoder, decode_record, encode_record, encode_record_with};
 use proto::description::Description;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
 use proto::limits::{DROP_IMAGES_MAX, SEQUENCE_MAX, WEIGHT_MAX};
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::refusal::Refusal;
 use proto::ring::Member;
 
@@ -130,7 +130,7 @@ fn body(script: &mut Script<'_>, model: &Model) -> RecordBody {
         10 => {
             let holder = some_holder(script.byte());
             let records = (0..1 + script.below(3)).map(|_| LogIndex(script.number(40))).collect();
-            let copies = Copies { holder, records };
+            let copies = HolderCopies { holder, records };
             let kinds = [RecordBody::Lost, RecordBody::Copying, RecordBody::Copied, RecordBody::Released];
             match script.below(6) {
                 4 => RecordBody::Replacing(copies, some_holder(script.byte())),
@@ -159,14 +159,14 @@ fn body(script: &mut Script<'_>, model: &Model) -> RecordBody {
             rejoin: script.flag().then(|| u128::from(script.number(3))),
         },
         14 => RecordBody::Gone { node: NodeId(script.number(5)), incarnation: Incarnation(u32::from(script.byte())) },
-        15 => RecordBody::Set(Settings { copies: Some(script.byte() % 9), ..Settings::default() }),
-        16 => RecordBody::Seat(Seat {
+        15 => RecordBody::Set(ClusterSettings { copies: Some(script.byte() % 9), ..ClusterSettings::default() }),
+        16 => RecordBody::Seat(SeatChange {
             node: NodeId(script.number(5)),
             weight: script.flag().then(|| script.byte() % (WEIGHT_MAX + 1)),
             zone: script.flag().then(|| ["", "cellar"][script.below(2)].to_owned()),
         }),
         17 => RecordBody::Voters { nodes: vec![NodeId(1 + script.number(4))] },
-        18 => RecordBody::Leave { node: NodeId(script.number(5)), leaving: Leaving::ALL[script.below(3)] },
+        18 => RecordBody::Leave { node: NodeId(script.number(5)), leaving: LeaveMode::ALL[script.below(3)] },
         19 => {
             RecordBody::Removed { node: NodeId(script.number(5)), incarnation: Incarnation(u32::from(script.byte())) }
         }
@@ -182,7 +182,7 @@ fn body(script: &mut Script<'_>, model: &Model) -> RecordBody {
 
 fn some_holder(node: u8) -> Holder {
     Holder {
-        address: Address { node: NodeId(u64::from(node % 4)), core: CoreId(u16::from(node / 4)) },
+        address: CoreAddress { node: NodeId(u64::from(node % 4)), core: CoreId(u16::from(node / 4)) },
         incarnation: Incarnation(u32::from(node % 4) + 1),
     }
 }
@@ -252,7 +252,7 @@ impl Model {
         let outcome = self.states[0].apply(index, &record);
         assert_eq!(self.states[1].apply(index, &record), outcome, "two nodes differ");
         match (outcome, &record.body) {
-            (Outcome::Ready(receivers), RecordBody::Ready(ready)) => {
+            (ApplyOutcome::Ready(receivers), RecordBody::Ready(ready)) => {
                 let ImageId { session, sequence } = ready.image;
                 assert_eq!(receivers, ready.receivers);
                 assert!(self.decided.insert(ready.image), "{} is decided twice", ready.image);
@@ -263,23 +263,23 @@ impl Model {
                 }
                 self.waiting.insert(index, (ready.image, receivers.len()));
             }
-            (Outcome::Refused, RecordBody::Refused { image, .. }) => {
+            (ApplyOutcome::Refused, RecordBody::Refused { image, .. }) => {
                 assert!(self.decided.insert(*image), "{image} is decided twice");
             }
-            (Outcome::Ignored, RecordBody::Ready(_) | RecordBody::Refused { .. }) => {
+            (ApplyOutcome::Ignored, RecordBody::Ready(_) | RecordBody::Refused { .. }) => {
                 assert_eq!(self.states[0].counts(), before, "a record that does not count changes nothing");
             }
-            (Outcome::Registered(inbox), RecordBody::Register { name, .. }) => {
+            (ApplyOutcome::Registered(inbox), RecordBody::Register { name, .. }) => {
                 let fresh = Inbox { name: name.clone(), ..Inbox::default() };
                 assert_eq!(self.inboxes.entry(inbox).or_insert(fresh).name, *name);
             }
-            (Outcome::SessionOpened(session, ..), _) => {
+            (ApplyOutcome::SessionOpened(session, ..), _) => {
                 if !self.sessions.contains(&session) {
                     assert_eq!(session.0, self.index);
                     self.sessions.push(session);
                 }
             }
-            (Outcome::Acked(clamped, freed), RecordBody::Acked { upto }) => {
+            (ApplyOutcome::Acked(clamped, freed), RecordBody::Acked { upto }) => {
                 let mut expected = self.acknowledge(upto);
                 for freed in freed {
                     assert!(expected.remove(&(freed.index, freed.image)), "freed too early or twice: {freed:?}");
@@ -289,10 +289,10 @@ impl Model {
                     assert!(seq.0 <= self.inboxes[&inbox].acked, "acknowledged more than was assigned");
                 }
             }
-            (Outcome::Dropped(None, freed), RecordBody::Dropped { inbox, .. }) => {
+            (ApplyOutcome::Dropped(None, freed), RecordBody::Dropped { inbox, .. }) => {
                 assert!(freed.is_empty() && !self.inboxes.contains_key(inbox));
             }
-            (Outcome::Dropped(Some(dropped), freed), RecordBody::Dropped { inbox, upto, unregister }) => {
+            (ApplyOutcome::Dropped(Some(dropped), freed), RecordBody::Dropped { inbox, upto, unregister }) => {
                 let most = self.inboxes[inbox].acked.saturating_add(DROP_IMAGES_MAX);
                 let expected = self.acknowledge(&[(*inbox, InboxSeq(upto.0.min(most)))]);
                 assert!(freed.iter().map(|freed| (freed.index, freed.image)).eq(expected));
@@ -302,7 +302,7 @@ impl Model {
                     self.inboxes.remove(inbox);
                 }
             }
-            (Outcome::Lost(changed, told), RecordBody::Lost(lost)) => {
+            (ApplyOutcome::Lost(changed, told), RecordBody::Lost(lost)) => {
                 let mut emptied = 0;
                 for freed in &changed {
                     assert!(lost.records.contains(&freed.index) && freed.holders.contains(&lost.holder));
@@ -321,22 +321,23 @@ impl Model {
             (outcome, body) => {
                 let fits = matches!(
                     (&outcome, body),
-                    (Outcome::Founded | Outcome::Nothing, RecordBody::Genesis { .. })
-                        | (Outcome::RingChanged, RecordBody::RingChange { .. })
-                        | (Outcome::Copying(..), RecordBody::Copying(_) | RecordBody::Replacing(..))
-                        | (Outcome::Copied(_), RecordBody::Copied(_) | RecordBody::Released(_) | RecordBody::Replaced(..))
-                        | (Outcome::Changed, RecordBody::Voters { .. } | RecordBody::Enable { .. })
-                        | (Outcome::Changed | Outcome::Ignored, RecordBody::Leave { .. })
-                        | (Outcome::Removed(_) | Outcome::Ignored, RecordBody::Removed { .. })
-                        | (Outcome::Changed | Outcome::Ignored, RecordBody::Gone { .. })
-                        | (Outcome::Changed | Outcome::Ignored, RecordBody::Set(_) | RecordBody::Seat(_))
-                        | (Outcome::Changed, RecordBody::Grant(_) | RecordBody::Revoke { .. })
-                        | (Outcome::History(..) | Outcome::Inbox(Err(_), _), RecordBody::ChangeHistory(_))
-                        | (Outcome::Ignored, RecordBody::Forward(_))
+                    (ApplyOutcome::Formed | ApplyOutcome::Nothing, RecordBody::Genesis { .. })
+                        | (ApplyOutcome::RingChanged, RecordBody::RingChange { .. })
+                        | (ApplyOutcome::Copying(..), RecordBody::Copying(_) | RecordBody::Replacing(..))
+                        | (ApplyOutcome::Copied(_), RecordBody::Copied(_) | RecordBody::Released(_))
+                        | (ApplyOutcome::Copied(_), RecordBody::Replaced(..))
+                        | (ApplyOutcome::Changed, RecordBody::Voters { .. } | RecordBody::Enable { .. })
+                        | (ApplyOutcome::Changed | ApplyOutcome::Ignored, RecordBody::Leave { .. })
+                        | (ApplyOutcome::Removed(_) | ApplyOutcome::Ignored, RecordBody::Removed { .. })
+                        | (ApplyOutcome::Changed | ApplyOutcome::Ignored, RecordBody::Gone { .. })
+                        | (ApplyOutcome::Changed | ApplyOutcome::Ignored, RecordBody::Set(_) | RecordBody::Seat(_))
+                        | (ApplyOutcome::Changed, RecordBody::Grant(_) | RecordBody::Revoke { .. })
+                        | (ApplyOutcome::History(..) | ApplyOutcome::Inbox(Err(_), _), RecordBody::ChangeHistory(_))
+                        | (ApplyOutcome::Ignored, RecordBody::Forward(_))
                         // Another sender has the key.
-                        | (Outcome::Ignored, RecordBody::OpenSession { .. })
+                        | (ApplyOutcome::Ignored, RecordBody::OpenSession { .. })
                         | (
-                            Outcome::Nothing,
+                            ApplyOutcome::Nothing,
                             RecordBody::ExpireSessions { .. }
                                 | RecordBody::EndSession { .. }
                                 | RecordBody::Probe { .. }

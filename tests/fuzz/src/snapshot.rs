@@ -9,7 +9,7 @@
 
 use logic::group::log::SnapshotId;
 use logic::group::snapshot::layout::put_piece;
-use logic::group::snapshot::{Loading, SnapshotHeader, load};
+use logic::group::snapshot::{SnapshotHeader, SnapshotLoader, load};
 use logic::group::state::State;
 use logic::io::start::NO_PAGES;
 use proto::codec::{Encoder, encode_piece};
@@ -30,12 +30,12 @@ pub fn check(data: &[u8]) {
     let file = if form % 2 == 0 { rest.to_vec() } else { forged(&mut Script::new(rest)) };
     let loaded = memory::within(HEAP_PER_BYTE * file.len() + HEAP_BYTES, || load(&file, CLUSTER, &NO_PAGES).ok());
     check_parts(&file, loaded.is_some());
-    let Some((mark, mut state)) = loaded else { return };
-    let again = written(&mut state, mark);
-    let (same_mark, mut same) =
+    let Some((id, mut state)) = loaded else { return };
+    let again = written(&mut state, id);
+    let (same_id, mut same) =
         load(&again, CLUSTER, &NO_PAGES).expect("a state that was loaded is written completely");
-    assert_eq!((same_mark, same.counts()), (mark, state.counts()));
-    assert_eq!(written(&mut same, mark), again);
+    assert_eq!((same_id, same.counts()), (id, state.counts()));
+    assert_eq!(written(&mut same, id), again);
 }
 
 /// Loads the same file in parts, as it comes over a link.
@@ -44,15 +44,15 @@ fn check_parts(file: &[u8], is_good: bool) {
     if header.cluster != CLUSTER {
         return;
     }
-    let mut loading = Loading::new(header);
+    let mut loading = SnapshotLoader::new(header);
     let fed = file.chunks(512).try_for_each(|part| loading.feed(part));
     assert_eq!(fed.is_ok() && loading.finish_from(&NO_PAGES).is_ok(), is_good);
 }
 
 /// A file with correct header, frames and checksums around any payloads.
 fn forged(script: &mut Script<'_>) -> Vec<u8> {
-    let mark = SnapshotId { index: LogIndex(1 + script.number(5000)), term: Term(1 + script.number(9)) };
-    let header = SnapshotHeader { mark, cluster: CLUSTER };
+    let id = SnapshotId { index: LogIndex(1 + script.number(5000)), term: Term(1 + script.number(9)) };
+    let header = SnapshotHeader { id, cluster: CLUSTER };
     let mut file = header.encode().to_vec();
     let count = usize::from(script.byte()) % PIECES_MAX;
     for number in 0..count {
@@ -64,8 +64,8 @@ fn forged(script: &mut Script<'_>) -> Vec<u8> {
     file
 }
 
-fn written(state: &mut State, mark: SnapshotId) -> Vec<u8> {
-    let header = SnapshotHeader { mark, cluster: CLUSTER };
+fn written(state: &mut State, id: SnapshotId) -> Vec<u8> {
+    let header = SnapshotHeader { id, cluster: CLUSTER };
     let mut file = header.encode().to_vec();
     let mut encoder = Encoder::new();
     let mut number = 0;
@@ -80,7 +80,7 @@ fn written(state: &mut State, mark: SnapshotId) -> Vec<u8> {
 
 /// A file of the sample pieces, and the same as payloads.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let header = SnapshotHeader { mark: SnapshotId { index: LogIndex(5000), term: Term(3) }, cluster: CLUSTER };
+    let header = SnapshotHeader { id: SnapshotId { index: LogIndex(5000), term: Term(3) }, cluster: CLUSTER };
     let mut file = header.encode().to_vec();
     let mut encoder = Encoder::new();
     for (number, piece) in samples::pieces().iter().enumerate() {

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES};
 use logic::image::store::slot::{Slot, blocks_for};
-use logic::image::store::space::{FileAction, Space};
-use logic::io::events::{DiskError, Extent, FileId, Room};
+use logic::image::store::space::{DriveSpace, FileAction};
+use logic::io::events::{DiskError, Extent, FileId, FilesystemSpace};
 use logic::io::start::ChunkFileIndex;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SECTOR_BYTES};
@@ -31,7 +31,7 @@ struct OnDisk {
 
 /// A store and what is known about it.
 struct Store {
-    space: Space,
+    space: DriveSpace,
     disk: BTreeMap<FileId, OnDisk>,
     /// The slots in front of chunks, also of freed ones, until their blocks are written again.
     fronts: BTreeMap<(FileId, u32), Slot>,
@@ -63,9 +63,9 @@ pub fn check(data: &[u8]) {
     store.restart();
 }
 
-fn recover(files: &[ChunkFileIndex]) -> (Space, Vec<Slot>) {
-    let room = Room { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
-    let (mut space, used) = Space::recover(files.iter().cloned(), room, FILE_BYTES);
+fn recover(files: &[ChunkFileIndex]) -> (DriveSpace, Vec<Slot>) {
+    let room = FilesystemSpace { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
+    let (mut space, used) = DriveSpace::recover(files.iter().cloned(), room, FILE_BYTES);
     // No block is used twice, and the rest is free.
     let mut blocks: BTreeMap<FileId, Vec<(u32, u32)>> = BTreeMap::new();
     for slot in &used {
@@ -147,7 +147,9 @@ impl Store {
             match step {
                 FileAction::Create(file) if script.below(8) == 7 => {
                     self.space.on_file_created(file, Err(DiskError::Refused));
-                    self.space.on_room(Room { free_bytes: (FILES_MAX + 1 - self.disk.len() as u64) * FILE_BYTES });
+                    self.space.on_free_space(FilesystemSpace {
+                        free_bytes: (FILES_MAX + 1 - self.disk.len() as u64) * FILE_BYTES,
+                    });
                     return;
                 }
                 FileAction::Create(file) => {

@@ -1,9 +1,9 @@
 //! Damage to a log's files: corruption, as disks and people cause it, and forgeries with correct checksums.
 
 use logic::group::log::layout::{
-    ENTRY_HEADER_BYTES, EntryHeader, EntryKind, Position, SEGMENT_HEADER_BYTES, SegmentHeader, encode_entry,
+    ENTRY_HEADER_BYTES, EntryHeader, EntryKind, LogPosition, SEGMENT_HEADER_BYTES, SegmentHeader, encode_entry,
 };
-use logic::group::log::{ROUNDS_BYTES, Reader, RoundRecord};
+use logic::group::log::{ROUNDS_BYTES, RoundRecord, SegmentReader};
 use logic::io::events::SegmentId;
 use proto::ids::{LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
@@ -119,7 +119,7 @@ pub fn forge(script: &mut Script<'_>, disk: &mut Disk, round: u64) {
 fn forge_entry(script: &mut Script<'_>, disk: &mut Disk) {
     let Some(segment) = some_segment(script, disk) else { return };
     let bytes = disk.segments.get_mut(&segment).expect("chosen from it");
-    let Ok(reader) = Reader::new(bytes) else { return };
+    let Ok(reader) = SegmentReader::new(bytes) else { return };
     let found: Vec<_> = reader.entries().map_while(Result::ok).collect();
     let end = found.last().map_or(SEGMENT_HEADER_BYTES, |last| last.next);
     let nth = script.below(found.len() + 1);
@@ -194,7 +194,7 @@ fn forge_header(script: &mut Script<'_>, disk: &mut Disk) {
 
 fn forge_round(script: &mut Script<'_>, disk: &mut Disk, round: u64) {
     disk.rounds.resize(ROUNDS_BYTES as usize, 0);
-    let place = |script: &mut Script<'_>| Position {
+    let place = |script: &mut Script<'_>| LogPosition {
         segment: SegmentId(script.number(u64::MAX)),
         offset: script.number(1 << 20) as u32 & !7,
     };

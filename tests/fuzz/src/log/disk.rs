@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use logic::group::log::layout::SEGMENT_FIRST;
 use logic::group::log::rounds::ROUNDS_SLOTS;
 use logic::group::log::{
-    Log, LogConfig, Position, ROUNDS_BYTES, Reader, RecoverError, RecoverInput, RoundRecord, StoreId,
+    LogConfig, LogPosition, LogStore, ROUNDS_BYTES, RecoverError, RecoverInput, RoundRecord, SegmentReader, StoreId,
 };
 use logic::io::events::{LogFile, LogWrite, SegmentId};
 use proto::ids::{ClusterId, LogIndex, Term};
@@ -17,7 +17,7 @@ use raft::{GetEntriesContext, Storage};
 
 use super::history::Content;
 use crate::memory;
-use logic::group::log::vote::Healing;
+use logic::group::log::vote::LogLoss;
 
 /// The store that the log belongs to.
 pub const STORE: StoreId = StoreId { cluster: ClusterId(0xc1), nonce: 0x4e };
@@ -43,7 +43,7 @@ impl Disk {
     pub fn aged(segment_bytes: u32) -> Disk {
         static RING: OnceLock<Vec<u8>> = OnceLock::new();
         let void = |round| {
-            let at = Position::first(SEGMENT_FIRST);
+            let at = LogPosition::first(SEGMENT_FIRST);
             RoundRecord { round, durable: 0, start: at, end: at, signature: 1 }.encode(STORE)
         };
         // Slot 0 has the last round of the turn.
@@ -76,7 +76,7 @@ impl Disk {
     /// of the ring is unreadable from then on; a ring that is missing completely is made anew.
     fn fixup_lengths(&mut self) {
         for bytes in self.segments.values_mut() {
-            let stated = Reader::new(bytes).map_or(0, |reader| reader.header().segment_bytes as usize);
+            let stated = SegmentReader::new(bytes).map_or(0, |reader| reader.header().segment_bytes as usize);
             bytes.resize(bytes.len().max(stated), 0);
         }
         let rest = if self.rounds.is_empty() { 0 } else { 0xff };
@@ -101,12 +101,12 @@ impl Disk {
     }
 
     /// Recovers with a vote of `term`; returns the log and its content.
-    pub fn recover(&self, term: u64) -> Result<(Log, Content), RecoverError> {
-        self.recover_as(term, Healing::Whole)
+    pub fn recover(&self, term: u64) -> Result<(LogStore, Content), RecoverError> {
+        self.recover_as(term, LogLoss::Nothing)
     }
 
-    /// The same for a node that heals if no more than `heals` is lost.
-    pub fn recover_as(&self, term: u64, heals: Healing) -> Result<(Log, Content), RecoverError> {
+    /// The same for a node that accepted_loss if no more than `accepted_loss` is lost.
+    pub fn recover_as(&self, term: u64, accepted_loss: LogLoss) -> Result<(LogStore, Content), RecoverError> {
         let segments: Vec<_> = self.segments.iter().map(|(id, bytes)| (SegmentId(*id), bytes.as_slice())).collect();
         let config = LogConfig { store: STORE, segment_bytes: self.segment_bytes };
         let input = RecoverInput {
@@ -116,12 +116,12 @@ impl Disk {
             config,
             snapshots: &[],
             covered: LogIndex(0),
-            heals,
+            accepted_loss,
         };
         let bytes: usize = segments.iter().map(|(_, bytes)| bytes.len()).sum();
         let mut content = Content::new();
         let log = memory::within(HEAP_PER_BYTE * bytes + HEAP_BYTES, || {
-            Log::recover(input, |index, term, payload| {
+            LogStore::recover(input, |index, term, payload| {
                 assert_eq!(index.0, content.len() as u64 + 1, "committed entries come in order");
                 content.push((term.0, payload.to_vec()));
             })
@@ -139,7 +139,7 @@ impl Disk {
     }
 
     /// Carries out everything that the log asks for, until it asks for nothing more.
-    pub fn settle(&mut self, log: &mut Log) {
+    pub fn settle(&mut self, log: &mut LogStore) {
         loop {
             if let Some((segment, header)) = log.take_prepare() {
                 self.prepare(segment, &header);

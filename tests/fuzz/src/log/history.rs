@@ -1,7 +1,7 @@
 //! Everything that was written, in order, and how much of it a recovered log must have.
 
-use logic::group::log::layout::{EntryKind, Found, SEGMENT_HEADER_BYTES};
-use logic::group::log::{LogFlush, Reader};
+use logic::group::log::layout::{DecodedEntry, EntryKind, SEGMENT_HEADER_BYTES};
+use logic::group::log::{LogFlush, SegmentReader};
 use logic::io::events::{LogFile, LogWrite, SegmentId};
 
 use super::disk::Disk;
@@ -10,19 +10,19 @@ use super::disk::Disk;
 pub type Content = Vec<(u64, Vec<u8>)>;
 
 /// Adds a record, which replaces everything from its index on.
-fn put(content: &mut Content, found: &Found<'_>) {
+fn put(content: &mut Content, found: &DecodedEntry<'_>) {
     content.truncate(found.header.index.0 as usize - 1);
     content.push((found.header.term.0, found.payload.to_vec()));
 }
 
 /// The records of a flush, in order. `disk` has the whole flush.
-fn records<'a>(disk: &'a Disk, flush: &'a LogFlush) -> impl Iterator<Item = Found<'a>> {
+fn records<'a>(disk: &'a Disk, flush: &'a LogFlush) -> impl Iterator<Item = DecodedEntry<'a>> {
     let in_segments = flush.writes.iter().filter_map(|write| match write.file {
         LogFile::Rounds => None,
         LogFile::Segment(segment) => Some((segment, write.offset)),
     });
     in_segments
-        .flat_map(|(segment, offset)| Reader::new(&disk.segments[&segment.0]).expect("in use").resync(offset))
+        .flat_map(|(segment, offset)| SegmentReader::new(&disk.segments[&segment.0]).expect("in use").resync(offset))
         .filter(|found| found.header.round == flush.round && found.header.kind == EntryKind::Record)
 }
 
@@ -63,7 +63,7 @@ impl History {
         let mut written = Vec::new();
         let mut replayed = Content::new();
         for (segment, bytes) in &disk.segments {
-            let reader = Reader::new(bytes).expect("a clean disk");
+            let reader = SegmentReader::new(bytes).expect("a clean disk");
             assert_eq!(reader.header().segment, SegmentId(*segment));
             for found in reader.entries().map_while(Result::ok) {
                 let is_record = found.header.kind == EntryKind::Record;
@@ -118,7 +118,7 @@ pub fn round_of(disk: &Disk, writes: &[LogWrite]) -> Option<u64> {
     writes.iter().find_map(|write| match write.file {
         LogFile::Rounds => None,
         LogFile::Segment(segment) => {
-            let reader = Reader::new(&disk.segments[&segment.0]).expect("in use");
+            let reader = SegmentReader::new(&disk.segments[&segment.0]).expect("in use");
             reader.entry(write.offset).ok().map(|found| found.header.round)
         }
     })

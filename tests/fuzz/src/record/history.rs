@@ -11,17 +11,17 @@ mod routes;
 use logic::group::state::State;
 use proto::audit::Author;
 use proto::description::Description;
-use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
+use proto::history::{ForwardRecord, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::peer::Intent;
 use proto::pools::{InboxAction, InboxChange, PoolPlace};
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use self::model::Model;
+use self::model::HistoryModel;
 use self::routes::RouteModel;
 use super::{RECORDS_MAX, check_codec, some_holder};
 use crate::script::Script;
@@ -37,7 +37,7 @@ const SESSION_FIRST: u64 = 3;
 #[derive(Default)]
 struct Cluster {
     state: State,
-    model: Model,
+    model: HistoryModel,
     routes: RouteModel,
     time_ms: u64,
 }
@@ -99,9 +99,9 @@ impl Cluster {
         let owner = self.model.images.get(&record).map(|image| &self.model.images[&image.owner]);
         let erase = HistoryAction::Erase { record, original: owner.map(|owner| owner.id).unwrap_or_default() };
         let of_inbox = |body| RecordBody::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body });
-        let of_cluster = |body| RecordBody::ChangeHistory(HistoryChange::of_cluster(body));
+        let for_cluster = |body| RecordBody::ChangeHistory(HistoryChange::for_cluster(body));
         Some(match script.below(43) {
-            0 => of_cluster(HistoryAction::RetainByDefault { for_ms: 20 * u64::from(script.byte()) }),
+            0 => for_cluster(HistoryAction::RetainByDefault { for_ms: 20 * u64::from(script.byte()) }),
             1 => {
                 let retention = script.flag().then(|| Retention::new(limit(script), limit(script)));
                 of_inbox(HistoryAction::Retain { retention })
@@ -109,20 +109,20 @@ impl Cluster {
             2 => of_inbox(HistoryAction::DeleteWaiting { upto }),
             3 => of_inbox(HistoryAction::DeleteRetained { upto }),
             4 => of_inbox(erase),
-            5 => of_cluster(erase),
+            5 => for_cluster(erase),
             6 if script.flag() => {
-                of_cluster(HistoryAction::NoteErasure { order: String::new(), images: limit(script).unwrap_or(0) })
+                for_cluster(HistoryAction::NoteErasure { order: String::new(), images: limit(script).unwrap_or(0) })
             }
-            6 | 7 => of_cluster(HistoryAction::Trim { bytes: limit(script).unwrap_or(0) }),
+            6 | 7 => for_cluster(HistoryAction::Trim { bytes: limit(script).unwrap_or(0) }),
             8 => configure(name, Rules { max_images: limit(script), keep_ms: limit(script), ..Rules::default() }),
-            9 => RecordBody::Lost(Copies { holder: some_holder(1), records: vec![record] }),
+            9 => RecordBody::Lost(HolderCopies { holder: some_holder(1), records: vec![record] }),
             10 => RecordBody::Dropped { inbox, upto: InboxSeq(u64::MAX), unregister: script.flag() },
             11..=13 if name == POOL => {
                 let body = InboxAction::Discard { places: vec![upto], is_received: script.flag(), lease: 0 };
                 RecordBody::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }, None)
             }
             11..=13 => RecordBody::Acked { upto: vec![(inbox, upto)] },
-            14..=18 => RecordBody::Forward(Forward {
+            14..=18 => RecordBody::Forward(ForwardRecord {
                 session: SessionId(SESSION_FIRST + 1 + script.below(2) as u64),
                 source: (inbox, upto),
                 previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
@@ -136,7 +136,7 @@ impl Cluster {
                 let intent = self.intent(script);
                 let fingerprint =
                     owner.filter(|_| script.below(8) > 0).map_or(intent.fingerprint, |owner| owner.fingerprint);
-                self.ready(&Intent { input, fingerprint, passes: true, ..intent })?
+                self.ready(&Intent { input, fingerprint, reuses_input: true, ..intent })?
             }
             33.. => self.review(script)?,
             _ => self.ready(&self.intent(script))?,
@@ -152,12 +152,12 @@ impl Cluster {
         let (inbox, _) = self.state.inboxes().inbox_of(POOL)?;
         if script.below(3) == 0 {
             let mut body = self.model.undo_of(*self.model.decisions.keys().nth_back(script.below(5) / 3)?)?;
-            if let HistoryAction::Undo { reviewer, result, witness, .. } = &mut body {
+            if let HistoryAction::Undo { reviewer, result, proof, .. } = &mut body {
                 match script.below(10) {
                     0 => reviewer.push('2'),
                     1 => *result = self.model.images.values().nth_back(script.below(8)).map(|image| image.id),
                     2 => *result = None,
-                    3 => *witness = script.number(u64::MAX),
+                    3 => *proof = script.number(u64::MAX),
                     _ => {}
                 }
             }
@@ -171,7 +171,7 @@ impl Cluster {
         } else {
             let input = Some(PoolPlace { name, inbox, place }.into());
             let fingerprint = self.model.image_at((inbox, place)).fingerprint;
-            return self.ready(&Intent { input, fingerprint, passes: script.flag(), ..self.intent(script) });
+            return self.ready(&Intent { input, fingerprint, reuses_input: script.flag(), ..self.intent(script) });
         };
         Some(RecordBody::ChangeInbox(InboxChange { name, inbox, body }, None))
     }
@@ -203,21 +203,21 @@ impl Cluster {
             after: None,
             input: None,
             output: 0,
-            passes: false,
-            witness: 0,
+            reuses_input: false,
+            proof: 0,
         }
     }
 
     /// `None` if a leader would refuse the image.
     fn ready(&self, intent: &Intent) -> Option<RecordBody> {
-        let addressed = self.state.address(intent).ok()?;
+        let addressed = self.state.resolve_recipients(intent).ok()?;
         Some(RecordBody::Ready(Ready {
             image: intent.image,
             low_water: intent.low_water,
             fingerprint: intent.fingerprint,
             description: intent.description.clone(),
             receivers: addressed.inboxes,
-            holders: if intent.passes { Vec::new() } else { vec![some_holder(1)] },
+            holders: if intent.reuses_input { Vec::new() } else { vec![some_holder(1)] },
             origin: None,
             after: None,
             input: intent.input.as_ref().map(|input| (input.inbox, input.place)),
