@@ -1,5 +1,7 @@
 //! One core of a node that runs inside this process, without a cluster.
 
+use std::time::Duration;
+
 use logic::io::events::{Effect, FilesystemSpace, Now};
 use logic::io::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
@@ -23,11 +25,11 @@ pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, BenchError> {
         segment_bytes: 16 << 20,
         cache_bytes: 1 << 20,
         reserve_bytes: 0,
-        upload_idle_us: 1_000_000,
-        session_idle_ms: 1_000,
+        upload_idle_timeout: Duration::from_secs(1),
+        session_idle_timeout: Duration::from_secs(1),
         drives_only: false,
         scrub_stretches: false,
-        scrub_pass_us: 0,
+        scrub_period: Duration::ZERO,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,
         start_mode: StartMode::Bootstrap,

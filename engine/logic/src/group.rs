@@ -36,7 +36,6 @@ pub mod snapshot;
 pub mod state;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
@@ -566,11 +565,7 @@ impl Group {
                 if cx.now.mono >= self.session_expiry_due {
                     self.session_expiry_due = cx.now.mono + EXPIRY_INTERVAL;
                     if leader::may_propose(&running.state, &running.manager)
-                        && running.duties.expire_sessions(
-                            &running.state,
-                            cx.now,
-                            Duration::from_millis(self.config.session_idle_ms),
-                        )
+                        && running.duties.expire_sessions(&running.state, cx.now, self.config.session_idle_timeout)
                     {
                         self.session_expiry_due = cx.now.mono + EXPIRY_CONTINUE;
                     }

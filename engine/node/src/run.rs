@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use disk::descriptors::{self, ConnectionLimits};
 use disk::log_device::FlushMethod;
@@ -447,10 +447,10 @@ fn shard_config(
         cache_bytes: config.cache_bytes,
         memory_bytes: config.memory_bytes,
         reserve_bytes: config.reserve_bytes,
-        upload_idle_us: config.upload_idle_seconds * 1_000_000,
-        session_idle_ms: config.session_idle_seconds * 1_000,
+        upload_idle_timeout: Duration::from_secs(config.upload_idle_seconds),
+        session_idle_timeout: Duration::from_secs(config.session_idle_seconds),
         version: Version::CURRENT,
-        scrub_pass_us: config.scrub_seconds.unwrap_or(24 * 3600) * 1_000_000,
+        scrub_period: Duration::from_secs(config.scrub_seconds.unwrap_or(24 * 3600)),
         scrub_stretches: config.scrub_seconds.is_none(),
         drives_only: config.drives_only,
         copy_bytes_per_second: config.copy_bytes_per_second,

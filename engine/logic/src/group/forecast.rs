@@ -1,8 +1,9 @@
 //! Predicts what a node will do with the files of its consensus group at its next start. It runs the code of the start
 //! itself, so the start reports the same in the same words.
 
+use std::time::Duration;
+
 use proto::ids::{CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
-use proto::time::micros;
 use proto::timelines::TimelinePosition;
 use proto::versions::Version;
 
@@ -117,11 +118,11 @@ pub(crate) fn offline_config(node: NodeId, cores: u16) -> ShardConfig {
         segment_bytes: SEGMENT_BYTES_DEFAULT,
         cache_bytes: 1 << 20,
         reserve_bytes: 0,
-        upload_idle_us: micros(TICK),
-        session_idle_ms: 1,
+        upload_idle_timeout: TICK,
+        session_idle_timeout: Duration::from_millis(1),
         drives_only: false,
         scrub_stretches: false,
-        scrub_pass_us: 0,
+        scrub_period: Duration::ZERO,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,
         start_mode: StartMode::Bootstrap,

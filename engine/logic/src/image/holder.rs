@@ -152,7 +152,7 @@ impl HolderStage {
             undecided: BTreeSet::new(),
             partial_images: 0,
             image_bytes: 0,
-            upload_idle_timeout: Duration::from_micros(config.upload_idle_us),
+            upload_idle_timeout: config.upload_idle_timeout,
             claims_complete: false,
             claims_upto: LogIndex(1),
             next_scan_at: Timestamp::ZERO,
@@ -163,12 +163,7 @@ impl HolderStage {
             spares: Spares::default(),
             corrupt_at_start: Vec::new(),
             sample: DriveSample::default(),
-            scrub: ChunkScrubber::new(
-                Duration::from_micros(config.scrub_pass_us),
-                config.scrub_stretches,
-                config.cores,
-                now,
-            ),
+            scrub: ChunkScrubber::new(config.scrub_period, config.scrub_stretches, config.cores, now),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What a core does with the chunks that it finds at a start, and how it moves them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::ids::{
     CoreAddress, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
@@ -54,12 +55,12 @@ fn file(slots: &[Slot]) -> ChunkFileIndex {
 
 impl Core {
     fn new(slots: &[Slot]) -> Core {
-        Core::with_scrub(slots, 0)
+        Core::with_scrub(slots, Duration::ZERO)
     }
 
-    fn with_scrub(slots: &[Slot], scrub_pass_us: u64) -> Core {
+    fn with_scrub(slots: &[Slot], scrub_period: Duration) -> Core {
         let address = CoreAddress { node: NodeId(1), core: CoreId(1) };
-        let config = ShardConfig { address, scrub_pass_us, ..offline_config(NodeId(1), 2) };
+        let config = ShardConfig { address, scrub_period, ..offline_config(NodeId(1), 2) };
         let files = slots.chunk_by(|one, next| one.extent.file == next.extent.file).map(file).collect();
         let start = ShardOnDisk { files, free_space: FilesystemSpace::default(), group: None };
         let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).unwrap();
@@ -315,7 +316,7 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
 #[test]
 fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
     let slots = Vec::from_iter((0..200).map(|at| slot(at + 1, 1 + at / 100, (at % 100) as u32)));
-    let mut core = Core::with_scrub(&slots, 1_000_000);
+    let mut core = Core::with_scrub(&slots, Duration::from_secs(1));
     core.claim(&slots);
     core.note(CoreNote::Applied(vec![ClaimChange::AppliedUpto(LogIndex(9))]));
     let mut reads_of_last = 0;

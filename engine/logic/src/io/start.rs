@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use proto::ids::{CoreAddress, LogIndex, NodeId};
 use proto::versions::Version;
@@ -50,11 +51,11 @@ pub struct ShardConfig {
     /// Whether images are kept off the data directory.
     pub drives_only: bool,
     /// Incomplete uploads without any progress for this long may be dropped.
-    pub upload_idle_us: u64,
+    pub upload_idle_timeout: Duration,
     /// Sessions unused for this long (log time) end.
-    pub session_idle_ms: u64,
-    /// Least time between two scrubs of all stored chunks, the log and the snapshots; 0 for no scrubs.
-    pub scrub_pass_us: u64,
+    pub session_idle_timeout: Duration,
+    /// Least time between two scrubs of all stored chunks, the log and the snapshots; zero for no scrubs.
+    pub scrub_period: Duration,
     /// Whether that time grows with what the drives store.
     pub scrub_stretches: bool,
     /// Most image bytes per second that this node fetches for new copies and repairs; 0 for no cap.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::CoreAddress;
-use proto::time::micros;
 use proto::versions::Version;
 
 use crate::world::WorldPlan;
@@ -38,11 +37,11 @@ pub fn shard_config(
         segment_bytes: plan.segment_bytes,
         cache_bytes: CACHE_BYTES,
         reserve_bytes: 1 << 20,
-        upload_idle_us: micros(plan.upload_idle),
-        session_idle_ms: plan.session_idle_ms,
+        upload_idle_timeout: plan.upload_idle,
+        session_idle_timeout: Duration::from_millis(plan.session_idle_ms),
         drives_only: false,
         scrub_stretches: false,
-        scrub_pass_us: micros(SCRUB_PASS),
+        scrub_period: SCRUB_PASS,
         copy_bytes_per_second: 0,
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
         start_mode: StartMode::Bootstrap,

@@ -24,8 +24,6 @@ mod page_files;
 mod scrub;
 mod writer;
 
-use std::time::Duration;
-
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 use proto::discards::DiscardReason;
@@ -80,7 +78,7 @@ impl SnapshotManager {
             local,
             download: None,
             lost: LostPages::default(),
-            scrub: GroupScrub::new(Duration::from_micros(config.scrub_pass_us), cluster),
+            scrub: GroupScrub::new(config.scrub_period, cluster),
         }
     }
 
