@@ -77,7 +77,9 @@ pub fn is_open_for_writing(file: &File) -> Option<bool> {
 /// What a file looked like at one moment.
 #[derive(Clone, Copy)]
 pub struct ObservedFile {
+    /// Its length.
     pub bytes: u64,
+    /// Its modification time.
     pub modified: SystemTime,
     seen_at: Instant,
 }
@@ -106,6 +108,7 @@ pub enum WriteState {
     Closed(ObservedFile),
     /// It does not change, but is open for writing.
     Open,
+    /// It kept changing.
     Changing,
 }
 
