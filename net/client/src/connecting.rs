@@ -2,7 +2,7 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `actions`, `replies` | the options, inputs and actions of all sessions; which replies belong to which |
+//! | `actions`, `replies` | the options, inputs and actions of all sessions; which session gets a reply |
 //! | `connector` | chooses a node, detects its failure, and fails over |
 //! | `backoff`, `timeouts`, `failback` | when it retries, gives up, and returns to its first node |
 //! | `reachability`, `refusals`, `address_errors` | what it has learned about each address |

@@ -94,7 +94,7 @@ pub enum ClientError {
     /// The key file cannot be used.
     #[error("{key}: {error}")]
     KeyUnusable {
-        /// Which one.
+        /// The key's source.
         key: KeySource,
         /// The cause.
         error: KeyError,

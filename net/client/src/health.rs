@@ -27,9 +27,9 @@ pub use self::verdict::AUTHORITY_DAYS;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// That of the worst issue.
+    /// The state of the worst issue.
     pub state: HealthState,
-    /// The worst first.
+    /// The health issues, the worst first.
     pub troubles: Vec<HealthIssue>,
     /// Which further losses it would survive.
     pub survives: FaultTolerance,
@@ -58,8 +58,8 @@ impl Health {
     }
 }
 
-/// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
-/// If it loses large packets with several nodes, it probably loses those of clients, too.
+/// Whether a client may fail back to this node: the node has caught up, and is neither down nor slow. If it loses large
+/// packets with several nodes, it probably loses those of clients, too.
 #[doc(hidden)]
 pub fn is_ready_for_clients(status: &NodeStatus, condition: &NodeCondition) -> bool {
     status.ring.member(status.node).is_none_or(|member| member.up)

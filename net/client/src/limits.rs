@@ -20,15 +20,15 @@ pub const FILE_NAMES_TRIED_MAX: u32 = 100;
 pub(crate) const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Images whose files are synced together. Each is an open file until then. A node delivers three times as many ahead.
 pub(crate) const BATCH_IMAGES_MAX: usize = 128;
-/// No further image joins them once they have this many bytes.
+/// No further image joins a batch of this many bytes.
 pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;
-/// How long they wait for the next one.
+/// How long a batch waits for its next image.
 pub(crate) const BATCH_LINGER: Duration = Duration::from_millis(2);
 /// After this long, a call begins no further batch.
 pub(crate) const BATCHES_TIME_MAX: Duration = Duration::from_millis(250);
-/// From so many files on, their whole filesystem is synced instead.
+/// From this many files on, their whole filesystem is synced with `syncfs`.
 pub(crate) const SYNC_TOGETHER_FILES_MIN: usize = 16;
-/// But not while the machine has more than this to write: most of that belongs to other programs.
+/// `syncfs` is not used while the machine has more dirty bytes than this: most belong to other programs.
 pub(crate) const SYNC_TOGETHER_DIRTY_BYTES_MAX: u64 = 3 * BATCH_BYTES_MAX;
 /// Files that are synced at the same time.
 pub(crate) const SYNC_THREADS_MAX: usize = 8;
@@ -44,11 +44,11 @@ pub(crate) const PING_AFTER: Duration = Duration::from_millis(1_500);
 pub(crate) const SILENCE_FIRST: Duration = Duration::from_millis(1_250);
 /// The network may just be slow, so the client waits twice as long the next time, and at most this long.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(6);
-/// After so long without such a silence, the first one counts as such again.
+/// After this long without a silent node, the limit returns to `SILENCE_FIRST`.
 pub(crate) const SILENCE_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
 pub(crate) const TIMEOUT_ROUND_TRIPS: u32 = 12;
-/// It is longer by at most this.
+/// The most that round trips add to a wait.
 pub(crate) const TIMEOUT_ADDED_MAX: Duration = Duration::from_secs(20);
 /// An upload counts as slow if the node's last keepalive came at most so long before its last message.
 pub(crate) const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
@@ -56,10 +56,10 @@ pub(crate) const KEEPALIVE_RECENT: Duration = Duration::from_secs(3);
 pub(crate) const PROGRESS_GAP: Duration = Duration::from_millis(50);
 /// A step of an attempt to connect is given up after this time.
 pub const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// The same while there is another node that was not tried yet.
+/// Replaces `CONNECT_MAX` while another node has not been tried yet.
 pub(crate) const CONNECT_FIRST_MAX: Duration = Duration::from_secs(1);
-/// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the network may be congested. No step
-/// takes longer.
+/// Replaces `CONNECT_MAX` for one of `CONNECT_SLOW_EVERY` unanswered attempts in a row: the network may be congested.
+/// No step takes longer.
 pub const CONNECT_SLOW_MAX: Duration = Duration::from_secs(12);
 /// See `CONNECT_SLOW_MAX`.
 pub(crate) const CONNECT_SLOW_EVERY: u32 = 5;
@@ -79,15 +79,15 @@ pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) const ASK_AFTER: Duration = Duration::from_secs(6);
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
-/// Sessions for keys that it opens at a time, unless its window is wider.
+/// Sessions for idempotency keys that a sender opens at a time, unless its window is wider.
 pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.
 pub(crate) const QUEUED_TIME: Duration = Duration::from_secs(1);
-/// The quickest one counts with at most this.
+/// The cap on the quickest acceptance, which is the baseline for `QUEUED_TIME`.
 pub(crate) const UNQUEUED_MAX: Duration = Duration::from_secs(3);
 /// How often a sender checks its waits while something is to be tried again.
 pub(crate) const SENDER_TICK: Duration = Duration::from_millis(10);
-/// How often it checks for silence and deadlines while something is unfinished.
+/// How often a sender checks for silence and deadlines while something is unfinished.
 pub(crate) const SENDER_QUIET_TICK: Duration = Duration::from_millis(250);
 /// A request without answer for this long is asked again, at another node. A node answers "no leader" sooner.
 pub const REQUEST_RETRY: Duration = Duration::from_secs(7);
@@ -104,11 +104,11 @@ pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;
 pub(crate) const MOVE_AFTER: Duration = Duration::from_secs(2);
 /// A sender or worker that has left its first address tries it again after this time.
 pub(crate) const FAILBACK_FIRST: Duration = Duration::from_secs(3);
-/// The longest such wait. An attempt holds it up for a second if the address swallows packets.
+/// The longest wait before a failback. An attempt stalls the client for a second if the address drops packets.
 pub(crate) const FAILBACK_MAX: Duration = Duration::from_secs(120);
 /// A sender avoids a home that failed this often in a row.
 pub(crate) const HOME_FAILURES_MAX: u32 = 3;
-/// It tries such a home again after this time.
+/// A sender tries an avoided home again after this time.
 pub(crate) const HOME_RETRY: Duration = Duration::from_secs(30);
 /// A receiver that asked for the end of its inbox while its home had no leader asks again after this time.
 pub(crate) const END_RETRY: Duration = Duration::from_millis(200);
@@ -132,7 +132,7 @@ pub const RELAY_STUCK_AFTER: Duration = Duration::from_secs(10);
 pub(crate) const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
 pub(crate) const SENDER_INPUTS_PER_FLUSH_MAX: usize = 64;
-/// A receiver that has waited this long for its acknowledgements, while an image crawls in, opens its inbox again.
+/// A receiver that has waited this long for its acknowledgements, while an image arrives slowly, opens its inbox again.
 pub(crate) const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
 pub(crate) const STASH_FRAMES_MAX: usize = 4_096;
@@ -153,7 +153,7 @@ pub(crate) const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 pub(crate) const SENT_PIECE_BYTES: usize = 260 << 10;
 /// Bytes asked of the socket by one read, bodies apart.
 pub(crate) const READ_BUFFER_BYTES: usize = 64 << 10;
-/// The same until a read has filled the buffer. Many connections only ever get a few bytes at once.
+/// The read buffer's size until a read has filled it. Many connections only ever get a few bytes at once.
 pub(crate) const READ_BUFFER_BYTES_FIRST: usize = 1 << 10;
 /// An async sender computes the checksum of a larger image on another thread.
 pub(crate) const CHECKSUM_INLINE_BYTES_MAX: u64 = 256 << 10;
@@ -188,22 +188,22 @@ pub(crate) const LEASE_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause before a result is offered again to a receiver that is full.
 pub(crate) const RESULT_PAUSE: Duration = Duration::from_millis(250);
-/// The same before a worker tries anything else again.
+/// The pause before a worker retries anything else.
 pub(crate) const WORKER_PAUSE: Duration = RESULT_PAUSE;
 /// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on
 /// its leader sooner.
 pub(crate) const WORKER_DEADLINE: Duration = Duration::from_secs(6);
-/// How often a worker repeats what it waits for.
+/// How often a worker logs again what it is waiting for.
 pub(crate) const WORKER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// Time for a program to end a job in overtime by itself, with a better reason.
+/// Time for a program to end an overdue job by itself, with a better reason.
 pub(crate) const HUNG_GRACE: Duration = Duration::from_millis(500);
-/// How long a suspect image waits for other jobs, and then how long they wait for it.
+/// How long a suspected poison image waits for other jobs, and then how long they wait for it.
 pub(crate) const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A worker slows down when so many images in a row have failed.
 pub(crate) const SLOWDOWN_AFTER_FAILURES: u32 = 8;
-/// Its first pause; each further one is twice as long.
+/// The first pause of a slowed worker; each further one is twice as long.
 pub(crate) const SLOWDOWN_PAUSE_FIRST: Duration = Duration::from_millis(500);
-/// Its longest pause.
+/// The longest pause of a slowed worker.
 pub(crate) const SLOWDOWN_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The lowest limit of a sender's rate, in bytes a second. Below it, a node would take the sender for dead.
@@ -213,7 +213,7 @@ pub(crate) const RATE_STEPS: u64 = 50;
 
 /// Images that a worker leases at once, unless it is told otherwise.
 pub const PREFETCH: u32 = 64;
-/// It leases no more than its function does in this time.
+/// A worker leases no more images than its function handles in this time.
 pub(crate) const PREFETCH_TIME: Duration = Duration::from_millis(250);
 /// A folder's batch should take about this long. So a slow disk or connection keeps few images from other workers.
 pub(crate) const STORED_BATCH_TIME: Duration = Duration::from_millis(500);
@@ -223,7 +223,7 @@ pub(crate) const PREFETCH_BYTES_MAX: u64 = 8 << 20;
 pub(crate) const PREFETCH_HOLD_MAX: Duration = Duration::from_secs(1);
 /// Jobs of a worker whose end is not committed yet.
 pub(crate) const DEFERRED_JOBS_MAX: usize = 128;
-/// Bytes of their results.
+/// Bytes of the results of deferred jobs.
 pub(crate) const DEFERRED_BYTES_MAX: u64 = 16 << 20;
 /// How long an image that is done waits for others to share its record.
 pub(crate) const DONE_DELAY: Duration = Duration::from_millis(50);

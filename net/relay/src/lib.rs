@@ -52,12 +52,12 @@ use heliograph::limits::{RELAY_STUCK_AFTER, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WA
 use heliograph::replies_of;
 use heliograph::sending::window::SendWindow;
 
-/// What a relay is told.
+/// An input of a relay session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RelayInput {
     /// Time passes.
     Tick,
-    /// Its own node says something on the connection that `RelayEvent::Open` asked for.
+    /// A reply of its own node, on the connection that `RelayEvent::Open` asked for.
     HomeReply(ClientReply),
     /// That connection is gone, not by `RelayEvent::Close`.
     HomeClosed,
@@ -72,13 +72,13 @@ pub enum RelayEvent {
     Open,
     /// Close that connection.
     Close,
-    /// Tell the own node.
+    /// Send this request to the own node.
     Ask(ClientRequest),
     /// Send the bytes of the chunk that came with the present input to the other cluster.
     Forward(ConnectionId, ChunkHead),
     /// The other cluster cannot be reached for long: another node should try.
     Stuck,
-    /// Too much waits there for these clients, as the own cluster calls them.
+    /// Remote receivers whose cluster has reported a full inbox, by their names in the own cluster.
     FullThere(Vec<String>),
 }
 
@@ -104,10 +104,10 @@ struct RelayedImage {
     head: Box<ImageHead>,
     /// Bytes sent to the other cluster, in this attempt.
     sent: u64,
-    /// The last of them, or else its head.
+    /// When its last chunk was sent, or else its head came.
     sent_at: Timestamp,
     is_done: bool,
-    /// The other cluster wants it sealed.
+    /// The other cluster has refused it for not being sealed.
     is_plain: bool,
 }
 
@@ -116,9 +116,9 @@ struct RelayedImage {
 struct IncomingChunks {
     seq: InboxSeq,
     length: u64,
-    /// Of the bytes that came.
+    /// The end of the bytes that have come.
     end: u64,
-    /// The other cluster has those below.
+    /// The other cluster has the bytes below this offset.
     from: u64,
 }
 
@@ -138,17 +138,17 @@ pub struct RelaySession {
     skips: Option<InboxSeq>,
     /// Announced by the own node and not acknowledged.
     images: VecDeque<RelayedImage>,
-    /// The last of them, unless it is complete.
+    /// The last image of `images`, until all its chunks have come.
     incoming: Option<IncomingChunks>,
-    /// The first image's answer came.
+    /// The first image's `Begin` was answered, so chunks may flow.
     is_streaming: bool,
     /// Body bytes from the own node.
     received: u64,
-    /// Body bytes permitted to it.
+    /// Body bytes permitted to the own node.
     credit_granted: u64,
     /// Body bytes permitted by the other cluster.
     credit: u64,
-    /// Body bytes sent to it.
+    /// Body bytes sent to the other cluster.
     spent: u64,
     /// Body bytes that may be under way without being accepted.
     window: SendWindow,
@@ -235,7 +235,7 @@ impl RelaySession {
         self.begin_setting_aside(actions);
     }
 
-    /// When `RelayInput::Tick` is due; `u64::MAX` for never.
+    /// When `RelayInput::Tick` is due; `Timestamp::MAX` for never.
     pub fn wake_at(&self) -> Timestamp {
         let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { Timestamp::MAX };
         let is_idle = self.images.is_empty() && self.connector.up().is_none();
@@ -256,7 +256,7 @@ impl RelaySession {
         !self.images.is_empty()
     }
 
-    /// How it gets on.
+    /// The relay's counters and last error.
     pub fn status(&self) -> RelayStatus {
         let last_errors = self.connector.last_errors();
         let text = match last_errors.last() {
@@ -409,7 +409,7 @@ impl RelaySession {
             }
             ConnectorEvent::Down => self.start_over(now, "", actions),
             ConnectorEvent::Reply(reply, _) => self.on_reply(now, reply, actions),
-            // It may come back at this address. Until then, no image leaves.
+            // The other cluster may come back at this address. Until then, no image leaves.
             ConnectorEvent::Fatal(_) => self.start_over(now, "", actions),
         }
     }
@@ -510,7 +510,7 @@ impl RelaySession {
         self.acknowledge(actions);
     }
 
-    /// What still comes of it is not needed.
+    /// Discards the chunks of this image that are still to come.
     fn skip_rest_of(&mut self, image: ImageId) {
         if let Some(incoming) = &mut self.incoming
             && incoming.seq.0 == image.sequence.0
@@ -526,7 +526,7 @@ impl RelaySession {
         self.skip_rest_of(image);
     }
 
-    /// `None` until the acknowledgements of all earlier images are committed.
+    /// The plain images to set aside. `None` until the acknowledgements of all earlier images are committed.
     fn refused(&self) -> Option<RefusedImages> {
         let first = self.images.front().filter(|first| first.is_plain && first.head.seq.0 == self.acked_upto.0 + 1)?;
         let HomeConnection::Open(outbox) = self.home else { return None };
@@ -675,7 +675,7 @@ impl RelaySession {
     }
 }
 
-/// The own node is told of so many more permitted bytes at once, unless it has none left.
+/// The own node's credit is raised in steps of this size, unless it has none left.
 const CREDIT_STEP_BYTES: u64 = CHUNK_BYTES_MAX as u64 / 2;
 /// An attempt begins with so many bytes under way.
 const WINDOW_FIRST_BYTES: u64 = 2 * CHUNK_BYTES_MAX as u64;

@@ -17,7 +17,7 @@ use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 use proto::links::{RelayTask, set_aside_inbox};
 
-/// The sender's name of the forwards.
+/// The sender's name under which the images are forwarded.
 const SENDER: &str = "link";
 /// One request is open at a time, and a new attempt has new connections.
 const REQUEST: RequestId = RequestId(u64::MAX);
@@ -31,19 +31,19 @@ pub(crate) struct RefusedImages {
     pub receivers: Vec<String>,
 }
 
-/// What the answer that is due will tell.
+/// The step of setting aside whose answer is due.
 #[derive(Debug)]
 pub(crate) enum SettingAside {
     SealsThere,
     SealsHere {
         there: Vec<String>,
     },
-    /// That the first of these requests has succeeded.
+    /// Requests for the own node, of which the first is open.
     Orders(VecDeque<ClientRequest>),
 }
 
 impl SettingAside {
-    /// Also returns the first request, which is for the other cluster.
+    /// Starts setting these images aside. Also returns the first request, which is for the other cluster.
     pub fn begin(refused: RefusedImages) -> (SettingAside, ClientRequest) {
         (SettingAside::SealsThere, ClientRequest::Seals { request: REQUEST, names: refused.receivers })
     }

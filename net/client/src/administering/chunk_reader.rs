@@ -41,17 +41,17 @@ impl<'a> ChunkReader<'a> {
         }
     }
 
-    /// The image may be a retained one.
+    /// Also reads retained images.
     pub(crate) fn with_history(self) -> ChunkReader<'a> {
         ChunkReader { rpc: Rpc::PeekHistory, ..self }
     }
 
-    /// With all its bytes, if they were fetched and checked before.
+    /// Supplies the whole image, if it was already fetched and verified.
     pub(crate) fn with_whole(self, whole: Option<Vec<u8>>) -> ChunkReader<'a> {
         ChunkReader { read: if whole.is_some() { self.wanted } else { self.read }, whole, ..self }
     }
 
-    /// The next piece. The last one is only given if all were right.
+    /// The next chunk. The last one is returned only if the image's checksum matches.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         if self.read.length == self.wanted.length {
             return Ok(self.whole.take());
@@ -68,8 +68,7 @@ impl<'a> ChunkReader<'a> {
     }
 }
 
-/// The bytes of those images that are one piece and come intact. `ChunkReader` reads the others, and tells what is
-/// wrong with them.
+/// Fetches those images that fit into one chunk and arrive intact. `ChunkReader` reads the others, and reports errors.
 pub(crate) async fn read_small(
     client: &mut AsyncClient,
     name: &str,

@@ -27,9 +27,10 @@ use crate::error::ClientError;
 /// What has become of an accepted image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// For so many receivers it still waits.
+    /// The number of receivers for which the image still waits.
     pub missing: u32,
-    /// For so many it was deleted, by a limit or from a pool. A node that may have forgotten that refuses to answer.
+    /// The number of receivers for which a limit or a pool deleted it. A node that may have forgotten refuses to
+    /// answer.
     pub deleted: u32,
 }
 
@@ -56,18 +57,18 @@ pub struct AsyncClient {
     pub(crate) runtime: Runtime,
     pub(crate) deadline: Option<Duration>,
     cluster: ClusterId,
-    /// As the last node that it reached said.
+    /// The cluster's restore marker, from the last handshake.
     pub(super) restored: u64,
-    /// That were made so far.
+    /// The number of connections made so far.
     pub(super) connections: u64,
 }
 
-/// A connection may take another cluster until its first success.
+/// Lets a connection switch to another cluster until its first success.
 #[derive(Debug)]
 struct ClusterChoice {
     options: Options,
     is_made: AtomicBool,
-    /// Its cluster did not know a receiver.
+    /// A cluster has reported an unknown receiver.
     has_missed: AtomicBool,
 }
 
@@ -107,7 +108,7 @@ impl SharedConnection {
         })
     }
 
-    /// It costs next to nothing.
+    /// A client that uses this connection. Creating one is cheap.
     pub fn client(&self) -> AsyncClient {
         let known = self.multiplexer.known();
         AsyncClient {
@@ -164,7 +165,7 @@ impl AsyncClient {
         AsyncClient::with(runtime, options, |_| {})
     }
 
-    /// Images pass its connection, so it returns to its first address after a failure.
+    /// A worker's images pass through this connection, so it fails back to its first address.
     pub(crate) fn for_worker(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
         AsyncClient::with(runtime, options, |session| session.fails_back = true)
     }
@@ -326,7 +327,7 @@ impl AsyncClient {
     ) -> Result<Option<proto::dedup::DedupRecord>, ClientError> {
         let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
         proto::name::check_name(sender).map_err(invalid)?;
-        // No image has a longer one, or an empty one.
+        // No image has a longer path, or an empty one.
         let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
         let rpc = Rpc::DedupRecord(sender.to_owned(), name.to_owned(), path.to_owned());
         let RpcReply::DedupRecord(dedup_record) = self.ask("asking for an image", rpc).await? else {
@@ -383,7 +384,7 @@ impl AsyncClient {
         }
     }
 
-    /// For the next calls, unless the connection is shared.
+    /// Sets the deadline of later calls, unless the connection is shared.
     pub(crate) fn set_deadline(&mut self, deadline: Option<Duration>) {
         match &mut self.route {
             ClientChannel::Own(requests) => {
@@ -445,7 +446,7 @@ impl AsyncClient {
         reply.into_answer(what, self.deadline)
     }
 
-    /// The bodies of several answers, unchecked. That of a refusal is empty. A shared connection is not asked.
+    /// The unverified bodies of several replies; empty for a refusal. Returns nothing on a shared connection.
     pub(crate) async fn read_chunks(&mut self, rpcs: Vec<Rpc>) -> Vec<Vec<u8>> {
         match &mut self.route {
             ClientChannel::Own(requests) => requests.ask_all(rpcs).await.into_iter().map(|reply| reply.body).collect(),
@@ -491,7 +492,7 @@ impl AsyncClient {
     /// Returns whether the request is worth another try.
     async fn move_if_unknown(&mut self, choice: &ClusterChoice, rpc: &Rpc, reply: &RpcCompletion) -> bool {
         let had_missed = choice.has_missed.fetch_or(reply.is_unknown_receiver(), Ordering::AcqRel);
-        // The cluster that did not know it may have been stopped since.
+        // The cluster that did not know the receiver may have been stopped since.
         let is_in_doubt = reply.is_unknown_receiver() || reply.is_timeout() && had_missed;
         if !is_in_doubt {
             return false;

@@ -28,7 +28,7 @@ use crate::limits::{
 
 type ClusterAddresses = BTreeMap<ClusterId, Vec<String>>;
 
-/// For how long addresses may answer.
+/// How long discovery waits for addresses to answer.
 #[derive(Clone, Copy, PartialEq)]
 enum DiscoveryWait {
     ForAll,
@@ -36,16 +36,16 @@ enum DiscoveryWait {
     Briefly,
 }
 
-/// How likely it is that a cluster is meant.
+/// How likely a cluster is the one that the user means.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ClusterFit {
     Empty,
-    /// It has receivers, or does not tell.
+    /// It has receivers, or could not be asked.
     Used,
     KnowsReceiver,
 }
 
-/// If the addresses lead to several clusters, it warns. The result names the one that fits best, if there is one.
+/// If the addresses lead to several clusters, warns and pins the options to the best fit, if there is one.
 pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
     if !options.is_cluster_ambiguous() {
         return options;
@@ -77,8 +77,7 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
 }
 
 impl Options {
-    /// The clusters that answer at the addresses, each with its own. If `expected` is among them, it warns of the
-    /// others.
+    /// The clusters that answer, each with its addresses. If `expected` is among them, warns of the others.
     #[doc(hidden)]
     pub fn clusters_found(&self, expected: Option<ClusterId>) -> BTreeMap<ClusterId, Vec<String>> {
         let look = |wait| block_on(discover_clusters(Runtime::Threads, self, wait, 1));

@@ -17,17 +17,17 @@ use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
 
-/// How a request ended, and what its connection knows.
+/// How a request ended, and the state of its connection.
 #[derive(Debug)]
 pub(crate) struct RpcCompletion {
     event: RequestEvent,
     pub body: Vec<u8>,
-    /// Whose bytes those are.
+    /// The image that `body` belongs to.
     pub placed: Option<Box<PlacedImage>>,
     pub cluster: ClusterId,
-    /// As the last node that it reached said.
+    /// The cluster's restore marker, from the last handshake.
     pub restored: u64,
-    /// That were made so far.
+    /// The number of connections made so far.
     pub connections: u64,
 }
 
@@ -56,7 +56,7 @@ impl RpcCompletion {
     }
 }
 
-/// The I/O driver of a `RequestSession`. `C` is what other tasks tell it.
+/// The I/O driver of a `RequestSession`. `C` is the type of commands from other tasks.
 #[derive(Debug)]
 pub(crate) struct RequestDriver<C> {
     pub io: ConnectionDriver<C>,
@@ -86,12 +86,12 @@ impl<C: Send + 'static> RequestDriver<C> {
         })
     }
 
-    /// For a client that has the connection for itself.
+    /// Sends one request and waits for its reply. Only for a connection that is not shared.
     pub(crate) async fn ask(&mut self, rpc: Rpc) -> RpcCompletion {
         self.ask_all([rpc]).await.pop().expect("each question has a reply")
     }
 
-    /// The same for several at once. The replies are in their order.
+    /// Sends several requests at once, and returns the replies in the same order.
     pub(crate) async fn ask_all(&mut self, rpcs: impl IntoIterator<Item = Rpc>) -> Vec<RpcCompletion> {
         // The last call may have been cancelled.
         self.session.forget(|_| true);
@@ -134,7 +134,7 @@ impl<C: Send + 'static> RequestDriver<C> {
         Ok(true)
     }
 
-    /// Its reply appears in `replies` under the returned key.
+    /// Starts a request. Its reply appears in `replies` under the returned key.
     pub(crate) fn begin(&mut self, rpc: Rpc) -> RequestKey {
         self.key_last.0 += 1;
         if rpc.receiver().is_some() {

@@ -1,7 +1,7 @@
 //! Erases many images: first a plan that can be shown, then its steps.
 //!
-//! It keeps no progress. An image goes after all that was made of it, so after a kill the same search finds what is
-//! left.
+//! No progress is stored. An image is erased after everything derived from it, so after a crash the same search finds
+//! what is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::administering::path_checks;
 use crate::error::ClientError;
 use crate::files::utc;
 
-/// What an erasure takes with the images that it is given.
+/// Which related images an erasure also removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErasureScope {
@@ -39,28 +39,28 @@ pub struct Erasure {
     order: String,
     scope: ErasureScope,
     grant: Option<Grant>,
-    /// The one that was named, if any.
+    /// The inbox that the query named, or empty.
     inbox: String,
     elsewhere: Vec<Whereabouts>,
     overturned: Vec<Overturned>,
-    /// Originals.
+    /// The records of the matches' originals.
     named: BTreeSet<LogIndex>,
     members: FamilyMembers,
     matches: PlaceSet,
-    /// What an administrator has left to do; the last one goes next.
+    /// An administrator's remaining work; the last one is erased next.
     originals: Vec<OriginalImage>,
-    /// The same for any other key.
+    /// The remaining work of any other key, in the same order.
     steps: Vec<PlaceErasure>,
-    /// The original of its last step.
+    /// The original of the last completed step.
     previous: Option<LogIndex>,
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
     /// The lowest place that an inbox has refused.
     blocked_from: BTreeMap<InboxId, InboxSeq>,
-    /// Images through which a repetition finds a kept result.
+    /// Images that stay, so that a repeated erasure can find a kept result through them.
     held: BTreeSet<LogIndex>,
-    /// Of ordered inboxes: the first place that waits.
+    /// The first waiting place of each ordered inbox.
     next_places: BTreeMap<InboxId, InboxSeq>,
-    /// All earlier matches count as held, since a kept result's input is unknown.
+    /// Matches before this record count as held, since a kept result's input is unknown.
     held_before: LogIndex,
 }
 
@@ -70,12 +70,12 @@ impl Erasure {
         self.grant.is_none()
     }
 
-    /// The images that go, the oldest first.
+    /// The images to be erased, the oldest first.
     pub fn images(&self) -> impl Iterator<Item = &FoundImage> {
         self.members.values().filter(|image| self.takes(image))
     }
 
-    /// The places that these lose.
+    /// The places from which these images are erased.
     pub fn places(&self) -> impl Iterator<Item = (&FoundImage, &Whereabouts)> {
         let all = self.images().flat_map(|image| image.receivers.iter().map(move |at| (image, at)));
         all.filter(|(_, at)| self.loses(at))
@@ -92,7 +92,7 @@ impl Erasure {
         self.members.values().filter(is_derived).filter(|image| !self.takes(image))
     }
 
-    /// The receivers in other clusters to which a member of the families was sent. What has crossed stays there.
+    /// The receivers in other clusters to which a member of the families was sent. Copies there are not erased.
     pub fn linked(&self) -> BTreeSet<&str> {
         let names = self.members.values().flat_map(|image| &image.receivers).map(|at| at.name.as_str());
         names.filter(|name| is_remote(name)).collect()
@@ -206,7 +206,7 @@ impl Erasure {
         self.held.contains(&original) || step.is_match && original < self.held_before || self.is_blocked(&step.at)
     }
 
-    /// The place waits behind other images.
+    /// Keeps a place that waits behind other images, and all later places of its inbox.
     fn block(&mut self, step: &PlaceErasure) {
         self.blocked_from.insert(step.at.inbox, step.at.place);
         self.keep(step);
@@ -338,7 +338,7 @@ async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
     let action = erasure.action(erasure.originals[from..].to_vec());
     client.change_history(HistoryChange::for_cluster(action)).await?;
     if from == 0 && erasure.scope == ErasureScope::Copies {
-        // Workers went on until now.
+        // Workers may have added results since the plan was made.
         let mut later = FamilyMembers::new();
         gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
         for (record, image) in later {
@@ -368,7 +368,7 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
     if erasure.steps.len() == 1 {
         add_new_members(client, erasure).await?;
     }
-    // Only now, so that an error leaves something to do.
+    // The step is removed only now, so that it is retried after an error.
     let done = erasure.steps.iter().rposition(|other| (other.at.inbox, other.at.place) == (at.inbox, at.place));
     erasure.steps.remove(done.expect("no step was removed"));
     erasure.previous = Some(original_record);
@@ -398,7 +398,7 @@ async fn add_new_members(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
     add_steps(client, erasure, later).await
 }
 
-/// For a key that is no administrator's. An error changes nothing.
+/// Adds a step for each place of `members`, for a key without administrator rights. An error changes nothing.
 async fn add_steps(
     client: &mut AsyncClient,
     erasure: &mut Erasure,
@@ -437,7 +437,7 @@ fn places_of(images: &[FoundImage]) -> PlaceSet {
     images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
-/// Returns the families of the `named` originals. Those images leave `named` whose later stage contradicts the labels.
+/// Returns the families of the `named` originals. Drops from `named` those whose later stage contradicts the labels.
 async fn gather_unless_overturned(
     client: &mut AsyncClient,
     named: &mut BTreeSet<LogIndex>,
@@ -533,7 +533,7 @@ fn forget_description(image: &mut FoundImage) {
 /// refused: an unset variable must not choose what is erased.
 pub fn describe_query(query: &Query) -> Result<String, ClientError> {
     let empty_label = query.details.labels().find(|(_, value)| value.trim().is_empty());
-    // As `*$NAME*` is with an unset variable.
+    // `*$NAME*` becomes such a path if the variable is unset.
     let is_path_blank = !query.path.is_empty() && query.path.chars().all(|sign| sign == '*' || sign.is_whitespace());
     if empty_label.is_some() || is_path_blank {
         let filter = empty_label.map_or_else(|| "the path".to_owned(), |(key, _)| format!("the label {key}"));

@@ -25,7 +25,7 @@ pub(super) struct PlaceErasure {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum StepPhase {
-    /// Only a match leads to it. The latest generation goes first.
+    /// A place that is found only through a match. The latest generation goes first.
     Related(Reverse<u32>),
     /// A related image that waits behind a match, or that match.
     Mixed,
@@ -56,7 +56,7 @@ pub(super) fn sorted(
     phased.into_iter().map(|(_, step)| step).collect()
 }
 
-/// The records of its input and of its original.
+/// The records of an image's input and of its original.
 pub(super) fn parents(image: &FoundImage) -> impl Iterator<Item = LogIndex> {
     let original = if image.original_record == image.record { None } else { Some(image.original_record) };
     image.input.into_iter().chain(original)

@@ -12,7 +12,7 @@ use proto::refusal::Refusal;
 use crate::administering::client::AsyncClient;
 use crate::error::ClientError;
 
-/// Images that one call collects.
+/// The most images that one call collects.
 pub(super) const FAMILY_MAX: usize = 1_000_000;
 
 /// Images by their records.
@@ -33,7 +33,7 @@ pub(super) async fn find_in_all(client: &mut AsyncClient, query: &Query) -> Resu
     Ok(page)
 }
 
-/// One answer without erased images. It also finds an original that only its copies keep.
+/// One page without erased images. It includes an original that only its copies keep.
 pub(super) async fn find_unerased(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
     let has_states = query.name.is_empty() && query.fates != 0;
     let mut page = if has_states { find_in_all(client, query).await? } else { client.find_page(query).await? };
@@ -70,12 +70,12 @@ pub(super) async fn sealed_inboxes(client: &mut AsyncClient, name: &str) -> Resu
     Ok(sealed)
 }
 
-/// `None` for a key that may do everything.
+/// The grant of the client's key; `None` for an administrator.
 pub(super) async fn own_grant(client: &mut AsyncClient) -> Result<Option<Grant>, ClientError> {
     Ok(client.status().await?.grant.filter(|grant| !grant.administer))
 }
 
-/// Adds the images of these records, and all that was made of them. `trim` takes from each what is not needed.
+/// Adds the images of these records, and all derived from them. `trim` removes unneeded fields from each.
 pub(super) async fn gather(
     client: &mut AsyncClient,
     mut records: BTreeSet<LogIndex>,

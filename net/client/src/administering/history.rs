@@ -1,5 +1,5 @@
 //! The calls of a `Client` about history: what is retained, finding and reading images, and deleting them for good.
-//! Also whether the cluster still has a past that the client remembers: see `proto::timelines`.
+//! Also checks whether a restore has lost log entries that the client has seen: see `proto::timelines`.
 
 use std::time::Duration;
 
@@ -206,7 +206,7 @@ impl AsyncClient {
     /// # fn erase(client: &mut heliograph::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut query = heliograph::Query::everywhere();
     /// query.details = query.details.with_label("customer", "acme")?;
-    /// let mut erasure = client.plan_erasure(&query, heliograph::Reach::Derived)?;
+    /// let mut erasure = client.plan_erasure(&query, heliograph::ErasureScope::Derived)?;
     /// erasure.check_at_most(500)?;
     /// while erasure.left() > 0 {
     ///     client.continue_erasure(&mut erasure)?;
@@ -217,7 +217,7 @@ impl AsyncClient {
         erasure::plan_erasure(self, query, reach).await
     }
 
-    /// The same for some of the images that `find_to_erase` has found with this query.
+    /// As `plan_erasure`, for some of the images that `find_to_erase` has found with this query.
     #[doc(hidden)]
     pub async fn plan_erasure_among(
         &mut self,
@@ -228,8 +228,8 @@ impl AsyncClient {
         erasure::plan_erasure_among(self, query, matches, reach).await
     }
 
-    /// The same for these very images, whatever their labels and inboxes. The audit trail keeps `order`, so it
-    /// should not name the images.
+    /// As `plan_erasure`, for exactly these images, whatever their labels and inboxes. The audit trail keeps `order`,
+    /// so it should not name the images.
     pub async fn plan_erasure_of(
         &mut self,
         images: &[FoundImage],
@@ -239,14 +239,14 @@ impl AsyncClient {
         erasure::plan_erasure_of(self, images, order, reach).await
     }
 
-    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep. If
+    /// One page of the search that `plan_erasure` makes. It also finds an original that only its copies keep. If
     /// the whole search finds nothing, call `check_path`.
     #[doc(hidden)]
     pub async fn find_to_erase(&mut self, query: &Query) -> Result<Findings, ClientError> {
         erasure::find_to_erase(self, query).await
     }
 
-    /// The images of all those answers, without their descriptions.
+    /// The images of all pages of `find_to_erase`, without their descriptions.
     #[doc(hidden)]
     pub async fn find_all_to_erase(&mut self, query: &Query) -> Result<Vec<FoundImage>, ClientError> {
         erasure::find_all_to_erase(self, query).await
@@ -281,7 +281,7 @@ impl AsyncClient {
         Ok(page.archives)
     }
 
-    /// Says that images of a pool go to this archive. It does nothing until the cluster is upgraded.
+    /// Records that images of a pool go to this archive. It does nothing until the cluster is upgraded.
     #[doc(hidden)]
     pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<(), ClientError> {
         if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
@@ -291,7 +291,7 @@ impl AsyncClient {
         self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(drop)
     }
 
-    /// With an administrator's key: says that all archives at its address are gone. Nothing is deleted in them.
+    /// With an administrator's key: records that all archives at its address are gone. Nothing is deleted in them.
     #[doc(hidden)]
     pub async fn forget_archive(&mut self, archive: &KnownArchive) -> Result<(), ClientError> {
         let action = HistoryAction::ForgetArchive { address: archive.address.clone() };
@@ -331,13 +331,14 @@ impl AsyncClient {
         }
     }
 
-    /// Changes when the cluster notices that it was restored or moved. 0 if it never did, and until it has answered.
+    /// A marker that changes when the cluster notices that it was restored or moved. 0 if it never did, or has not
+    /// answered.
     #[doc(hidden)]
     pub fn restored(&self) -> u64 {
         self.restored
     }
 
-    /// How often it has connected. As long as that stays the same, the cluster has not gone back.
+    /// How often the client has connected. While that stays the same, the cluster has not been restored.
     #[doc(hidden)]
     pub fn connections(&self) -> u64 {
         self.connections

@@ -17,11 +17,11 @@ use crate::error::ClientError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KnownKey {
-    /// What it allows.
+    /// What the key allows.
     pub grant: Grant,
     /// See `Client::grant_restricted`.
     pub is_restricted: bool,
-    /// Of a sign-in link or its token: the key that made it.
+    /// For a sign-in link or its token: the key that created it.
     pub parent: Option<KeyId>,
 }
 
@@ -31,7 +31,7 @@ pub struct KnownKey {
 pub struct SignInKey(Secret);
 
 impl SignInKey {
-    /// A new one, which no cluster knows yet.
+    /// A new key, which no cluster knows yet.
     pub fn random() -> SignInKey {
         let mut bytes = [0; TOKEN_BYTES];
         getrandom::fill(&mut bytes).expect("Linux has random numbers");
@@ -48,7 +48,7 @@ impl SignInKey {
         hex::encode(self.0.0)
     }
 
-    /// By what the cluster knows it.
+    /// The id by which the cluster knows this key.
     pub fn id(&self) -> KeyId {
         self.0.id()
     }
@@ -103,8 +103,8 @@ impl AsyncClient {
         self.ask("signing in", Rpc::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
     }
 
-    /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has
-    /// made, or is.
+    /// Revokes a token, or a link and its token. Returns `false` unless `key` is this client's key, or was created by
+    /// it.
     #[doc(hidden)]
     pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
         let rpc = Rpc::SignIn(SignInStep::End, key.0);

@@ -12,7 +12,7 @@ use crate::administering::family::FamilyMembers;
 use crate::error::ClientError;
 use crate::files::file_name::printable;
 
-/// An image that an erasure keeps, by its newest stage that has another value for a label of the filter.
+/// An image that an erasure spares, identified by its newest stage that has another value for a label of the filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overturned {
@@ -20,17 +20,17 @@ pub struct Overturned {
     pub image: ImageId,
     /// Its path or name.
     pub path: String,
-    /// `KEY=VALUE`, as it has it.
+    /// The contradicting label, as `KEY=VALUE`.
     pub label: String,
 }
 
 impl Overturned {
-    /// For a stage that the cluster need not have.
+    /// Describes a stage, which need not exist in the cluster.
     pub fn new(image: ImageId, path: String, label: String) -> Overturned {
         Overturned { image, path, label }
     }
 
-    /// The error of an erasure that cannot keep it: it takes all that was made of its images.
+    /// The error of an erasure that includes derived images, and so cannot spare this one.
     pub fn refusal(&self) -> ClientError {
         let Overturned { image, path, label } = self;
         let text = format!(
@@ -43,7 +43,7 @@ impl Overturned {
     }
 }
 
-/// What each image says about the labels. It sees the images before they lose their descriptions, in any order.
+/// Records which images match or contradict the labels. Add each before its description is dropped, in any order.
 pub(super) struct LabelConflicts<'a> {
     labels: &'a Details,
     matches: BTreeSet<LogIndex>,
@@ -65,8 +65,8 @@ impl<'a> LabelConflicts<'a> {
         }
     }
 
-    /// By their originals. A match after the contradiction counts only if it was made of that: any other may have
-    /// inherited its labels from before.
+    /// The contradicting stages, by their originals. A later match cancels a contradiction only if it was derived from
+    /// it: any other may have inherited its labels from before.
     pub(crate) fn overturned(mut self, members: &FamilyMembers) -> BTreeMap<LogIndex, Overturned> {
         let mut matched = BTreeSet::new();
         let mut contradictions = BTreeMap::new();

@@ -11,8 +11,7 @@ use proto::ring::Ring;
 /// The missing images, each with the core on which it is stranded. Damaged ones have none.
 pub type MissingImages = BTreeMap<ObjectId, Option<CoreAddress>>;
 
-/// Sends `ClientRequest::MissingImages`, which is about a core's own copies if `is_stranded`, and else about the
-/// cluster.
+/// Sends `ClientRequest::Missing`, which asks about a core's own copies if `is_stranded`, and else about the cluster.
 pub trait CoreQueries {
     type Error;
 
@@ -25,7 +24,7 @@ pub trait CoreQueries {
 /// What the nodes have just said of themselves.
 pub struct LossSurvey<'a> {
     pub ring: &'a Ring,
-    /// Those that are `is_up`; at least one.
+    /// The nodes for which `is_up` holds; at least one.
     pub nodes: &'a [NodeStatus],
     pub conditions: &'a BTreeMap<NodeId, NodeCondition>,
 }
@@ -36,7 +35,7 @@ pub fn is_up(ring: &Ring, status: &NodeStatus) -> bool {
 }
 
 impl LossSurvey<'_> {
-    /// What is missing, and of how many copies nobody knows it yet. The list is complete only if that number is 0.
+    /// The missing images, and the number of copies still undecided. The list is complete only if that number is 0.
     pub fn survey<C: CoreQueries>(&self, cores: &mut C) -> Result<(MissingImages, u64), C::Error> {
         // In this order, or an image that is decided in between would be in neither.
         let undecided = self.undecided(cores)?;

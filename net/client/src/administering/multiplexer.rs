@@ -77,7 +77,7 @@ impl Drop for Multiplexer {
 async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex<ConnectionInfo>>) {
     let mut waiting: BTreeMap<RequestKey, oneshot::Sender<RpcCompletion>> = BTreeMap::new();
     loop {
-        // Like a client between its calls, an idle one neither pings nor connects.
+        // Like a client between its calls, an idle task neither pings nor connects.
         let mut input = match waiting.is_empty() {
             true => {
                 let input = requests.io.idle().await;
@@ -112,7 +112,7 @@ async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             let answered_at = if reply.is_answer() { Some(Instant::now()) } else { known.answered_at };
             *known = ConnectionInfo { answered_at, cluster, restored, has_failed: requests.failure.is_some() };
-            // It fails only if the call was cancelled.
+            // Sending fails only if the call was cancelled.
             if let Some(reply_to) = waiting.remove(&key) {
                 let _ = reply_to.send(reply);
             }

@@ -23,7 +23,7 @@ pub struct NodeReport {
     pub status: NodeStatus,
     /// Its faults.
     pub condition: NodeCondition,
-    /// Only over an encrypted connection.
+    /// The node's certificate, if the connection is encrypted.
     pub certificate: Option<Vec<u8>>,
 }
 
@@ -100,7 +100,7 @@ pub(super) struct NodeConnection<'a> {
     address: &'a str,
     connection: Connection,
     timeout: Duration,
-    /// Body bytes in all.
+    /// The total body bytes that the node has allowed.
     credit: u64,
     sent: u64,
 }
@@ -152,7 +152,7 @@ impl<'a> NodeConnection<'a> {
         self.reply(pick).await
     }
 
-    /// A body waits for credit.
+    /// Sends a request, after waiting for enough credit for its body.
     pub(crate) async fn send(&mut self, request: &ClientRequest, body: &[u8]) -> Result<(), ClientError> {
         let sent = self.sent + body.len() as u64;
         if sent > self.credit {
@@ -163,7 +163,7 @@ impl<'a> NodeConnection<'a> {
         queued.map_err(|error| ClientError::Connection { address: self.address.to_owned(), text: error.to_string() })
     }
 
-    /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
+    /// Waits for the reply that `pick` accepts. Others, such as membership updates, are skipped.
     pub(crate) async fn reply<T>(&mut self, pick: impl Fn(ClientReply) -> Option<T>) -> Result<T, ClientError> {
         let failed = |text: String| ClientError::Connection { address: self.address.to_owned(), text };
         let connection = &mut self.connection;

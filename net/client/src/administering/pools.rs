@@ -31,7 +31,7 @@ impl AsyncClient {
         Ok(self.change_inbox(name, InboxId(0), body).await?.inbox)
     }
 
-    /// Lets failed images of a pool wait again, without attempts. Returns how many of them had failed.
+    /// Requeues failed images of a pool, and resets their attempts. Returns how many of them had failed.
     pub async fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
         self.change_places(pool, places, |places| InboxAction::Retry { places }).await
     }
@@ -41,7 +41,7 @@ impl AsyncClient {
         self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false, lease: 0 }).await
     }
 
-    /// One change, as it is. A `Worker` does that for a program.
+    /// Sends one raw change. Programs normally use a `Worker`.
     #[doc(hidden)]
     pub async fn change_inbox(
         &mut self,
@@ -74,7 +74,7 @@ impl AsyncClient {
         Ok(changed)
     }
 
-    /// As `change_inbox_as`, and a lease may be one of a batch: see `WorkerFacts::batch`.
+    /// As `change_inbox_as`, and a lease may be one of a batch: see `WorkerInfo::batch`.
     #[doc(hidden)]
     pub async fn work(
         &mut self,
@@ -97,7 +97,7 @@ impl AsyncClient {
         })
     }
 
-    /// The same without workers, for each pool that the key may read and that had images or workers under this leader.
+    /// As `pool_activity` without workers, for each readable pool that had images or workers under this leader.
     pub async fn pool_activities(&mut self) -> Result<Vec<PoolActivity>, ClientError> {
         let mut all = Vec::new();
         let mut first = InboxId(0);

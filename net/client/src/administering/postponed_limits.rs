@@ -1,4 +1,4 @@
-//! The calls of a `Client` that change limits with care: first see what they delete, and let them begin later.
+//! The calls of a `Client` that preview what new limits would delete, and postpone them.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl AsyncClient {
         self.count_losses(|counted| Rpc::Preview(name.to_owned(), change, counted)).await
     }
 
-    /// The same for the retained images, and a new retention; `None` is the cluster's default.
+    /// As `preview_limits`, for the retained images and a new retention; `None` is the cluster's default.
     #[doc(hidden)]
     pub async fn preview_retention(
         &mut self,
@@ -56,7 +56,7 @@ impl AsyncClient {
         self.preview_history(name, HistoryLimit { retention, keep_ms: None }).await
     }
 
-    /// The same for the retained images, and a new `Rules::keep_ms`.
+    /// As `preview_limits`, for the retained images and a new `Rules::keep_ms`.
     #[doc(hidden)]
     pub async fn preview_expiry(&mut self, name: &str, keep_ms: u64) -> Result<LimitsPreview, ClientError> {
         self.preview_history(name, HistoryLimit { retention: None, keep_ms: Some(keep_ms) }).await

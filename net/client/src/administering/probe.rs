@@ -1,8 +1,7 @@
 //! Many probes in flight on one connection: the load of commit measurements.
 //!
-//! One thread, no channel: each turn reads what one system call gives, answers each `ProbeDone` with the next probe
-//! into the write buffer, and sends that buffer with one more system call. At 64 in flight a turn carries tens of
-//! probes.
+//! One thread, no channel: each iteration reads with one system call, buffers a new probe for each `Done`, and sends
+//! the buffer with one more. At 64 in flight an iteration carries tens of probes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +18,7 @@ use crate::connecting::options::Options;
 use crate::error::ClientError;
 use crate::limits::{CONNECT_MAX, PROBE_ANSWER_MAX, PROBE_REFUSED_WAIT, PROBES_IN_FLIGHT_MAX};
 
-/// What a load does.
+/// The settings of a probe load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbePlan {
     /// Probes in flight; clamped to 1 to `PROBES_IN_FLIGHT_MAX`.
@@ -43,7 +42,7 @@ pub struct ProbeSample {
     pub index: LogIndex,
 }
 
-/// What a load did.
+/// The result of a probe load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct ProbeReport {
     /// Probes committed.
@@ -127,7 +126,7 @@ impl ProbeLoad {
 struct ProbeRun<'l, F> {
     load: &'l mut ProbeLoad,
     payload: Vec<u8>,
-    /// The first is the oldest.
+    /// When each unanswered probe was sent, the oldest first.
     open: BTreeMap<RequestId, Instant>,
     started: Instant,
     ends_at: Instant,
@@ -214,7 +213,7 @@ impl<F: FnMut(ProbeSample)> ProbeRun<'_, F> {
                 Ok(())
             }
             ClientReply::Failure { refusal, text, .. } => Err(ClientError::Refused { refusal, text }),
-            // News of the ring, for example.
+            // A ring update, for example.
             _ => Ok(()),
         }
     }

@@ -15,9 +15,9 @@ use crate::error::ClientError;
 
 /// From which inbox images are forwarded, by whom and to whom.
 ///
-/// Equal ones, also in other processes, share their progress: the last place that was forwarded. Nothing up to there is
-/// forwarded again, for as long as the cluster remembers idempotency keys. So each selection of images needs a key of
-/// its own.
+/// Equal `Forward`s, also in other processes, share their progress: the last place that was forwarded. Nothing up to
+/// there is forwarded again, for as long as the cluster remembers idempotency keys. So each selection of images needs a
+/// key of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Forward(ForwardRequest);
@@ -68,7 +68,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// These places, which are sorted. A program that has stored `left` and `missing` can continue with this.
+    /// A replay of these places, in ascending order. A program that has stored `left` and `missing` can resume with
+    /// this.
     pub fn from_places(forward: Forward, mut places: Vec<InboxSeq>) -> Replay {
         places.sort_unstable();
         places.dedup();
@@ -89,8 +90,8 @@ impl Replay {
         self.plan.passed - self.plan.skipped()
     }
 
-    /// At least so many were passed over by an earlier run under this idempotency key, since they were not selected
-    /// then.
+    /// A lower bound of the images that an earlier run under this idempotency key passed over, since it did not select
+    /// them.
     pub fn skipped(&self) -> u64 {
         self.plan.skipped()
     }
@@ -116,9 +117,8 @@ impl AsyncClient {
         }
     }
 
-    /// Finds the images of a replay in its source. Those do not count that were accepted after its idempotency key was
-    /// first used. So a replay into its own inbox ends, and planning it again continues it. See also
-    /// `leave_out_repeats`.
+    /// Finds the images of a replay in its source, except those accepted after its idempotency key was first used. So a
+    /// replay into its own inbox ends, and planning it again resumes it. See also `leave_out_repeats`.
     pub async fn plan_replay(&mut self, forward: Forward, query: &Query) -> Result<Replay, ClientError> {
         let progress = self.forward_some(&forward, &[]).await?;
         let start = LogIndex(progress.session.0);

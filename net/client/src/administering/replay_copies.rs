@@ -1,6 +1,6 @@
 //! Leaves out of a replay the copies that earlier replays have made of its images.
 //!
-//! Each answer of the search is judged alone, by asking the cluster. So a gateway needs no memory between requests.
+//! Each page of the search is checked on its own, by asking the cluster. So a gateway keeps no state between requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -53,7 +53,7 @@ impl ReplayPlan {
         self.left.iter().take(PLACES_MAX).map(InboxSeq).collect()
     }
 
-    /// Takes the answer to that request, or the progress of earlier runs.
+    /// Applies the reply to the request for `batch`, or the progress of earlier runs.
     pub fn on_forwarded(&mut self, forwarded: &Forwarded) {
         self.confirmed = self.confirmed.max(forwarded.images);
         self.passed += self.left.remove(0, forwarded.upto.0);
@@ -94,7 +94,7 @@ impl PlaceRanges {
         self.runs().map(|(first, last)| (last + 1).saturating_sub(first)).sum()
     }
 
-    /// Returns how many of `from..=upto` it had.
+    /// Removes `from..=upto`, and returns how many places that were.
     fn remove(&mut self, from: u64, upto: u64) -> u64 {
         let mut removed = 0;
         while let at = self.0.partition_point(|(_, last)| *last < from)

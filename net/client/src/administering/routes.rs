@@ -10,7 +10,7 @@ use crate::administering::client::{AsyncClient, Client, mismatched_reply};
 use crate::administering::session::{Rpc, RpcReply};
 use crate::error::ClientError;
 
-/// How often a change is made anew because another one came between.
+/// How often a change is retried after a concurrent one (compare-and-swap).
 const TRIES_MAX: usize = 200;
 
 #[blocking(Client)]
@@ -91,7 +91,7 @@ impl AsyncClient {
     ) -> Result<(), ClientError> {
         for _ in 0..TRIES_MAX {
             let (known, revision) = self.route_and_revision(name).await?;
-            // Also without a difference: the key may lack the right, and see nothing.
+            // Sent even if nothing changes: a key without the right sees no route, and must be refused.
             let wanted = make(known.as_ref().map(|known| &*known.route));
             if !may_starve
                 && let Some(wanted) = &wanted

@@ -57,10 +57,10 @@ pub enum Rpc {
     /// Whether all receivers have the image of these records. A node answers after that many milliseconds at the
     /// latest.
     Received(Vec<LogIndex>, u32),
-    /// The links to other clusters; all that were made before the request, if it is true.
+    /// The links to other clusters. If the flag is set, the reply includes all that were made before the request.
     Links(bool),
-    /// The images that wait for this receiver, after that place; all that were accepted before the request, if it is
-    /// true.
+    /// The images that wait for this receiver, after that place. If the flag is set, the reply includes all that were
+    /// accepted before the request.
     Waiting(String, InboxSeq, bool),
     /// A piece of the image at this place of the receiver's inbox, from that byte on.
     Peek(String, InboxSeq, u64),
@@ -114,7 +114,7 @@ pub enum Rpc {
     DropSeen(InboxDrop, u64),
     /// All timelines of the cluster.
     Timelines,
-    /// Only the newest one that the node knows.
+    /// Only the newest timeline that the node knows.
     Timeline,
     /// See `ClientRequest::Activity`.
     Activity(String, InboxId),
@@ -170,8 +170,8 @@ pub enum RpcReply {
     Peeked,
     /// To `Received`: how many receivers do not have the image.
     Received(u32),
-    /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how
-    /// many that was.
+    /// To `Received`, if the image was deleted for some receivers: how many may still get it, and for how many it was
+    /// deleted.
     Deleted(u32, u32),
     /// To `ChangeInbox`, `ChangeHistory` and `Postpone`.
     InboxChanged(InboxChanged),
@@ -210,7 +210,7 @@ pub enum RequestInput {
     Connection(ConnectionInput),
     /// Ask this.
     Ask {
-        /// The user's name for it.
+        /// The caller's id for the request.
         key: RequestKey,
         /// What to ask.
         rpc: Rpc,
@@ -224,14 +224,14 @@ pub enum RequestInput {
 pub enum RequestEvent {
     /// Answered.
     Answered {
-        /// The key that its submission or request had.
+        /// The key given in `RequestInput::Ask`.
         key: RequestKey,
         /// The answer.
         answer: RpcReply,
     },
     /// Refused permanently.
     Refused {
-        /// The key that its submission or request had.
+        /// The key given in `RequestInput::Ask`.
         key: RequestKey,
         /// The kind of refusal.
         refusal: Refusal,
@@ -240,7 +240,7 @@ pub enum RequestEvent {
     },
     /// No answer until the deadline.
     GaveUp {
-        /// The key that its submission or request had.
+        /// The key given in `RequestInput::Ask`.
         key: RequestKey,
         /// The last problem with each node.
         last_errors: AddressErrors,
@@ -254,7 +254,7 @@ pub enum RequestEvent {
 pub struct RequestSession {
     connector: NodeConnector,
     pub(crate) deadline: Option<Duration>,
-    /// Between requests.
+    /// Whether the session returns to its first address between requests.
     pub(crate) fails_back: bool,
     phase: RequestPhase,
     open: BTreeMap<RequestId, OpenRequest>,
@@ -353,7 +353,7 @@ impl RequestSession {
         self.on_down(now);
     }
 
-    /// Nobody waits for these any more: they are neither repeated nor reported.
+    /// Drops cancelled requests: they are neither repeated nor reported.
     pub(crate) fn forget(&mut self, is_unwanted: impl Fn(RequestKey) -> bool) {
         self.open.retain(|_, open| !is_unwanted(open.key));
     }

@@ -18,7 +18,7 @@ use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
 
 const REQUEST: RequestId = RequestId(1);
-/// Before a busy node is asked again.
+/// The delay before a busy node is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection to one core, for an administrator. All calls block.
@@ -47,7 +47,7 @@ impl<'a> TakeBackClient<'a> {
         Ok(TakeBackClient { connection, timeout })
     }
 
-    /// The waiting and retained images whose bytes no node has. Any core takes them.
+    /// The waiting and retained images whose bytes no node has. Any core accepts their bytes.
     pub fn damaged(&mut self) -> Result<Vec<ObjectId>, ClientError> {
         self.list(false)
     }
@@ -62,13 +62,13 @@ impl<'a> TakeBackClient<'a> {
         self.count(true)
     }
 
-    /// The images that this core cannot read, and that no other holder supplies. Only this core takes them.
+    /// The images that this core cannot read, and that no other holder supplies. Only this core accepts their bytes.
     /// While a node is down, those that the core has not asked for yet are among them.
     pub fn stranded(&mut self) -> Result<Vec<ObjectId>, ClientError> {
         self.list(true)
     }
 
-    /// Sends one chunk of such an image. That proves nothing: the image is back only once it has left its list.
+    /// Sends one chunk of a damaged or stranded image. The image is restored only once it has left that list.
     pub fn send(&mut self, object: ObjectId, offset: u64, chunk: &[u8]) -> Result<(), ClientError> {
         let ObjectId { image, fingerprint } = object;
         let request = ClientRequest::TakeBack { request: REQUEST, image, fingerprint, offset, crc32: crc32(chunk) };

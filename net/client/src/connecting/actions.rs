@@ -63,7 +63,7 @@ pub struct SessionOptions {
     pub deadline: Option<Duration>,
 }
 
-/// The facts of `ClientReply::Welcome`.
+/// The fields of `ClientReply::Welcome`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Welcome {
     /// The version both speak.
@@ -74,7 +74,7 @@ pub struct Welcome {
     pub node: NodeId,
     /// Which core serves the connection.
     pub core: CoreId,
-    /// The nodes for the name in the target.
+    /// The home of the name in the handshake's target, and other nodes to contact.
     pub guide: HomeInfo,
     /// Largest image that the cluster accepts.
     pub image_bytes_max: u64,
@@ -85,7 +85,7 @@ pub struct Welcome {
 }
 
 impl Welcome {
-    /// The facts, if `reply` is a welcome; else the reply as it was.
+    /// Unpacks a welcome. Returns any other reply as the error.
     pub fn from_reply(reply: ClientReply) -> Result<Welcome, Box<ClientReply>> {
         match reply {
             ClientReply::Welcome {
@@ -121,7 +121,7 @@ pub enum ConnectFailure {
     },
 }
 
-/// The body of a received frame, as the driver computed it. The frame's own checksum was right.
+/// The length and checksum of a received frame's body, computed by the driver. The frame's own checksum was right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyFacts {
     /// Bytes.
@@ -155,8 +155,7 @@ pub enum ConnectionInput {
         /// The explanation for people.
         text: String,
     },
-    /// Bytes moved that make no whole frame yet, or a step of connecting is done. A driver that never says so needs a
-    /// fast network.
+    /// Part of a frame was transferred, or a step of connecting is done. Without this input, slow networks time out.
     Progress {
         /// The connection that it concerns.
         connection: ConnectionId,
@@ -165,7 +164,7 @@ pub enum ConnectionInput {
     Reply {
         /// The connection that it concerns.
         connection: ConnectionId,
-        /// What the node says.
+        /// The node's message.
         reply: ClientReply,
         /// For `ClientReply::Chunk`.
         body: Option<BodyFacts>,
@@ -195,10 +194,10 @@ pub enum SessionAction<E> {
     Send {
         /// The connection that it concerns.
         connection: ConnectionId,
-        /// What to say.
+        /// The message.
         request: ClientRequest,
     },
-    /// See the session.
+    /// An event that is specific to this kind of session.
     Event(E),
 }
 

@@ -9,9 +9,9 @@ use crate::limits::ADDRESS_ERRORS_MAX;
 /// The last error with each address, the latest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressErrors {
-    /// No address twice, at most TROUBLES_MAX.
+    /// No address twice, at most `ADDRESS_ERRORS_MAX`.
     list: Vec<AddressError>,
-    /// As far as the guide of `with_quorum_check` and these errors tell.
+    /// No majority of the voters seems reachable. Set by `with_quorum_check`.
     no_majority: bool,
 }
 
@@ -61,7 +61,7 @@ impl AddressErrors {
         }
     }
 
-    /// The node did what was asked.
+    /// Forgets the error of a node that has served a request.
     pub(crate) fn forget(&mut self, address: &str) {
         self.list.retain(|last_error| last_error.address != address);
     }

@@ -13,7 +13,8 @@ use crate::connecting::options::Options;
 
 static ALL: Mutex<Vec<Weak<ClusterAffinity>>> = Mutex::new(Vec::new());
 
-/// The first cluster that knew a receiver, until another one has all its addresses. Only for Heliograph's own crates.
+/// Pins connections to the first cluster that knew a receiver, until another cluster has taken over all its addresses.
+/// Only for Heliograph's own crates.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct ClusterAffinity {
@@ -22,7 +23,7 @@ pub struct ClusterAffinity {
 }
 
 impl ClusterAffinity {
-    /// Until it is dropped, it hears of all connections to these addresses. `None` if they leave no choice.
+    /// Tracks all connections to these addresses until the result is dropped. `None` if the cluster is unambiguous.
     pub fn begin(options: &Options) -> Option<Arc<ClusterAffinity>> {
         if !options.is_cluster_ambiguous() {
             return None;

@@ -7,7 +7,7 @@ use proto::time::micros;
 
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 
-/// Draws waits. Deterministic in its seed.
+/// Computes the delays, deterministically for a seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     state: u64,

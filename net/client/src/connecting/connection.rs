@@ -36,27 +36,27 @@ use crate::limits::{
 
 /// A connection after its handshake. After an error it cannot be used any more.
 pub struct Connection {
-    /// As its welcome said.
+    /// The cluster's restore marker, from the handshake.
     pub(super) restored: u64,
     socket: NodeSocket,
     encoder: Encoder,
-    /// At most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit.
+    /// The write buffer: at most WRITE_BUFFER_BYTES and one small frame. A backlog is bounded by the credit.
     out: Vec<u8>,
-    /// Of `out`.
+    /// The bytes of `out` that were already sent.
     out_sent: usize,
-    /// The socket had no room for the rest of `out`.
+    /// The socket's buffer was too full for the rest of `out`.
     has_backlog: bool,
     /// The node has the beginning of a body that is still to be sent.
     omit: Option<BodyPrefix>,
-    /// The node was told of it.
+    /// A partial body from the last connection, which the node was asked to continue.
     cut: Option<PartialBody>,
     /// See `has_moved`.
     is_moving: bool,
-    /// Received since `take_body_bytes`.
+    /// Body bytes received since the last `take_body_bytes`.
     body_bytes: u64,
-    /// Received; at most READ_BUFFER_BYTES more than one header and meta.
+    /// The read buffer: at most READ_BUFFER_BYTES more than one header and meta.
     ahead: Vec<u8>,
-    /// Of `ahead`.
+    /// The bytes of `ahead` that were already parsed.
     used: usize,
     /// The frame whose body is arriving.
     begun: Option<IncomingFrame>,
@@ -86,7 +86,7 @@ pub(crate) struct Dialer {
     key: Option<KeySource>,
     target: CoreSelector,
     cluster: ClusterId,
-    /// Of each step.
+    /// The timeout of each step.
     timeout: Duration,
     /// Which address of a name is tried first. By default, all connections of a process begin at the same one.
     pub rotation: u64,
@@ -96,7 +96,7 @@ pub(crate) struct Dialer {
 pub(crate) enum DialEvent {
     /// A round trip is done, and it was not the last.
     Step,
-    /// This address has refused the client for this reason, as another cluster would.
+    /// An address has refused the client as another cluster would: the address, and the reason.
     ForeignNode(String, String),
 }
 
@@ -363,7 +363,7 @@ impl Connection {
         self.ahead.len() - self.used >= FRAME_HEADER_BYTES
     }
 
-    /// What the node showed to prove who it is, if the connection is encrypted.
+    /// The node's certificate, if the connection is encrypted.
     pub fn certificate(&self) -> Option<Vec<u8>> {
         self.socket.certificate()
     }
@@ -397,15 +397,15 @@ impl Connection {
         Ok(Some((reply, body)))
     }
 
-    /// After `receive_now` found nothing: see `Socket::wait`.
+    /// After `receive_now` found nothing: see `NodeSocket::wait`.
     pub(crate) async fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
         self.socket
             .wait(if self.has_backlog { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN }, other, timeout)
             .await
     }
 
-    /// As `queue`, for a chunk. A task waits here for room as long as a thread does there, so that chunks do not pile
-    /// up in memory.
+    /// As `queue`, for a chunk. A task waits here for the socket as long as a thread blocks in `queue`, so that chunks
+    /// do not pile up in memory.
     pub(crate) async fn queue_chunk(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
         let waits = !self.has_backlog && !self.socket.may_block();
         self.queue(request, body)?;
@@ -448,7 +448,7 @@ impl Connection {
         Ok(true)
     }
 
-    /// False if nothing has arrived.
+    /// Fills the read buffer. False if nothing has arrived.
     fn read_ahead(&mut self) -> io::Result<bool> {
         let was_full = self.ahead.len() == self.ahead.capacity();
         self.ahead.drain(..std::mem::take(&mut self.used));
@@ -486,7 +486,7 @@ impl Connection {
                 left => self.socket.wait_writable(left)?,
             }
         };
-        // A socket with room takes bytes even if the node is dead.
+        // A socket with free buffer space accepts bytes even if the node is dead.
         self.is_moving |= self.has_backlog && self.socket.sent() > sent;
         if 2 * self.out_sent >= self.out.len() {
             self.out.drain(..std::mem::take(&mut self.out_sent));

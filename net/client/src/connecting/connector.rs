@@ -12,13 +12,13 @@
 //!
 //! A node that refuses the cluster or the key is skipped. `refusals` decides when that ends the session.
 //!
-//! The addresses that the cluster names for its nodes may be out of this client's reach: see `reachability`. A client
-//! that needs no certain node returns to its first address (`failback`), and stays if the status there says that the
-//! node is fit.
+//! The addresses that the cluster advertises may be unreachable from this client: see `reachability`. A client that
+//! needs no particular node returns to its first address (`failback`), and stays if that node's status says that it is
+//! ready.
 //!
-//! Any byte shows that a node lives (`ConnectionInput::Progress`). A node that receives slowly says so by repeating its
-//! credit: a keepalive. It keeps a chunk that is cut off, so the connection goes back there: at once, or as soon as
-//! another node shows that the network works.
+//! Any byte shows that a node is alive (`ConnectionInput::Progress`). A node that receives slowly repeats its credit as
+//! a keepalive. The node keeps a partly received chunk, so the client reconnects to it: at once, or as soon as another
+//! node shows that the network works.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,7 +55,7 @@ const READINESS_REQUEST: RequestId = RequestId(0);
 /// What an input about the connection means to its session.
 #[derive(Debug)]
 pub enum ConnectorEvent {
-    /// Nothing.
+    /// The session need not react.
     Nothing,
     /// The connection is up.
     Established(Box<Welcome>),
@@ -74,7 +74,7 @@ enum ConnectorState {
     Established(Established),
 }
 
-/// Whether a node must be fit before the connection is up.
+/// Whether a node must report that it is ready before the connection counts as up.
 #[derive(Debug)]
 enum ReadinessCheck {
     None,
@@ -91,9 +91,9 @@ pub struct Established {
     pub core: CoreId,
     pub since: Timestamp,
     target: CoreSelector,
-    /// Whose home the node was asked for last.
+    /// The receiver whose home was last looked up at this node.
     home_lookup: String,
-    /// As the node last said.
+    /// The highest credit that the node has granted.
     credit: u64,
     keepalive_at: Option<Timestamp>,
     heard_at: Timestamp,
@@ -123,15 +123,15 @@ pub struct NodeConnector {
     /// A node of `cluster` has answered.
     answered: bool,
     guide: HomeInfo,
-    /// A pool or route, whose senders may use any node.
+    /// A pool or route whose senders may use any node.
     unpinned_receiver: Option<String>,
-    /// From then on, nodes sent only older guides.
+    /// Since when nodes have sent only a `HomeInfo` older than `guide`.
     older_since: Option<Timestamp>,
     state: ConnectorState,
     connection_last: u64,
     /// At most one for each given node and contact.
     backoffs: BTreeMap<String, AddressBackoff>,
-    /// Could not be connected to since a node of the cluster last answered.
+    /// Addresses that could not be connected to since a node of the cluster last answered.
     failed: BTreeSet<String>,
     /// The addresses in `failed` that refused the handshake.
     refusals: HandshakeRefusals,
@@ -141,7 +141,7 @@ pub struct NodeConnector {
     timeouts: Timeouts,
     /// The last keepalive or progress.
     moved_at: Timestamp,
-    /// There ever was a keepalive.
+    /// Whether a keepalive has ever arrived.
     was_slow: bool,
     /// Where a slow upload was cut off.
     cut_at: Option<(String, CoreId)>,
@@ -180,8 +180,8 @@ impl NodeConnector {
         }
     }
 
-    /// It waits until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients a few seconds
-    /// before that, and would drop the details of images, or their order.
+    /// Makes the connector wait until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients
+    /// a few seconds before that, and would drop the details of images, or their order.
     pub fn for_images(self) -> NodeConnector {
         NodeConnector { sends_images: true, ..self }
     }
@@ -191,7 +191,7 @@ impl NodeConnector {
         NodeConnector { reachability: Reachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
     }
 
-    /// The present node does not pass the connection on to the home, so the home's own address is worth another try.
+    /// The present node does not hand the connection over to the home, so the home's own address is worth another try.
     pub(crate) fn on_not_passed(&mut self) {
         self.reachability.release();
     }
@@ -248,8 +248,8 @@ impl NodeConnector {
         self.backoff.delay(failures)
     }
 
-    /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while,
-    /// it is given up: the cluster may have been restored from an older copy.
+    /// Adopts a node's `HomeInfo`, unless a newer one is known. If no node confirms the newer one for a while, it is
+    /// given up: the cluster may have been restored from an older copy.
     fn take_guide(&mut self, now: Timestamp, guide: HomeInfo) {
         let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
         if !is_older || now >= *self.older_since.get_or_insert(now) + GUIDE_UNCONFIRMED_MAX {
@@ -402,7 +402,7 @@ impl NodeConnector {
     }
 
     /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
-    /// and gives up a silent one. Then it returns `Down`.
+    /// and gives up a silent one. In that last case it returns `Down`.
     pub fn advance<E>(
         &mut self,
         now: Timestamp,
@@ -465,8 +465,8 @@ impl NodeConnector {
     pub(crate) fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.home(now, client)) else { return false };
         if up.node != home.node {
-            // The address may lead to another node than the guide says: do not try the same again.
-            // A receiver that has just missed its home asks this node to pass it on.
+            // The address may lead to another node than advertised: do not try the same again.
+            // A receiver that has just missed its home asks this node to hand it over.
             return up.address != home.address && !(self.needs_home && up.missed.contains(&home.address));
         }
         // A node that was asked for this client's core and chose another one knows better.
@@ -483,7 +483,7 @@ impl NodeConnector {
         self.unpinned_receiver.as_deref() == Some(client)
     }
 
-    /// Whether the connection is up to the node and core that are the home of `client` by the newest guide.
+    /// Whether the connection is up to the node and core that are the home of `client` by the newest `HomeInfo`.
     pub(crate) fn is_at_home(&self, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
         (up.node, up.core) == (home.node, serving_core(client, home.cores))
@@ -500,7 +500,7 @@ impl NodeConnector {
                 up.pinged_at = None;
                 self.moved_at = now;
             }
-            // Of an older connection.
+            // Progress of an older connection.
             ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {}
         }
     }
@@ -580,7 +580,7 @@ impl NodeConnector {
         ConnectorEvent::Established(welcome)
     }
 
-    /// A node to which the connection returns says something, after it was asked for its status.
+    /// Handles a reply during the readiness check of a failback.
     fn on_checked<E>(
         &mut self,
         now: Timestamp,
@@ -723,7 +723,7 @@ impl NodeConnector {
 
     /// The next address, or when to look again.
     fn choose(&self, now: Timestamp, client: Option<&str>) -> Result<(String, CoreSelector), Timestamp> {
-        // The welcome for a pool would name its home on the ring, and draw all its senders there.
+        // The welcome for a pool would name its home on the ring, and attract all its senders there.
         let named = client.filter(|client| !self.is_unpinned(client));
         let target = named.map_or(CoreSelector::Any, |client| CoreSelector::Client(client.to_owned()));
         if let Some(home) = client.and_then(|client| self.home(now, client)) {

@@ -32,7 +32,7 @@ use crate::files::text_file;
 
 /// Bytes of a client's token.
 pub const TOKEN_BYTES: usize = 32;
-/// A key file has less.
+/// The size limit of a key file.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 /// Files that are remembered as reported by `warn_if_public`. Further ones are not reported.
 const PUBLIC_FILES_MAX: usize = 64;
@@ -47,7 +47,7 @@ pub enum KeySource {
 }
 
 impl KeySource {
-    /// Reads it, again each time. Refuses an administrator's key in a file that everybody can read.
+    /// Reads the key, without caching. Refuses an administrator's key in a world-readable file.
     #[doc(hidden)]
     pub fn load(&self) -> Result<Credentials, KeyError> {
         match self {
@@ -83,7 +83,7 @@ impl KeySource {
     }
 }
 
-/// The file, never a secret.
+/// Shows the path, never a secret.
 impl fmt::Display for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -99,7 +99,7 @@ impl fmt::Debug for KeySource {
     }
 }
 
-/// What a key file says.
+/// The contents of a key file.
 pub struct Credentials {
     authorities: Vec<CertificateDer<'static>>,
     identity: Option<(CertificateDer<'static>, PrivateKeyDer<'static>)>,
@@ -116,7 +116,7 @@ pub enum KeyError {
     /// It is not a key file.
     #[error("this is no key file ({0}): make one with `helio keys`")]
     Malformed(String),
-    /// It allows everything, and every user of this machine can read it.
+    /// The key allows everything, and every user of this machine can read it.
     #[error("everybody on this machine can read this key, which allows everything: run `chmod o-rwx {}`", .0.display())]
     Public(PathBuf),
 }
@@ -150,7 +150,7 @@ impl Credentials {
         Ok(Credentials { authorities, identity, token: token.transpose()?, name })
     }
 
-    /// What a client shows instead of a certificate.
+    /// The token that a client presents instead of a certificate.
     pub fn token(&self) -> &[u8] {
         self.token.as_ref().map_or(&[], |token| &token[..])
     }
@@ -170,7 +170,7 @@ impl Credentials {
         &self.authorities
     }
 
-    /// For connections to nodes.
+    /// The TLS configuration for connections to nodes.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, KeyError> {
         let roots = self.roots()?;
         let builder =
@@ -185,7 +185,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    /// For connections that others open to this node. Whether they have a certificate is up to them.
+    /// The TLS configuration for incoming connections. A client certificate is optional.
     pub fn server_config(&self) -> Result<Arc<ServerConfig>, KeyError> {
         let Some((certificate, private)) = &self.identity else {
             return Err(KeyError::Malformed("it is a client's, not a node's".to_owned()));

@@ -26,7 +26,7 @@ use crate::connecting::options::random_u64;
 use crate::connecting::runtime::Runtime;
 use crate::limits::{CONNECT_SLOW_MAX, PROGRESS_GAP};
 
-/// So that no clock mistake can make a driver sleep for ever.
+/// The longest single wait, so that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
 
 /// A message to the driver of a session, from its connection or its user.
@@ -49,7 +49,7 @@ enum DriverMessage<C> {
 /// The connection of one session.
 #[derive(Debug)]
 pub(crate) struct ConnectionDriver<C> {
-    /// As the last welcome said.
+    /// The cluster's restore marker, from the last handshake.
     pub restored: u64,
     started: Instant,
     key: Option<KeySource>,
@@ -57,20 +57,20 @@ pub(crate) struct ConnectionDriver<C> {
     sender: CommandSender<C>,
     pub runtime: Runtime,
     open: Option<(ConnectionId, Connection)>,
-    /// Never while one is open.
+    /// The connection being dialled. `None` while one is open.
     dialing: Option<ConnectionId>,
     /// A failure that the session must still hear of.
     broken: Option<ConnectionInput>,
-    /// Of the last connection.
+    /// The partial body that the last connection left.
     cut: Option<PartialBody>,
-    /// When the session may hear again that bytes move.
+    /// The earliest time for the next `ConnectionInput::Progress`.
     progress_at: Instant,
     body_bytes: u64,
-    /// Bytes a second that it sends at most.
+    /// The limit for sending, in bytes a second.
     rate: Option<u64>,
-    /// Of the last `Dialer`.
+    /// The rotation of the last `Dialer`.
     rotation: Option<u64>,
-    /// The last one since the last connection, and what it said.
+    /// The last foreign node since the last connection: its address and its refusal.
     foreign_node: Option<(String, String)>,
 }
 
@@ -112,7 +112,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         Ok(self.sender.clone())
     }
 
-    /// For this connection and all later ones.
+    /// Limits the sending rate of this connection and all later ones.
     pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
         self.rate = Some(bytes_per_second);
         if let Some((_, connection)) = &mut self.open {
@@ -144,7 +144,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
             if self.runtime == Runtime::Tokio {
                 tokio::task::coop::consume_budget().await;
             }
-            // Before looking, so that a command is either seen or wakes it.
+            // Arm before polling, so that a command is either seen or wakes the driver.
             if let Some(wakeup) = &self.sender.wakeup {
                 wakeup.arm();
             }
@@ -200,7 +200,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.read_now()
     }
 
-    /// The same, but only of the open connection.
+    /// As `listen_now`, but reads only the open connection.
     pub(crate) fn read_now(&mut self) -> Option<DriverInput<C>> {
         if self.open.as_ref().is_some_and(|(_, connection)| connection.has_backlog()) {
             self.flush();
@@ -215,7 +215,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         self.broken.take().map(DriverInput::Connection)
     }
 
-    /// Returns an event, which is for the driver.
+    /// Executes an action on the connection. An event is returned to the caller instead.
     pub(crate) fn execute<E>(&mut self, action: SessionAction<E>) -> Option<E> {
         match action {
             SessionAction::Connect { connection: id, address, target, cluster } => {
@@ -286,7 +286,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         }
     }
 
-    /// `None` if it does not concern the session, as for a connection that was closed while it was dialled.
+    /// `None` if the message does not concern the session, as for a connection that was closed while it was dialled.
     fn on_message(&mut self, messages: DriverMessage<C>) -> Option<DriverInput<C>> {
         let (id, opened) = match messages {
             DriverMessage::Command(command) => return Some(DriverInput::Command(command)),
@@ -333,7 +333,7 @@ impl<C: Send + 'static> ConnectionDriver<C> {
         }
     }
 
-    /// Does something with the open connection, if there is one. An error ends it.
+    /// Runs `action` on the open connection, if there is one. An error closes the connection.
     fn attempt<T>(&mut self, action: impl FnOnce(&mut Connection) -> io::Result<T>) -> Option<(ConnectionId, T)> {
         let &mut (id, ref mut connection) = self.open.as_mut()?;
         let outcome = action(connection);

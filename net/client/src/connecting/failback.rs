@@ -15,11 +15,11 @@ use crate::limits::{FAILBACK_FIRST, FAILBACK_MAX};
 #[derive(Debug)]
 pub(crate) struct Failback {
     address: String,
-    /// That answered there.
+    /// The node that last answered at `address`.
     node: Option<NodeId>,
-    /// Unless the last connection was to another node.
+    /// Since when the client is at that node; `None` if the last connection was to another one.
     arrived_at: Option<Timestamp>,
-    /// At another node; it doubles with each attempt that did not last.
+    /// How long to stay at another node. It doubles with each failback that did not last.
     wait: Duration,
     due_at: Option<Timestamp>,
 }

@@ -1,4 +1,4 @@
-//! Warns that an address leads to another cluster. A program has many connections, so they share what was said.
+//! Warns that an address leads to another cluster. All connections of a process share the rate limit of these warnings.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -7,7 +7,7 @@ use std::time::Instant;
 use crate::error::sanitize;
 use crate::limits::{ADDRESS_ERRORS_MAX, FOREIGN_WARNING_INTERVAL};
 
-static WARNED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new()); // at most TROUBLES_MAX
+static WARNED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new()); // at most ADDRESS_ERRORS_MAX
 
 /// The client has skipped `address` for that reason, and another one serves it.
 pub(crate) fn warn(address: &str, why: &str) {

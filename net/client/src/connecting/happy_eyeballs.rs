@@ -64,14 +64,14 @@ pub(crate) struct DialRace<T> {
     reports: Receiver<DialReport<T>>,
 }
 
-/// What an attempt tells.
+/// A report from a connection attempt.
 pub(crate) enum DialReport<T> {
-    /// It has completed so many round trips.
+    /// The attempt has completed this many round trips.
     Step(u32),
     Ended(SocketAddr, Result<T, AttemptError>),
 }
 
-/// How an attempt tells it.
+/// The channel on which an attempt reports.
 pub(crate) struct DialReporter<T> {
     reports: Sender<DialReport<T>>,
     arrived: Arc<Event>,
@@ -173,10 +173,10 @@ impl<T: Send + 'static> DialRace<T> {
     }
 }
 
-/// What it means that no address has welcomed the client.
+/// Combines the errors of all addresses into one failure.
 ///
-/// For a client that `has_cluster`, foreign nodes speak for the name only if they have all its addresses. One family is
-/// enough: nodes often listen only at the IPv4 address of a name that has both.
+/// If the client `has_cluster`, a foreign node's refusal counts only if all addresses of one IP family refuse. One
+/// family is enough: nodes often listen only at the IPv4 address of a name that has both.
 pub(crate) fn combine_failures(
     addresses: &[SocketAddr],
     errors: &[(SocketAddr, AttemptError)],

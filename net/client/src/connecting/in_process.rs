@@ -1,6 +1,7 @@
 //! Connects a gateway to the node in its own process, through a Unix socket and without TLS.
 //!
-//! A client shows its token as on any connection. One with a certificate does not take this way: only TLS proves that.
+//! A client presents its token as on any connection. A client with a certificate uses TCP, since only TLS can verify
+//! it.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -16,7 +17,7 @@ static OWN: Mutex<Weak<InProcessNode>> = Mutex::new(Weak::new());
 pub struct InProcessNode {
     addresses: Vec<String>,
     dial: Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
-    /// Only of refusals.
+    /// Counts only the gateway's refusals.
     counts: Mutex<NodeCounters>,
 }
 
@@ -37,12 +38,12 @@ impl InProcessNode {
         node.counts.lock().unwrap_or_else(PoisonError::into_inner).count_refusals(refusal, 1);
     }
 
-    /// Those since the last call.
+    /// The refusals counted since the last call.
     pub fn take_refusals(&self) -> Vec<(Refusal, u64)> {
         std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner).refused)
     }
 
-    /// `None` if that is not the address of such a node, or this way to it fails.
+    /// Connects to the node in this process. `None` if `address` is not its address, or connecting fails.
     pub(super) fn dial(address: &str) -> Option<UnixStream> {
         let node = OWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade()?;
         if node.addresses.iter().any(|own| own == address) { (node.dial)().ok() } else { None }

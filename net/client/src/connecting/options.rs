@@ -94,13 +94,13 @@ impl Options {
         self.nodes.rotate_left(choices[random_u64() as usize % choices.len()]);
     }
 
-    /// Whether its addresses may lead to several clusters, of which it has not named one.
+    /// Whether the addresses may lead to several clusters, and `cluster` names none.
     pub(crate) fn is_cluster_ambiguous(&self) -> bool {
         let is_one_node = matches!(&self.nodes[..], [only] if only.parse::<SocketAddr>().is_ok());
         self.cluster == ClusterId::UNKNOWN && !is_one_node
     }
 
-    /// The same for a sans-I/O session.
+    /// Converts these options for a sans-I/O session.
     pub(crate) fn session(&self) -> Result<SessionOptions, ClientError> {
         self.check()?;
         Ok(SessionOptions {
@@ -115,7 +115,7 @@ impl Options {
         })
     }
 
-    /// For errors.
+    /// The deadline in seconds, for error messages.
     pub(crate) fn deadline_seconds(&self) -> u64 {
         self.deadline.map_or(0, |deadline| deadline.as_secs())
     }

@@ -1,8 +1,8 @@
-//! Whether this client can reach the addresses that the cluster names for its nodes.
+//! Whether this client can reach the addresses that the cluster advertises ("named" below, unlike the user's "given"
+//! ones).
 //!
-//! Behind a tunnel or a balancer it cannot: only the addresses that its user gave it work, and the others may swallow
-//! every packet. Any node serves a sender and passes a receiver on, so the other addresses only save a hop. They get
-//! one short try.
+//! Behind a tunnel or a load balancer it cannot: only the given addresses work, and the others may drop every packet.
+//! Any node serves a sender and hands a receiver over, so the named addresses only save a hop. They get one short try.
 //!
 //! ```text
 //!             a named address fails
@@ -21,7 +21,7 @@ use std::time::Duration;
 const TRIAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// After this long, named addresses get another try: the one that failed may have been down.
 const CONFINED_TIME: Duration = Duration::from_secs(600);
-/// A confined client tries a named address only once each given one has failed more than this much more often.
+/// A confined client tries a named address only once each given one has over this many more failures.
 const ADVERTISED_PENALTY: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Reachability {
         all.iter().min_by_key(|address| failures(address).saturating_add(penalty(address)))
     }
 
-    /// An attempt to connect begins. Returns how long it is worth waiting for, as far as it concerns this file.
+    /// An attempt to connect begins. Returns a short timeout for the trial of a named address, else `Duration::MAX`.
     pub(crate) fn on_dial(&mut self, now: Timestamp, address: &str, failed: &BTreeSet<String>) -> Duration {
         self.dialled_at = now;
         let is_trial =
@@ -105,7 +105,7 @@ impl Reachability {
         }
     }
 
-    /// Time passes.
+    /// Ends the confinement after `CONFINED_TIME`.
     pub(crate) fn advance(&mut self, now: Timestamp) {
         if matches!(self.state, AdvertisedState::Confined { since } if now >= since + CONFINED_TIME) {
             self.release();

@@ -18,7 +18,7 @@ pub(crate) fn may_be_foreign(refusal: Refusal, text: &str) -> bool {
         || refusal == Refusal::NotPermitted && !Reason::KeyRevoked.is_in(text)
 }
 
-/// The last answer of each such address.
+/// The last refusal of each address that refused the handshake.
 #[derive(Debug, Default)]
 pub(crate) struct HandshakeRefusals(BTreeMap<String, (Refusal, String)>);
 
@@ -42,7 +42,8 @@ impl HandshakeRefusals {
             || given.iter().all(|address| self.0.contains_key(address))
     }
 
-    /// It is `WrongCluster` only if all say so: a node that refuses the key may belong to the right cluster.
+    /// The failure that ends the session. `WrongCluster` only if all say so: a node that refuses the key may belong to
+    /// the right cluster.
     pub(crate) fn failure(&self) -> Option<SessionFailure> {
         let rank = |(refusal, text): &(Refusal, String)| {
             (*refusal == Refusal::VersionUnsupported, *refusal == Refusal::WrongCluster, may_be_foreign(*refusal, text))

@@ -1,6 +1,6 @@
 //! Patterns for the replies that a session never asks for. Such a reply is a node's mistake, and harmless.
 //!
-//! Sessions name them instead of `_`, so a new reply does not compile until somebody takes it.
+//! Sessions name them instead of `_`, so a new reply does not compile until it is added to a group.
 
 /// The replies that belong to the `connector`, to a `sender`, to a `receiver`, or to `requests`.
 #[doc(hidden)]

@@ -19,7 +19,7 @@ pub(crate) enum Runtime {
     Tokio,
 }
 
-/// A connection, and who tells when it is ready.
+/// A TCP stream of either runtime.
 pub(crate) enum Tcp {
     Std(TcpStream),
     #[cfg(feature = "tokio")]
@@ -53,7 +53,7 @@ impl Runtime {
         }
     }
 
-    /// Until the event, or for `time` at most.
+    /// Waits for the event, at most for `time`.
     pub(crate) async fn wait(self, event: EventListener, time: Duration) {
         match self {
             Runtime::Threads => _ = event.wait_timeout(time),
@@ -62,7 +62,7 @@ impl Runtime {
         }
     }
 
-    /// Returns the thread, if it takes one.
+    /// Runs `work` on a new thread or task. Returns the thread, if there is one.
     pub(crate) fn spawn(
         self,
         name: &str,
@@ -78,7 +78,7 @@ impl Runtime {
         }
     }
 
-    /// For work that uses a disk, or computes for long. Anything else is done at once: `is_heavy` says which it is.
+    /// Runs `work`; on tokio's blocking pool if `is_heavy`, that is, if it uses a disk or computes for long.
     pub(crate) async fn offload<T: Send + 'static>(
         self,
         is_heavy: bool,

@@ -69,7 +69,7 @@ pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
 #[derive(Debug, Default)]
 pub(crate) struct ScriptedConnections {
     pub(crate) last: u64,
-    /// For whom it is.
+    /// The receiver named in the last connection's target.
     client: String,
 }
 

@@ -45,12 +45,13 @@ impl NodeSocket {
         matches!(self.tcp, Tcp::Std(_))
     }
 
-    /// From now on it has room for only so many bytes a second.
+    /// Limits the bytes sent each second from now on.
     pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
         self.limiter = Some(RateLimiter::new(bytes_per_second, Instant::now()));
     }
 
-    /// Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
+    /// Runs the TLS handshake. The peer must be a node of the cluster that the key trusts. Each step may take
+    /// `timeout`.
     pub(crate) async fn encrypt(&mut self, credentials: &Credentials, timeout: Duration) -> io::Result<()> {
         let refused = |error: KeyError| io::Error::new(ErrorKind::InvalidData, error);
         let name = ServerName::try_from(ANY_NODE).expect("a constant");
@@ -139,7 +140,7 @@ impl NodeSocket {
         #[cfg(feature = "tokio")]
         if let Tcp::Tokio(stream) = &self.tcp {
             let (wanted, mut timeout) = self.within_rate(wanted, timeout);
-            // If the rate stopped the last write, the socket has room already, and no event says so.
+            // If the rate limit stopped the last write, the socket is writable already, and no event says so.
             if self.limiter.is_some() && wanted.contains(PollFlags::OUT) {
                 let step = Duration::from_millis(1000 / crate::limits::RATE_STEPS);
                 timeout = Some(timeout.map_or(step, |timeout| timeout.min(step)));
@@ -153,12 +154,13 @@ impl NodeSocket {
         self.poll(wanted, other, timeout)
     }
 
-    /// After `write_now` found no room: blocks until there is some, or `timeout` has passed. May return earlier.
+    /// After `write_now` would have blocked: blocks until the socket is writable, or `timeout` has passed. May return
+    /// earlier.
     pub(crate) fn wait_writable(&self, timeout: Duration) -> io::Result<()> {
         self.poll(PollFlags::OUT, None, Some(timeout)).map(drop)
     }
 
-    /// While the rate allows nothing, time makes room and the socket does not.
+    /// While the rate limit allows nothing, waits for its next step instead of for a writable socket.
     fn within_rate(&self, wanted: PollFlags, timeout: Option<Duration>) -> (PollFlags, Option<Duration>) {
         if !wanted.contains(PollFlags::OUT) {
             return (wanted, timeout);
@@ -181,7 +183,7 @@ impl NodeSocket {
         }
     }
 
-    /// Takes some bytes of `head` and `tail`, or sends some that it took before. `None` if there is no room.
+    /// Accepts some bytes of `head` and `tail`, or sends some accepted earlier. `None` if the write would block.
     pub(crate) fn write_now(&mut self, head: &[u8], tail: &[u8]) -> io::Result<Option<usize>> {
         let budget = self.limiter.as_mut().map_or(usize::MAX, |limiter| limiter.left(Instant::now()));
         if budget == 0 {
@@ -219,7 +221,7 @@ impl NodeSocket {
         }
     }
 
-    /// Whether it has taken bytes that are not sent yet.
+    /// Whether encrypted bytes are still waiting to be sent.
     pub(crate) fn has_unsent(&self) -> bool {
         self.tunnel.as_ref().is_some_and(|tunnel| !tunnel.pending_output().is_empty())
     }
@@ -237,7 +239,7 @@ impl NodeSocket {
     /// When the socket is dropped, the kernel discards what it has not sent. It would congest the network for the next
     /// connection.
     pub(crate) fn discard_unsent(&self) {
-        // Without it the bytes are only sent in vain.
+        // If this fails, the bytes are only sent in vain.
         let _ = set_socket_linger(&self.tcp, Some(Duration::ZERO));
     }
 
@@ -255,7 +257,7 @@ impl Drop for NodeSocket {
     }
 }
 
-/// Forgets the readiness that it reports. Callers try before they wait again, so no event is lost.
+/// Clears the readiness that it reports. Callers retry their I/O before they wait again, so no event is lost.
 #[cfg(feature = "tokio")]
 fn take_readiness(
     stream: &tokio::net::TcpStream,
@@ -277,7 +279,7 @@ fn first(bytes: &[u8], count_max: usize) -> &[u8] {
     &bytes[..bytes.len().min(count_max)]
 }
 
-/// Appends what the tunnel can decrypt to `into`, up to its capacity. False if that is nothing.
+/// Appends what TLS can decrypt to `into`, up to its capacity. False if that is nothing.
 fn decrypt(tunnel: &mut TlsConnection, into: &mut Vec<u8>) -> io::Result<bool> {
     let filled = into.len();
     // Most replies are small, so zeroing all of the capacity would cost more than decrypting them.

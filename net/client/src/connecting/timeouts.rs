@@ -13,15 +13,15 @@ use crate::limits::{
 /// What is known about the network path to the cluster.
 #[derive(Debug)]
 pub(crate) struct Timeouts {
-    /// Of the last step of connecting, or of a faster ping since.
+    /// The duration of the last step of connecting, or of a faster ping since.
     round_trip: Duration,
     /// When the present step of connecting began.
     step_at: Timestamp,
-    /// Attempts to connect in a row.
+    /// Unanswered attempts to connect in a row.
     unanswered: u32,
-    /// Of a node after a ping, until it is given up.
+    /// How long a node may be silent after a ping, before the allowance for round trips.
     silence: Duration,
-    /// When one was given up for that.
+    /// When a node was last given up as silent.
     silent_at: Timestamp,
 }
 
@@ -71,7 +71,7 @@ impl Timeouts {
         }
     }
 
-    /// A ping was answered after `round_trip`. Only a faster answer counts: its user may not have listened.
+    /// A ping was answered after `round_trip`. Only a faster answer counts: the program may have read it late.
     pub(crate) fn on_pong(&mut self, round_trip: Duration) {
         self.round_trip = self.round_trip.min(round_trip);
     }

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use proto::limits::FILE_NAME_BYTES_MAX;
 
-/// Bytes of a safe name: with a sequence of up to 20 digits, a dash and room for a suffix of the user's, it fits any
-/// filesystem.
+/// The maximum length of a safe name. With a sequence of up to 20 digits, a dash and a suffix of the user's, it fits
+/// any filesystem.
 const SAFE_NAME_BYTES_MAX: usize = 200;
 /// An extension up to this length survives when a name is shortened.
 const EXTENSION_BYTES_MAX: usize = 16;
@@ -37,8 +37,8 @@ pub fn name_as_text(name: &OsStr) -> String {
     shorten(&text, FILE_NAME_BYTES_MAX)
 }
 
-/// Text that a terminal shows instead of obeying it: control characters, and those that hide or reverse text, become
-/// escapes such as `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
+/// Makes text safe for a terminal: control characters, and those that hide or reverse text, become escapes such as
+/// `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
 pub fn printable(text: &str) -> Cow<'_, str> {
     // Persian, Indic scripts and emoji are spelled with the two joiners.
     let needs_escape = |c: char| c.is_control() || is_invisible_or_bidi(c) && !matches!(c, '\u{200c}' | '\u{200d}');

@@ -1,8 +1,8 @@
-//! Notices when another folder has taken the place of the one that a path used to lead to.
+//! Detects when a path leads to another folder than before, as when its drive is not mounted.
 //!
-//! While a program runs, a [`OpenFolder`] is the directory that it holds open. Between runs, a folder is its
-//! [`Location`], which [`KnownFolders`] remembers elsewhere: a drive that is not mounted cannot say that it is missing.
-//! Nothing is written into the folder, so it may be read-only.
+//! While a program runs, an [`OpenFolder`] holds the directory open. Between runs, a folder is identified by its
+//! [`FolderLocation`], which [`KnownFolders`] stores elsewhere: a drive that is not mounted cannot say that it is
+//! missing. Nothing is written into the folder, so it may be read-only.
 
 mod location;
 mod location_file;
@@ -166,7 +166,7 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
     Ok(std::path::absolute(path)?.components().collect())
 }
 
-/// The paths as arguments of a driver command.
+/// The paths, quoted as arguments of a shell command.
 #[doc(hidden)]
 pub fn shell_quote(paths: &[PathBuf]) -> String {
     let quoted = paths.iter().map(|path| format!("'{}'", printable_path(path).replace('\'', r"'\''")));

@@ -12,12 +12,12 @@ const USUAL_MODE: u32 = 0o666;
 /// The permissions of unfinished and finished files in one folder.
 #[derive(Clone, Debug, Default)]
 pub struct DraftPermissions {
-    /// None if the filesystem cannot change them.
+    /// `None` if the filesystem cannot change permissions.
     finished: Option<Permissions>,
 }
 
 impl DraftPermissions {
-    /// Learns them from an empty file, which it makes and removes.
+    /// Learns the folder's permissions from an empty file, which it creates and removes.
     pub fn in_folder(folder: &Path) -> io::Result<DraftPermissions> {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(USUAL_MODE));
@@ -36,7 +36,7 @@ impl DraftPermissions {
         if self.finished.is_some() { 0o600 } else { USUAL_MODE }
     }
 
-    /// The file is whole. Sync it afterwards, so that its permissions are durable, too.
+    /// Gives a complete file its final permissions. Sync it afterwards, so that they are durable, too.
     pub fn finish(&self, file: &File) -> io::Result<()> {
         self.finished.clone().map_or(Ok(()), |usual| file.set_permissions(usual))
     }

@@ -30,9 +30,9 @@ pub use self::pairing::{find, is_json, is_sidecar};
 use crate::files::file_name::{printable, safe_name};
 use crate::files::{text_file, utc};
 
-/// The largest sidecar. Far less fits into labels, but indentation, escapes and UTF-16 take room.
+/// The largest sidecar. Far less fits into labels, but indentation, escapes and UTF-16 need space.
 pub const BYTES_MAX: u64 = 64 << 10;
-/// The largest one from which `SidecarFields` are picked.
+/// The largest sidecar from which `SidecarFields` are picked.
 pub const PICKED_BYTES_MAX: u64 = 1 << 20;
 const FORMAT: u32 = 1;
 
@@ -69,7 +69,7 @@ struct Archived<Labels> {
 }
 
 impl Sidecar {
-    /// Reads one in UTF-8, or in UTF-16 with a byte order mark.
+    /// Reads a sidecar in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// ```
     /// let sidecar = heliograph::files::sidecar::Sidecar::read(&br#"{"lens": {"mm": 8.50}}"#[..])?;
@@ -80,7 +80,7 @@ impl Sidecar {
         Sidecar::read_fields(source, None)
     }
 
-    /// The same, with only these fields of a camera's sidecar.
+    /// As `read`, with only these fields of a camera's sidecar.
     pub fn read_fields(source: impl Read, fields: Option<&SidecarFields>) -> Result<Sidecar, SidecarError> {
         let (bytes_max, remedy) = match fields {
             None => (BYTES_MAX, "; --sidecar-fields picks some fields from up to 1 MiB"),

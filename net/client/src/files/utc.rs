@@ -26,12 +26,12 @@ pub fn from_ns(ns: i128) -> Option<DateTime> {
     EPOCH.checked_add(SignedDuration::try_from_nanos_i128(ns)?).ok().filter(|time| time.year() >= 0)
 }
 
-/// The same for milliseconds.
+/// As `from_ns`, for milliseconds.
 pub fn from_ms(ms: i128) -> Option<DateTime> {
     from_ns(ms.checked_mul(1_000_000)?)
 }
 
-/// With as many fractional digits as it needs.
+/// Formats a time in RFC 3339, with as many fractional digits as it needs.
 pub fn format(time: DateTime) -> String {
     format!("{time}Z")
 }

@@ -20,9 +20,9 @@ use super::wording::{counted, node_list};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FaultTolerance {
-    /// Any so many nodes at once.
+    /// The number of arbitrary nodes that may fail at once.
     pub nodes: usize,
-    /// Any one zone. `None` if fewer than two are named.
+    /// Whether any one zone may fail. `None` if fewer than two are named.
     pub zone: Option<bool>,
 }
 
@@ -47,10 +47,10 @@ pub enum StopBlocker {
     Capacity {
         /// Other nodes that can store one.
         left: usize,
-        /// Copies that it needs.
+        /// Copies that a new image needs.
         needed: usize,
     },
-    /// No other node that is up stores so many of its images.
+    /// The number of the node's images that no other node that is up stores.
     SoleCopies(u64),
     /// Images get one copy, and this node may get one at any moment.
     OneCopy,
@@ -122,17 +122,17 @@ struct Remainder<'a> {
     voters: Vec<&'a Member>,
     /// Nodes that can store a new image.
     storing: usize,
-    /// They should store images, and may lack some.
+    /// Nodes that should store images, and may lack some.
     doubted: Vec<&'a Member>,
-    /// Every image has so many on nodes that are up and not doubted.
+    /// Every image has at least this many copies on nodes that are up and not doubted.
     copies: usize,
 }
 
 impl<'a> Remainder<'a> {
     fn new(found: &Observations<'a>, stopped: Option<NodeId>) -> Remainder<'a> {
         let others = || found.members().filter(|member| Some(member.node) != stopped);
-        // A pair does not say which end is at fault. Pairs with the stopped node do not count, so the cause can always
-        // go.
+        // A pair that cannot communicate does not show which end is at fault. Pairs with the stopped node do not count,
+        // so the faulty node can always be stopped.
         let mut cut = BTreeSet::new();
         let mut stalled = BTreeSet::new();
         for member in others().filter(|member| member.up) {
@@ -194,7 +194,8 @@ fn has_log(found: &Observations<'_>, node: NodeId) -> bool {
 
 /// Whether a node can read its copies. No sample is read for this, so it needs a scrub in time.
 fn has_images(found: &Observations<'_>, node: NodeId, stopped: Option<NodeId>) -> bool {
-    // A scrub pauses among many faults, so more may follow. A late node itself may stop: the remedy needs a restart.
+    // A scrub pauses among many faults, so more may follow. A node with a late scrub may itself stop: the remedy needs
+    // a restart.
     let is_late = |node| found.status(node).is_some_and(|status| status.scrub_seconds > 0);
     if is_late(node) && !stopped.is_some_and(is_late) {
         return false;

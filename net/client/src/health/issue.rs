@@ -6,7 +6,7 @@ use proto::ids::NodeId;
 
 use super::wording::{counted, node_list};
 
-/// How a cluster is, the worst last.
+/// The health of a cluster, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum HealthState {
@@ -33,7 +33,7 @@ pub enum SlowCause {
     Machine,
     /// Its network port carries far less than it did, or than those of the others.
     Port,
-    /// Its link keeps failing.
+    /// Its network link keeps failing.
     Flapping,
 }
 
@@ -50,9 +50,9 @@ pub enum HealthIssue {
     /// Too few voters answer.
     #[non_exhaustive]
     NoMajority {
-        /// Those that do.
+        /// The number of voters that answer.
         answered: usize,
-        /// All of them.
+        /// The number of all voters.
         voters: usize,
     },
     /// A majority answers, but has elected nobody.
@@ -60,7 +60,7 @@ pub enum HealthIssue {
     /// Too few nodes are up and have free space.
     #[non_exhaustive]
     CannotStore {
-        /// Those that are and have.
+        /// The number of nodes that are up and have free space.
         able: usize,
         /// Copies that an image needs.
         copies: usize,
@@ -132,7 +132,7 @@ pub enum HealthIssue {
     Shortage {
         /// The node.
         node: NodeId,
-        /// Of what, and where.
+        /// The resource, and where it is short.
         what: String,
     },
     /// A node's log has no space for the records of new images.
@@ -195,7 +195,7 @@ pub enum HealthIssue {
         /// The budget and its use.
         memory: MemoryUsage,
     },
-    /// The same for sessions and idempotency keys.
+    /// Sessions and idempotency keys take most of the cluster's memory for them.
     #[non_exhaustive]
     KeyMemory {
         /// The budget and its use.
@@ -308,7 +308,7 @@ pub enum HealthIssue {
     /// Images do not get to another cluster.
     #[non_exhaustive]
     LinkFails {
-        /// Its name here.
+        /// The link's name in this cluster.
         link: String,
         /// Whether the two clusters disagree about what was sent, which only a reset ends.
         needs_reset: bool,
@@ -330,7 +330,7 @@ pub enum HealthIssue {
 }
 
 impl HealthIssue {
-    /// What it makes of the cluster.
+    /// The state that this issue puts the cluster in.
     pub fn state(&self) -> HealthState {
         match self {
             Self::NoAnswer
@@ -392,7 +392,7 @@ impl HealthIssue {
         }
     }
 
-    /// The node that has it, if it is one node's.
+    /// The node concerned, if the issue is about one node.
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Contradicted { node, .. }

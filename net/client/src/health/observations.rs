@@ -27,17 +27,17 @@ pub struct Observations<'a> {
     pub is_partial: bool,
     /// Whole days until the key of each node expires.
     pub key_days: BTreeMap<NodeId, u64>,
-    /// The same for the authority of the asker's key; negative once it has expired.
+    /// Whole days until the authority of the asker's key expires; negative once it has expired.
     pub authority_days: Option<i64>,
     answers: BTreeMap<NodeId, (&'a NodeStatus, &'a NodeCondition)>,
     newest: Option<&'a NodeStatus>,
     stored: BTreeMap<NodeId, u64>,
-    /// By whom.
+    /// For each node whose log has diverged, the nodes that report it.
     contradicted: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
 impl<'a> Observations<'a> {
-    /// Only the answers.
+    /// Indexes the nodes' answers. The public fields begin at their defaults, except `is_mixed`.
     pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, &'a NodeCondition)>) -> Observations<'a> {
         let mut found = Observations::default();
         let mut clusters = BTreeSet::new();
@@ -67,7 +67,7 @@ impl<'a> Observations<'a> {
         self.newest
     }
 
-    /// What that node says about the copies of all images.
+    /// The condition of the node with the `newest` state, which describes the copies of all images.
     pub(super) fn newest_condition(&self) -> Option<&'a NodeCondition> {
         self.condition(self.newest?.node)
     }
@@ -162,8 +162,8 @@ impl<'a> Observations<'a> {
         self.condition(node).is_some_and(|condition| condition.is_log_full)
     }
 
-    /// Such a node may not know yet which images it lacks. After an absence, the change of the ring that marks it as up
-    /// comes after all that it has missed.
+    /// Whether a node lags, and so may not know yet which images it lacks. After an absence, the change of the ring
+    /// that marks it as up comes after all that it has missed.
     pub(super) fn is_behind(&self, member: &Member) -> bool {
         self.status(member.node).zip(self.newest).is_some_and(|(status, newest)| {
             status.incarnation != member.incarnation
@@ -180,7 +180,7 @@ impl<'a> Observations<'a> {
         unreached.filter(|&other| self.member(other).is_some_and(|member| self.runs(member)))
     }
 
-    /// The nodes that have another history than this one.
+    /// The nodes whose logs have diverged from this node's.
     pub(super) fn contradicted_by(&self, node: NodeId) -> Option<&[NodeId]> {
         self.contradicted.get(&node).map(Vec::as_slice)
     }

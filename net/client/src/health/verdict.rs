@@ -13,12 +13,12 @@ use super::observations::Observations;
 
 /// A key that expires within so many days is an issue.
 const KEY_DAYS: u64 = 30;
-/// The same for the authority. Replacing it means new keys on all machines.
+/// An authority that expires within this many days is an issue. Replacing it means new keys on all machines.
 pub const AUTHORITY_DAYS: i64 = 180;
-/// From here on, a share of the memory is an issue.
+/// Memory use from this percentage on is an issue.
 const MEMORY_PERCENT: u64 = 80;
 
-/// All of them, the worst first. A cause comes before what follows from it.
+/// All issues, the worst first. A cause comes before its effects.
 pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut issues = Vec::from_iter(stopping_issue(found));
     // One cluster's members say nothing about the nodes of another.
@@ -59,7 +59,7 @@ pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
     issues.extend(zone_issues(found));
     issues.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
     for issue in small_packets(found) {
-        // Its answer to the status has large packets, too.
+        // A node's status reply needs large packets too, so this may be why the node is silent.
         let is_effect =
             |other: &HealthIssue| matches!(other, HealthIssue::Silent { .. }) && other.node() == issue.node();
         issues.insert(issues.iter().position(is_effect).unwrap_or(issues.len()), issue);
@@ -209,7 +209,7 @@ fn slowness(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
     found.status(node).map(|_| HealthIssue::Slow { node, cause })
 }
 
-/// Both ends of a pair report it. The node in the most pairs is the likely cause.
+/// Finds MTU problems. Both ends of a pair report them; the node in the most pairs is the likely cause.
 fn small_packets(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut pairs: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
     for node in found.members().map(|member| member.node) {
@@ -262,7 +262,7 @@ pub(super) fn zone_issues(found: &Observations<'_>) -> Vec<HealthIssue> {
     issues
 }
 
-/// Two nodes may send one outbox: the one that gets through counts.
+/// Finds links that relay nothing. Two nodes may send one outbox: the one that gets through counts.
 fn failing_links(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut relays: BTreeMap<&str, &RelayStatus> = BTreeMap::new();
     for relay in found.statuses().flat_map(|status| &status.relays) {

@@ -18,7 +18,7 @@ use crate::receiving::layout::Layout;
 #[derive(Debug, Default)]
 pub(crate) struct AcceptanceTimes {
     known_ms: BTreeMap<(InboxSeq, ImageId), u64>,
-    /// Whom to ask, and about which name.
+    /// The client for the look-ups, and the inbox's name.
     inbox: Option<(Box<Client>, String)>,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn is_wanted(head: &ImageHead, layout: Option<&Layout>, has_sidecar: 
     layout.is_some_and(Layout::has_acceptance) || has_sidecar && head.details.modified_ns().is_none()
 }
 
-/// The cluster says 0 if it does not know.
+/// Converts a time of acceptance, to whole seconds. The cluster sends 0 if it does not know.
 pub(super) fn time_of(accepted_ms: u64) -> Option<DateTime> {
     if accepted_ms == 0 {
         return None;

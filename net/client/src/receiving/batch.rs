@@ -51,26 +51,26 @@ pub struct StoredFile {
 #[derive(Debug)]
 pub(super) struct CompleteDraft {
     pub head: ImageHead,
-    /// If it is wanted.
+    /// The time of acceptance, if the path or sidecar needs it.
     pub accepted: Option<DateTime>,
     pub partial: String,
-    /// None where a whiteout proves nothing.
+    /// `None` on filesystems where a whiteout proves nothing: see `proofs`.
     pub draft: Option<DraftId>,
-    /// Of the file.
+    /// The file's length and checksum.
     pub content: Fingerprint,
-    /// Follows its name.
+    /// A suffix for the file's name, such as `.damaged`.
     pub ending: &'static str,
     pub sidecar: Option<SidecarFile>,
 }
 
 impl CompleteDraft {
-    /// The names that it takes if its image gets this one.
+    /// The names that the image and its sidecar take if the image gets `file_name`.
     fn names_with(&self, file_name: &str) -> impl Iterator<Item = String> {
         [file_name.to_owned()].into_iter().chain(self.sidecar.as_ref().map(|_| sidecar_file::name_for(file_name)))
     }
 }
 
-/// Whole images, and where they go. Another thread may keep them while the next ones are received.
+/// Complete drafts, and where they go. Another thread may commit them while the next ones are received.
 pub(crate) struct FileBatch {
     pub(super) directory: Arc<LockedDirectory>,
     pub(super) record: Arc<ReceiveRecord>,
@@ -93,7 +93,7 @@ impl FileBatch {
         kept.inspect_err(|_| self.remove_drafts(&self.images[stored.len() - before..]))
     }
 
-    /// As `commit`, on another thread, since that mostly waits for the disk.
+    /// As `commit`, on another thread, since that mostly waits for the disk. Runs `meanwhile` on this one.
     pub(crate) fn commit_in_background(
         mut self,
         stored: &mut Vec<StoredFile>,
@@ -118,7 +118,7 @@ impl FileBatch {
         self.images.iter().flat_map(|image| &image.sidecar)
     }
 
-    /// Also their whiteouts, if they have been renamed.
+    /// Removes these drafts, or their whiteouts if they have been renamed.
     fn remove_drafts(&self, images: &[CompleteDraft]) {
         let sidecars = images.iter().flat_map(|image| &image.sidecar).map(|sidecar| &sidecar.partial);
         for partial in images.iter().map(|image| &image.partial).chain(sidecars) {
@@ -180,7 +180,7 @@ impl FileBatch {
         ))
     }
 
-    /// Keeps the first images whose names do not depend on each other. Returns how many; at least one.
+    /// Commits the first images whose names do not depend on each other. Returns how many; at least one.
     fn commit_first(&self, images: &[CompleteDraft], stored: &mut Vec<StoredFile>) -> Result<usize, ClientError> {
         let (planned, reserved) = self.plan(images)?;
         let mut names = Vec::new();

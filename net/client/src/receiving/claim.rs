@@ -13,11 +13,11 @@ use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
 use crate::receiving::session::{InboxEvent, InboxInput, InboxSession};
 
-/// Counts as the receiver of a name, and takes no images. Like any receiver, it ends the one before it, and a newer one
-/// ends it.
+/// Counts as the receiver of a name, but takes no images. Like any receiver, it supersedes the previous one, and is
+/// superseded by a newer one.
 ///
-/// It lasts as long as one connection. It never connects again by itself, since only its user knows whether the
-/// receiver still lives: a claim that nobody uses would end one that somebody does.
+/// A claim lasts as long as one connection. It never reconnects by itself, since only its user knows whether the
+/// receiver is still alive: an abandoned claim would supersede one that is in use.
 #[derive(Debug)]
 pub struct InboxClaim(AsyncInboxClaim);
 

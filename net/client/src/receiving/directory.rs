@@ -41,15 +41,15 @@ impl Deref for FolderHandle<'_> {
     }
 }
 
-/// A folder that files of the top are renamed into. It stays the same if another program moves it. Of the names that
-/// files get there, only the last part counts.
+/// An open folder into which top-level files are renamed. It stays valid if another program moves it. Only the last
+/// component of a target name counts.
 pub(super) struct RenameTarget<'a> {
     top: &'a File,
     folder: FolderHandle<'a>,
 }
 
 impl RenameTarget<'_> {
-    /// Renames a file of the top, unless the new name is taken: then returns false.
+    /// Renames a top-level file into this folder. Returns false if the new name is taken.
     pub(crate) fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
         let source = NameIn { folder: self.top, name: from };
         let target = NameIn { folder: &self.folder, name: last_part(to) };
@@ -62,7 +62,7 @@ impl RenameTarget<'_> {
         if leaves_whiteout {
             let flags = RenameFlags::NOREPLACE | RenameFlags::WHITEOUT;
             match renameat_with(self.top, from, &*self.folder, last_part(to), flags) {
-                // Before Linux 5.8 it takes a privilege, and a security module may forbid it.
+                // Before Linux 5.8 a whiteout needs a privilege, and a security module may forbid it.
                 Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM | Errno::ACCESS) => {}
                 renamed => return is_renamed(renamed),
             }
@@ -222,7 +222,7 @@ impl LockedDirectory {
         Ok(path)
     }
 
-    /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be
+    /// The names that are closest to this path, for the image `head`. Creates their folder; none if that cannot be
     /// done.
     pub(crate) fn names_for(&self, path: &str, head: &ImageHead) -> io::Result<Vec<String>> {
         let mut parts = path.split('/');
@@ -234,7 +234,7 @@ impl LockedDirectory {
         }
     }
 
-    /// Renames a file of the top, unless the new name is taken: then returns false.
+    /// Renames a top-level file. Returns false if the new name is taken.
     pub(crate) fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
         self.destination_of(to)?.rename_in(from, to)
     }
@@ -316,7 +316,7 @@ impl LockedDirectory {
         self.walk(name, |_| Ok(()))
     }
 
-    /// As `folder_of`, and shows `on_the_way` each folder above that one.
+    /// As `folder_of`, and calls `on_the_way` with each folder above that one.
     fn walk<'a>(
         &self,
         name: &'a str,
@@ -333,8 +333,8 @@ impl LockedDirectory {
     }
 }
 
-/// Whether another name might not fail like this. Filesystems refuse names with all sorts of codes, so the others are
-/// listed.
+/// Whether another name might avoid this error. Filesystems refuse names with all sorts of codes, so this lists the
+/// errors that are not about the name.
 pub(super) fn is_name_error(error: &io::Error) -> bool {
     !matches!(
         Errno::from_io_error(error),

@@ -40,7 +40,7 @@ use crate::receiving::store::{FileStore, StoredFile};
 pub struct DirectoryInbox {
     inbox: Inbox,
     store: FileStore,
-    /// Until this is acknowledged, files that are moved away need their proof.
+    /// The last place stored here. Until it is acknowledged, files that are moved away need their proofs.
     delivered_upto: InboxSeq,
 }
 
@@ -145,7 +145,7 @@ impl DirectoryInbox {
                 self.store.discard();
             }
             let (durable, lost) = places.split_at(stored.len() - before);
-            // The first one last, so that one message acknowledges all. A second one would have to wait its turn.
+            // In reverse order, so that one message acknowledges all. A second one would have to wait for `ACK_GAP`.
             let acknowledged = durable.iter().rev().try_for_each(|&seq| self.inbox.acknowledge(seq));
             let acknowledged = acknowledged.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.0.lose(seq)));
             outcome = acknowledged.and(kept).and(outcome);

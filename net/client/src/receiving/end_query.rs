@@ -27,7 +27,7 @@ enum EndPhase {
 #[derive(Debug)]
 pub(crate) struct EndQuery {
     phase: EndPhase,
-    /// The last one.
+    /// The id of the last request.
     request: u64,
 }
 

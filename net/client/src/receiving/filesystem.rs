@@ -19,7 +19,8 @@ const TMPFS: u32 = 0x0102_1994;
 pub(super) enum AtomicRenames {
     /// A journal keeps that true through a power cut.
     Always,
-    /// A power cut may leave the whiteout alone. The text is another one after a power cut.
+    /// A power cut may keep the whiteout and lose the rename. The text identifies the boot and mount, so it changes
+    /// then.
     While(String),
     /// Shares may answer from a cache, and FAT is often unplugged. Neither has whiteouts, and overlayfs keeps them for
     /// itself.

@@ -50,7 +50,7 @@ impl Delivery {
 pub(crate) fn opened_head(head: ImageHead, inside: Option<Inside>) -> ImageHead {
     let outer = || head.name.strip_suffix(".age").unwrap_or(&head.name).to_owned();
     let Inside { name, fields } = inside.unwrap_or_else(|| Inside { name: outer(), fields: Vec::new() });
-    // No node could check them. They must not block the inbox.
+    // No node could check the sealed details. Invalid ones must not block the inbox.
     let mut details = Details::from_fields(&fields).unwrap_or_else(|error| {
         tracing::warn!(image = %head.image, %error, "the details in a sealed image are left out");
         Details::default()
@@ -107,7 +107,7 @@ pub struct AsyncInbox {
     session: InboxSession,
     name: String,
     opened: Option<InboxId>,
-    /// Given to the user, or skipped.
+    /// The last place that was given to the user, or skipped.
     passed_upto: InboxSeq,
     skipped: Option<RangeInclusive<InboxSeq>>,
     cluster: ClusterId,
@@ -118,7 +118,7 @@ pub struct AsyncInbox {
     /// Begun, neither finished nor aborted.
     writing: Option<CurrentImage>,
     memory: MemorySink,
-    /// The last thing heard was a part of a frame.
+    /// The last input was progress within a frame.
     is_slow: bool,
 }
 
@@ -126,12 +126,12 @@ pub struct AsyncInbox {
 #[derive(Debug)]
 struct CurrentImage {
     head: Box<ImageHead>,
-    /// So far.
+    /// The bytes written so far.
     bytes: u64,
     mode: SinkMode,
 }
 
-/// Which call began it.
+/// Which kind of receiving call began an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SinkMode {
     Memory,
@@ -247,12 +247,12 @@ impl AsyncInbox {
         Ok(())
     }
 
-    /// Which inbox.
+    /// The id of the inbox.
     pub fn inbox(&self) -> InboxId {
         self.opened.expect("start returns an inbox that was opened")
     }
 
-    /// Which cluster.
+    /// The cluster of the inbox.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -569,7 +569,7 @@ struct DeliveryTarget<'s> {
     sink: &'s mut dyn ImageSink,
     mode: SinkMode,
     finished: Option<ImageHead>,
-    /// `ImageSink::has`.
+    /// The place of an image for which `ImageSink::has` returned true.
     had: Option<InboxSeq>,
 }
 
@@ -594,7 +594,7 @@ impl ImageSink for MemorySink {
         let Delivery { head, bytes } = self.current.as_mut().expect("a write follows its begin");
         if bytes.is_empty() {
             *bytes = chunk;
-            // A node's word about the length must not claim more memory than this at once.
+            // The length comes from the node, so cap the memory that it can reserve.
             let capacity = head.fingerprint.length.min(IMAGE_BYTES_MAX_DEFAULT) as usize;
             bytes.reserve_exact(capacity.saturating_sub(bytes.len()));
         } else {

@@ -28,7 +28,7 @@ const FIELDS: [(&str, FieldValue); 6] = [
     ("place", |head| Some(format!("{:012}", head.seq.0))),
 ];
 
-/// Of the modification time, or after `accepted.` of the time of acceptance.
+/// Fields of the modification time, or, with the prefix `accepted.`, of the time of acceptance.
 const TIME_FIELDS: [(&str, TimeFormat); 5] = [
     ("date", |time| time.date().to_string()),
     ("year", |time| time.year().to_string()),

@@ -44,7 +44,7 @@ pub(super) fn own_path(head: &ImageHead) -> String {
     }
 }
 
-/// A path of a sender without hidden parts. `forms_of` takes the dot from our own names.
+/// A sender's path without hidden parts. `forms_of` removes the dot from the receiver's own names.
 pub(super) fn unhidden(path: &str) -> String {
     let parts = path.split('/').map(|part| if is_ours(part) { part.to_owned() } else { visible_name(part) });
     Vec::from_iter(parts).join("/")

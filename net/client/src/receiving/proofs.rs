@@ -28,7 +28,7 @@ pub(super) struct DeliveryProofs {
     renames: AtomicRenames,
     /// Random, so that no receiver on another machine takes our draft for its own.
     run: u64,
-    /// Of the next draft.
+    /// The number of the next draft.
     number: u64,
     /// None without a record, or where a whiteout proves nothing.
     stamp: Option<u64>,
@@ -41,7 +41,7 @@ impl DeliveryProofs {
         DeliveryProofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
     }
 
-    /// A name for a file that is no image, and is renamed or removed at once.
+    /// A name for a file that is not an image, and is renamed or removed at once.
     pub(crate) fn scratch_name(&self) -> String {
         format!("{PARTIAL}-{:016x}-0", self.run)
     }
@@ -72,7 +72,7 @@ impl DeliveryProofs {
             lines.sort_by_key(|(seq, _)| *seq);
             self.whiteouts = lines.into();
         }
-        // They may belong to another user.
+        // Errors are ignored: the files may belong to another user.
         for name in &left {
             let _ = directory.remove(name);
         }

@@ -13,7 +13,7 @@
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the
 //! padding. The CRC-64 in a draft line ties it to its image's line. Records of 0.5.0 and before have no draft lines.
 //!
-//! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no room
+//! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no space
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
 use std::fs::File;
@@ -60,9 +60,9 @@ pub(crate) struct DirectoryOwner {
 pub(super) struct RecordEntry {
     pub seq: InboxSeq,
     pub image: ImageId,
-    /// Of the image as it came: a sealed one is another file once it is opened.
+    /// The checksum of the image as delivered. It differs from the file's if the image was sealed.
     pub checksum: u64,
-    /// Of the file.
+    /// The file's length and checksum.
     pub content: Fingerprint,
     pub file: String,
 }
@@ -80,13 +80,13 @@ impl RecordEntry {
 pub(super) struct DraftId {
     pub run: u64,
     pub number: u64,
-    /// Of the record's file, and of the time in which renames are atomic.
+    /// A hash of the record file's identity, and of the period in which renames are atomic.
     pub stamp: u64,
 }
 
 struct DraftLine {
     seq: InboxSeq,
-    /// Of the entry.
+    /// `RecordEntry::digest` of its entry.
     digest: u64,
     draft: DraftId,
 }
@@ -128,7 +128,7 @@ impl ReceiveRecord {
         ReceiveRecord::open(directory)?.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    /// Tells this file from its copies.
+    /// Distinguishes this file from its copies, by inode and birth time.
     pub(crate) fn identity(&self) -> io::Result<String> {
         let facts = self.file.metadata()?;
         let birth = facts.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
@@ -169,7 +169,7 @@ impl ReceiveRecord {
         self.file.write_all_at(&line(&text, DRAFT_LINE_BYTES), draft_line_offset(entry.seq))
     }
 
-    /// The entry's draft, unless none was noted or it was struck.
+    /// The entry's draft, unless none was noted or it was cleared.
     pub(crate) fn draft_of(&self, entry: &RecordEntry) -> io::Result<Option<DraftId>> {
         let line = self.draft_line_of(entry.seq)?;
         Ok(line.filter(|line| line.seq == entry.seq && line.digest == entry.digest()).map(|line| line.draft))
@@ -190,7 +190,7 @@ impl ReceiveRecord {
     }
 
     /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later
-    /// places hide the answer, as they do after the cluster has gone back.
+    /// places hide the answer, as they do after the cluster was restored.
     pub(crate) fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
         if self.place_in_line_of(upto)? >= Some(upto) {
             return Ok(upto);

@@ -1,7 +1,7 @@
 //! The sans-I/O session of a receiver: from the home's delivery to the committed acknowledgement.
 //!
 //! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes
-//!   over. If it cannot reach the home, it opens the inbox at another node, which passes the connection on.
+//!   over. If it cannot reach the home, it opens the inbox at another node, which hands the connection over.
 //! - Images come in the order of the inbox. When a connection breaks, the bytes written so far stay, and repeated bytes
 //!   are skipped. An image is finished only if its checksum, combined from its pieces, is the sender's.
 //! - An image that was stored is never given out again. If it is delivered again, it is only acknowledged again.
@@ -38,13 +38,13 @@ pub struct InboxSession {
     connector: NodeConnector,
     name: String,
     phase: InboxPhase,
-    /// None: accept whichever the name has.
+    /// The expected inbox. `None` accepts whichever the name has.
     inbox: Option<InboxId>,
-    /// Given out whole: all after acked_upto, and the last ones up to it.
+    /// Images given to the user whole: all after `acked_upto`, and the last ones up to it.
     delivered: BTreeMap<InboxSeq, ReceivedImage>,
     /// Everything up to here is durable.
     stored_upto: InboxSeq,
-    /// Given out in part; may outlive its connection.
+    /// The image that the user has in part; it may outlive its connection.
     partial: Option<PartialImage>,
     /// The last acknowledgement sent on this connection; < next_seq.
     ack_sent_upto: InboxSeq,
@@ -52,9 +52,9 @@ pub struct InboxSession {
     /// Committed, as far as the home of this connection knows.
     acked_upto: InboxSeq,
     incoming: Option<IncomingImage>,
-    /// The next Head on this connection.
+    /// The place of the next `Head` on this connection.
     next_seq: InboxSeq,
-    /// Permitted on this connection.
+    /// The body bytes permitted on this connection.
     credit: u64,
     /// Body bytes on this connection; <= credit.
     received: u64,
@@ -62,7 +62,7 @@ pub struct InboxSession {
     /// Answers of "not home" in a row.
     not_home_replies: u32,
     end: EndQuery,
-    /// It gives no credit.
+    /// The session gives no credit, so it gets no images.
     is_claim_only: bool,
 }
 
@@ -86,7 +86,7 @@ enum InboxPhase {
 struct ReceivedImage {
     image: ImageId,
     fingerprint: Fingerprint,
-    /// As the user reported.
+    /// The user has reported it durable.
     is_stored: bool,
 }
 
@@ -101,7 +101,7 @@ impl ReceivedImage {
 struct PartialImage {
     head: Box<ImageHead>,
     end: u64,
-    /// Of the bytes below `end`.
+    /// The checksum of the bytes below `end`.
     crc64: u64,
 }
 
@@ -110,7 +110,7 @@ struct PartialImage {
 struct IncomingImage {
     seq: InboxSeq,
     length: u64,
-    /// Of the bytes that came on this connection; 0 before the first chunk.
+    /// The end of the bytes that came on this connection; 0 before the first chunk.
     end: u64,
     /// A chunk came.
     begun: bool,
@@ -174,7 +174,7 @@ impl InboxSession {
         })
     }
 
-    /// The same session, but it takes no images. It still ends the receiver before it, and a newer one ends it.
+    /// Makes the session take no images. It still supersedes the previous receiver, and is superseded by a newer one.
     pub(crate) fn without_images(self) -> InboxSession {
         InboxSession { is_claim_only: true, ..self }
     }
@@ -331,7 +331,7 @@ impl InboxSession {
                 Ok(())
             }
             ClientReply::Head(_) | ClientReply::Chunk { .. } => Err(DeliveryError::NotOpen),
-            // Nothing waits for them in this phase, or they are of another inbox.
+            // Nothing waits for these replies in this phase, or they are of another inbox.
             ClientReply::InboxOpened { .. } | ClientReply::Acked { .. } => Ok(()),
             replies_of!(connector, sender, requests) => Ok(()),
         };
@@ -524,8 +524,8 @@ impl InboxSession {
 
     fn on_failure(&mut self, now: Timestamp, refusal: Refusal, text: String, actions: &mut Actions) {
         if refusal == Refusal::NotHome && self.connector.is_at_home(&self.name) {
-            // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only
-            // other nodes can know whether it was replaced.
+            // By the newest `HomeInfo` this node is the home. It refuses because it has no contact with a leader, so
+            // only other nodes can know whether it was replaced.
             self.connector.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
             self.fail_over(now, actions);
             return;
@@ -543,7 +543,7 @@ impl InboxSession {
             }
             _ if refusal.is_transient() => {
                 let name = self.name.clone();
-                // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring
+                // By a newer `HomeInfo` the home may be elsewhere: go there at once. Otherwise wait until the ring
                 // changes.
                 if self.connector.is_away_from_home(now, &name) {
                     self.connector.switch_node(now, actions);

@@ -30,7 +30,7 @@ impl SidecarFile {
         SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, accepted, content) }
     }
 
-    /// Writes it under its partial name, without a sync.
+    /// Writes the sidecar under its partial name, without a sync.
     pub(crate) fn write(&self, directory: &LockedDirectory) -> io::Result<File> {
         let mut file = directory.create(&self.partial)?;
         file.write_all(self.text.as_bytes())?;
@@ -38,7 +38,7 @@ impl SidecarFile {
         Ok(file)
     }
 
-    /// Whether it can be beside an image of this name.
+    /// Whether the sidecar's name for this image is free, or has the same sidecar already.
     pub(crate) fn fits(&self, directory: &LockedDirectory, image_name: &str) -> io::Result<bool> {
         Ok(!directory.has(&name_for(image_name))? || self.is_beside(directory, image_name))
     }

@@ -60,11 +60,11 @@ pub(crate) struct FileStore {
     current: Option<(ImageHead, File)>,
     /// The name of the current file, if there is one.
     partial: String,
-    /// Of the current file, if a whiteout proves anything here.
+    /// The current file's id, if a whiteout proves anything on this filesystem.
     draft: Option<DraftId>,
     proofs: DeliveryProofs,
     inherited_upto: Option<InboxSeq>,
-    /// At most BATCH_IMAGES_MAX, in the order of the inbox.
+    /// Complete drafts: at most BATCH_IMAGES_MAX, in the order of the inbox.
     whole: Vec<(CompleteDraft, File)>,
     seals: SealOptions,
     /// To open sealed images.
@@ -145,12 +145,12 @@ impl FileStore {
         self.inherited_upto
     }
 
-    /// No image up to this place will come again. No batch may be being kept.
+    /// No image up to this place will come again. Must not be called while a batch is being committed.
     pub(crate) fn on_confirmed(&mut self, upto: InboxSeq) {
         self.proofs.release(&self.directory, upto);
     }
 
-    /// The same for all images that were stored here.
+    /// As `on_confirmed`, for all images that were stored here.
     pub(crate) fn on_all_confirmed(&mut self) {
         self.on_confirmed(InboxSeq(u64::MAX));
     }
@@ -176,12 +176,12 @@ impl FileStore {
         self.whole.len() < BATCH_IMAGES_MAX && bytes < BATCH_BYTES_MAX
     }
 
-    /// The places of the images that are whole and not kept yet.
+    /// The places of the images that are whole and not committed yet.
     pub(crate) fn places(&self) -> Vec<InboxSeq> {
         self.whole.iter().map(|(image, _)| image.head.seq).collect()
     }
 
-    /// The whole images. They must be kept before the next batch is taken.
+    /// Takes the complete drafts. They must be committed before the next batch is taken.
     pub(crate) fn take_batch(&mut self) -> FileBatch {
         for (image, _) in &self.whole {
             if let Some(draft) = image.draft {
@@ -200,7 +200,7 @@ impl FileStore {
         }
     }
 
-    /// Keeps the whole images at once: see `FileBatch::commit`.
+    /// Commits the complete drafts now: see `FileBatch::commit`.
     pub(crate) fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         self.take_batch().commit(stored)
     }
@@ -320,7 +320,7 @@ impl FileStore {
     }
 }
 
-/// Unlike other sinks, it has an image durably only after `commit`.
+/// Unlike with other sinks, an image is durable only after `commit`.
 impl ImageSink for FileStore {
     fn has(&mut self, head: &ImageHead) -> Result<bool, ClientError> {
         let record = self.record.as_ref().expect("`bind` was before any image");

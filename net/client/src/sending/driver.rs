@@ -43,7 +43,7 @@ type KeyWaiter = oneshot::Sender<Result<(ImageId, Sequence), SendError>>;
 /// What the driver keeps of an image until its outcome.
 pub(crate) struct SubmittedImage {
     pub image: Outgoing,
-    /// When it was handed over, later when it was begun.
+    /// When the image was submitted, and from `SenderEvent::Begun` on, when it was begun.
     pub begun: Instant,
     pub slot: Arc<OutcomeSlot>,
     pub keyed: Option<KeyedId>,

@@ -14,7 +14,7 @@ use crate::connecting::address_errors::AddressErrors;
 /// An image to send. The bytes stay with the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageJob {
-    /// The user's name for it.
+    /// The caller's id for the image.
     pub key: RequestKey,
     /// Names, 1 to `RECEIVERS_MAX`, none twice.
     pub receivers: Vec<String>,
@@ -22,11 +22,11 @@ pub struct ImageJob {
     pub fingerprint: Fingerprint,
     /// File name for the receiver.
     pub name: String,
-    /// For which public keys the bytes are sealed: see `proto::seals::number_of`.
+    /// For which public keys the bytes are sealed: see `proto::seals::digest`.
     pub seals: u64,
 }
 
-/// The image of a pool of which a result or output is made.
+/// The pool image from which a result or output is made.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PoolInput {
     /// See `Begin::input`.
@@ -44,7 +44,7 @@ pub struct PoolInput {
 pub struct KeyedId {
     /// Its id: that session, and the sequence `next` of `SenderEvent::KeyOpened`.
     pub image: ImageId,
-    /// With which that session was opened.
+    /// The secret with which that session was opened.
     pub secret: u128,
     /// The id is the one before `next`. The cluster is only asked whether this image was accepted under it.
     pub is_recall: bool,
@@ -71,14 +71,14 @@ pub enum SenderInput {
     },
     /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
     OpenKey {
-        /// The user's name for this request; no image has it.
+        /// The caller's id for this request, distinct from those of images.
         key: RequestKey,
         /// See `proto::checksum::session_key`.
         secret: u128,
     },
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// Bytes that `SendChunk` asked for since the last input and that did not leave.
         unsent: u64,
@@ -94,7 +94,7 @@ pub enum SenderEvent {
     SendChunk {
         /// The connection that it concerns.
         connection: ConnectionId,
-        /// Whose bytes.
+        /// The image whose bytes these are.
         key: RequestKey,
         /// The image's id.
         image: ImageId,
@@ -116,26 +116,26 @@ pub enum SenderEvent {
         session: SessionId,
         /// Its first image that is neither accepted nor refused.
         next: Sequence,
-        /// Of a track: its last image if that was accepted.
+        /// For a track: the sequence of its last image if that was accepted, else 0.
         accepted: Sequence,
     },
     /// The image has its id, which it keeps for ever.
     Begun {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// Its id.
         image: ImageId,
     },
     /// Bytes of the image are durable.
     Progress {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// Exclusive end of the durable prefix. May fall when a home changes.
         durable_end: u64,
     },
     /// Promise P1 holds for the image. Finished.
     Accepted {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// Its id.
         image: ImageId,
@@ -146,11 +146,11 @@ pub enum SenderEvent {
         /// The timeline of its records; 0 if they have none.
         timeline: u64,
     },
-    /// The image was refused permanently. Finished. (With `NoSpace` and several receivers, those whose home had room
+    /// The image was refused permanently. Finished. (With `NoSpace` and several receivers, those whose home had space
     /// may still get it, once. `NoSpace` ends only a first attempt: a later one cannot tell whether an earlier one will
     /// still succeed.)
     Refused {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// The kind of refusal.
         refusal: Refusal,
@@ -159,7 +159,7 @@ pub enum SenderEvent {
     },
     /// No progress until the deadline. Finished for the session; if `begun`, the cluster may still accept it.
     GaveUp {
-        /// The key that its submission or request had.
+        /// The key given with the submission or request.
         key: RequestKey,
         /// Whether the image was ever announced to a node.
         begun: bool,

@@ -21,7 +21,7 @@ pub struct PendingKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenKey {
     pub(super) secret: u128,
-    /// The first one of its session that is not decided.
+    /// The first undecided id of its session.
     pub(super) next: ImageId,
 }
 
@@ -52,7 +52,7 @@ impl OpenKey {
 /// Whatever happens then, `Sender::open_track` tells whether the image was accepted, until the next one is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Track {
-    /// Drawn at random.
+    /// The track's name, drawn at random.
     pub name: u128,
     /// The image's id.
     pub image: ImageId,

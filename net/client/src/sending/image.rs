@@ -28,11 +28,11 @@ use crate::sending::source::{FileSource, ImageSource, MemorySource};
 pub struct Image {
     pub(super) source: Arc<dyn ImageSource>,
     pub(super) description: Description,
-    /// Replaces that unless the image is sealed.
+    /// Replaces `description` unless the image is sealed.
     pub(crate) if_plain: Option<Description>,
     pub(super) receivers: Vec<String>,
     pub(super) fingerprint: Option<Fingerprint>,
-    /// More than one is refused.
+    /// An image with more than one identity is refused.
     pub(super) identities: Vec<ImageIdentity>,
     pub(super) previous: Option<ImageId>,
     pub(super) seal_rule: SealRule,
@@ -45,11 +45,11 @@ pub(crate) enum SealRule {
     AsNeeded,
     /// It is refused unless its receivers have keys.
     Always,
-    /// It gets `Refusal::WrongSeal` if they have.
+    /// It gets `Refusal::WrongSeal` if its receivers have keys.
     Never,
 }
 
-/// By what the cluster recognises an image that another process sends again.
+/// How the cluster recognises an image that another process sends again.
 #[derive(Clone, Debug)]
 pub(super) enum ImageIdentity {
     Key(String),
@@ -115,8 +115,8 @@ impl Image {
         Image { description, ..self }
     }
 
-    /// Its length and checksum are known, so it is read only once, and sent as it is. For receivers with public keys
-    /// the program must have sealed it (`seal::seal`), and nodes can read its description.
+    /// Supplies the length and checksum, so the image is read only once, and sent as it is. For receivers with public
+    /// keys the program must have sealed it (`seal::seal`), and nodes can read its description.
     pub fn fingerprint(self, fingerprint: Fingerprint) -> Image {
         Image { fingerprint: Some(fingerprint), ..self }
     }
@@ -127,7 +127,7 @@ impl Image {
         self.known_by(ImageIdentity::Key(key.into()))
     }
 
-    /// It is a further image under its `idempotency_key`; `previous` is the last one that was accepted under that. This
+    /// Makes this a further image under its `idempotency_key`; `previous` is the last one accepted under that key. This
     /// takes no further commit, and the cluster remembers only the newest image of the key.
     ///
     /// It may be repeated, also by another sender of this name, until the next one is sent. An image that was refused
@@ -142,13 +142,13 @@ impl Image {
         self.known_by(ImageIdentity::OpenKey(key))
     }
 
-    /// It gets the id of this track.
+    /// Sends the image with the id of this track.
     #[doc(hidden)]
     pub fn on_track(self, track: Track) -> Image {
         self.known_by(ImageIdentity::Track(track))
     }
 
-    /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
+    /// Makes this the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     #[doc(hidden)]
     pub fn result_of(self, input: PoolPlace) -> Image {
         self.known_by(ImageIdentity::Result(PoolInput { place: input.into(), is_passed: false, output: 0, proof: 0 }))
@@ -158,7 +158,7 @@ impl Image {
         Image { seal_rule, ..self }
     }
 
-    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that
+    /// Makes this a further output of a leased image of a pool. Send outputs in the order of their numbers. One that
     /// equals the last accepted output of its number, from any sender, gets `Refusal::Repeated`.
     #[doc(hidden)]
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   (new) --Begin, bytes follow at once--> Sending <------+
-//!                                           |  ^          | BeginAnswer: from `resume_from`
+//!                                           |  ^          | BeginReply: from `resume_from`
 //!  connection lost: Parked <----------------+  |          |
 //!          |   transient refusal: Pausing <----+          |
 //!          |                         | time is up         |
@@ -55,20 +55,20 @@ pub(crate) struct InFlight {
     pub(crate) image: ImageId,
     pub(crate) keyed: Option<KeyedId>,
     pub(crate) input: Option<PoolInput>,
-    /// It was decided before it was begun here, so it gets its answer without its bytes.
+    /// The image was decided before it was begun here, so it gets its answer without its bytes.
     pub(crate) is_decided: bool,
     stage: SendStage,
     /// `sent_end <= length`; end of the bytes sent on this connection.
     sent_end: u64,
-    /// `durable_end <= length`; as last told.
+    /// `durable_end <= length`; as the node last reported.
     durable_end: u64,
-    /// `durable_best >= durable_end`.
+    /// The highest `durable_end` so far.
     durable_best: u64,
-    /// Its last chunk, or else its first `Begin`.
+    /// When its last chunk was sent, or else its first `Begin`.
     pub(crate) sent_at: Timestamp,
     pub(crate) last_activity: Timestamp,
     pub(crate) progressed_at: Timestamp,
-    /// In a row.
+    /// Transient refusals in a row.
     pub(crate) refusals: u32,
     pub(crate) last_error: Option<AddressError>,
 }

@@ -59,7 +59,7 @@ fn lock(path: &Path) -> io::Result<File> {
 fn lines_to_add(path: &Path, pinned: &[String], receivers: &[String], seals: &[String]) -> Result<String, SendError> {
     let failed = |error| ClientError::File { path: path.to_owned(), error };
     let text = match text_file::read(path) {
-        // A link that leads nowhere does not show that no key is known.
+        // A dangling symbolic link does not prove that no key is known.
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => String::new(),
         read => read.map_err(failed)?,
     };
@@ -78,7 +78,7 @@ fn lines_to_add(path: &Path, pinned: &[String], receivers: &[String], seals: &[S
         }
         lines.push(format!("{name} {found}\n"));
     }
-    // An editor may have left the last line open.
+    // An editor may have left the last line without a line feed.
     let line_end = if lines.is_empty() || text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     Ok(format!("{line_end}{}", lines.concat()))
 }

@@ -10,7 +10,7 @@ use proto::timelines::TimelinePosition;
 
 use crate::error::SendError;
 
-/// Proof of promise P1 for one image.
+/// Proof that an image is accepted: durable on enough nodes, and committed by a majority (promise P1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The image's id.
@@ -19,7 +19,7 @@ pub struct Receipt {
     pub fingerprint: Fingerprint,
     /// The log record that made it accepted; the last one if there were several.
     pub index: LogIndex,
-    /// All of them, ascending: one for each server that delivers it. For `Client::wait_settled`.
+    /// All its records, ascending: one for each node that delivers it. For `Client::wait_settled`.
     pub records: Vec<LogIndex>,
     /// Who has the bytes.
     pub holders: Vec<Holder>,
@@ -37,7 +37,7 @@ pub struct PendingImage {
 }
 
 impl PendingImage {
-    /// One that was accepted earlier.
+    /// A finished handle for an image that was accepted earlier.
     pub(crate) fn accepted(receipt: Receipt) -> PendingImage {
         let length = receipt.fingerprint.length;
         let state =
@@ -86,7 +86,7 @@ impl PendingImage {
         self.slot.lock().durable_end
     }
 
-    /// Once it is accepted: its record among all pasts of the cluster, if that has timelines. For `Client::check_past`.
+    /// Once accepted: the position of its record, if the cluster has timelines. For `Client::check_past`.
     #[doc(hidden)]
     pub fn past(&self) -> Option<TimelinePosition> {
         self.slot.lock().past
@@ -121,7 +121,7 @@ pub(crate) struct OutcomeState {
     past: Option<TimelinePosition>,
     done: bool,
     outcome: Option<Result<Receipt, SendError>>,
-    /// Of the task that waits.
+    /// The waker of the task that awaits the outcome.
     waker: Option<Waker>,
     /// A thread waits for `changed`; a notification costs a system call even if none does.
     has_thread: bool,

@@ -34,7 +34,7 @@ pub(super) struct SealedCache {
     cleaned: Once,
 }
 
-/// What is kept of one image.
+/// The paths of one cached image: its index file (the note), and its sealed bytes.
 #[derive(Debug)]
 pub(crate) struct CacheFiles {
     note: PathBuf,
@@ -156,8 +156,8 @@ impl CacheIndex {
 }
 
 impl CacheFiles {
-    /// The image is decided. What was refused gets a new answer next time. Files that cannot be removed now are removed
-    /// when they are old.
+    /// Cleans up once the image is decided. A refused one loses its note too, so it gets a new answer next time. Files
+    /// that cannot be removed now are removed when they are old.
     pub(crate) fn settle(&self, is_accepted: bool) {
         if !is_accepted {
             let _ = fs::remove_file(&self.note);
@@ -194,7 +194,7 @@ fn remove_old(folder: &Path) {
     }
 }
 
-/// A program may name a folder that has other files, too.
+/// Whether this cache made the file. A program may name a folder that has other files, too.
 fn is_own(name: &str) -> bool {
     let shape = name.strip_suffix(".age").unwrap_or(name).replace(|letter: char| letter.is_ascii_hexdigit(), "0");
     let note = format!("{:032}-{:016}", 0, 0);

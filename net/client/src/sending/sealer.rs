@@ -1,8 +1,8 @@
 //! How a sender seals images: it asks the cluster for the receivers' public keys, checks that they are the ones it
 //! knows, and encrypts each image once, before its checksum is taken. A retry sends the same bytes.
 //!
-//! An image needs its checksum before it is sent, so the sealed bytes wait in memory, or in a file without a name if
-//! they are many.
+//! An image needs its checksum before it is sent, so the sealed bytes wait in memory, or in an anonymous file if they
+//! are large.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -28,14 +28,14 @@ use crate::sending::known_receivers;
 use crate::sending::sealed_cache::{CacheFiles, CachedImage, SealedCache};
 use crate::sending::source::{FileSource, ImageSource, MemorySource, compute_checksums};
 
-/// The public keys of an image's receivers, in their order; none if they want it as it is.
+/// The public keys of an image's receivers, in their order; empty if they take plain images.
 type Seals = Arc<[String]>;
 
 /// An image as it is sent.
 pub(crate) struct Outgoing {
     pub source: Arc<dyn ImageSource>,
     pub fingerprint: Fingerprint,
-    /// CRC-32 of each, if the source was read here.
+    /// The CRC-32 of each chunk, if the source was read here.
     pub chunks: Option<Vec<u32>>,
     pub description: Description,
     pub receivers: Vec<String>,
@@ -47,9 +47,9 @@ pub(crate) struct Outgoing {
 #[derive(Debug)]
 pub(super) struct Sealer {
     options: Options,
-    /// Of the sender.
+    /// The sender's cluster.
     cluster: Mutex<ClusterId>,
-    /// Of the sender's session, if another process may send its images again.
+    /// The secret of the sender's session, if another process may send its images again.
     secret: Option<u128>,
     cache: SealedCache,
     runtime: Runtime,
@@ -61,7 +61,7 @@ impl Sealer {
     pub(crate) fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealer {
         let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
         let cache = SealedCache::new(&options.seals);
-        // A request gets its answer from any node, so it needs no session of its own kind.
+        // The client that asks for keys opens no session, so it needs no idempotency key.
         let options = Options { idempotency_key: None, ..options.clone() };
         let cluster = Mutex::new(options.cluster);
         Sealer {
@@ -160,8 +160,7 @@ impl Sealer {
         Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, cache_files: None })
     }
 
-    /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers
-    /// with keys.
+    /// The digest of the receivers' keys for an image that the program has sealed itself; 0 for a plain image.
     async fn number_for(&self, source: Arc<dyn ImageSource>, receivers: &[String]) -> Result<u64, SendError> {
         let is_sealed = self.runtime.offload(source.in_memory().is_none(), move || {
             let mut start = [0; seal::MAGIC.len()];
@@ -173,7 +172,7 @@ impl Sealer {
         Ok(digest(self.ask(receivers).await?.iter().map(String::as_str)))
     }
 
-    /// The cluster said that an image was not sealed for the present keys: they are asked for again.
+    /// Clears the cached keys, as when the cluster says that an image was not sealed for the present ones.
     pub(crate) fn forget(&self) {
         self.known().clear();
     }

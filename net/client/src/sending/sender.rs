@@ -1,7 +1,7 @@
 //! `Sender` and `AsyncSender`, which prepare images and hand them to the driver.
 //!
-//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender,
-//! however large the images, and on a slow network as much as the credit.
+//! The caller of `start` reads an image once for its checksum. The driver reads it again: 1 MiB of memory for each
+//! sender, however large the images, and on a slow network as much as the credit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,11 +37,11 @@ use crate::sending::shared::SenderShared;
 /// What an idempotency key stands for: see `Sender::recall`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recalled {
-    /// This very image was accepted under it.
+    /// Exactly this image was accepted under the key.
     Accepted(Receipt),
-    /// Another image was.
+    /// Another image was accepted under the key.
     Other,
-    /// It is free for an image.
+    /// The key is free for an image.
     Nothing,
 }
 
@@ -56,7 +56,7 @@ pub struct AsyncSender {
     runtime: Runtime,
     name: String,
     options: Options,
-    /// When it last looked for its receivers in vain.
+    /// When the sender last searched in vain for a cluster that knows its receivers.
     looked_at: async_lock::Mutex<Option<Instant>>,
     commander: CommandSender<SenderCommand>,
     shared: Arc<SenderShared>,
@@ -123,7 +123,7 @@ impl AsyncSender {
         self.shared.bind()
     }
 
-    /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
+    /// The last accepted record of each timeline. A restored cluster may have lost some: see `Client::check_past`.
     #[doc(hidden)]
     pub fn pasts(&self) -> Vec<TimelinePosition> {
         self.shared.lock().pasts.clone()
@@ -244,7 +244,7 @@ impl AsyncSender {
         }
     }
 
-    /// From now on it sends at most so many bytes a second, evenly. Less than `limits::RATE_MIN` counts as that.
+    /// Limits sending to this many bytes a second, evenly spread. Less than `limits::RATE_MIN` counts as that.
     pub fn limit_rate(&self, bytes_per_second: u64) {
         self.commander.send(SenderCommand::LimitRate(bytes_per_second));
     }
@@ -284,7 +284,7 @@ impl AsyncSender {
         RequestKey(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// It asks for the receivers' keys again once an image was refused for them.
+    /// The sealer, which asks for the receivers' keys again after `Refusal::WrongSeal`.
     fn sealer(&self) -> &Arc<Sealer> {
         let mut state = self.shared.lock();
         self.sealer.follow(state.cluster);
@@ -330,7 +330,7 @@ impl AsyncSender {
     }
 }
 
-/// Of `looked_at`. Whoever holds it knows that the sender does not move.
+/// The lock of `looked_at`. While it is held, the sender does not move to another cluster.
 type ChoiceGuard<'a> = async_lock::MutexGuard<'a, Option<Instant>>;
 
 // A sender opens its session before it knows a receiver, so it may have to move to another cluster. It moves only while
@@ -374,7 +374,7 @@ impl AsyncSender {
                 return Ok(());
             }
             Ok(false) => Ok(()),
-            // The cluster that did not know them may have been stopped since.
+            // The cluster that did not know the receivers may have been stopped since.
             Err(error @ ClientError::TimedOut { .. }) if has_missed => Err(error),
             Err(error @ ClientError::TimedOut { .. }) => return Err(error),
             // The image gets its own refusal.
@@ -398,7 +398,7 @@ impl AsyncSender {
 
 /// Where an image's id comes from.
 enum Numbering {
-    /// With the input whose result it is.
+    /// The sender's own session, with the pool image whose result this is, if any.
     Session(Option<PoolInput>),
     Key(KeyedId),
     Track(KeyedId),

@@ -49,14 +49,14 @@ use crate::sending::window::SendWindow;
 pub struct SenderSession {
     connector: NodeConnector,
     routing: Routing,
-    /// The first one of the image that was submitted last.
+    /// The first receiver of the image that was submitted last.
     receiver_last: String,
     receiver_since: Timestamp,
     sender: String,
     key: u128,
     /// The key may have been used before.
     is_repeated: bool,
-    /// The image that was decided then.
+    /// The sequence that an earlier use of the key has decided.
     repeated: Option<Sequence>,
     deadline: Option<Duration>,
     phase: SenderPhase,
@@ -66,23 +66,23 @@ pub struct SenderSession {
     session_opens: SessionOpens,
     waiting: VecDeque<QueuedImage>,
     flights: BTreeMap<SendOrder, InFlight>,
-    /// Of the flights.
+    /// The key in `flights` of each image.
     orders: BTreeMap<ImageId, SendOrder>,
     sendable: BTreeSet<SendOrder>,
     next_order: SendOrder,
-    /// All unfinished; None while waiting.
+    /// All unfinished images; `None` for those still in `waiting`.
     keys: BTreeMap<RequestKey, Option<SendOrder>>,
     next_sequence: Sequence,
     window: Option<SendWindow>,
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
-    /// On this connection.
+    /// Images accepted on this connection.
     accepted_here: u64,
     accepted_at: Timestamp,
     progressed_at: Timestamp,
     credit_at: Timestamp,
-    /// No image pauses for longer.
+    /// No image pauses beyond this time.
     retries_end: Timestamp,
     tick_at: Timestamp,
 }
@@ -99,7 +99,7 @@ struct QueuedImage {
     keyed: Option<KeyedId>,
     input: Option<PoolInput>,
     since: Timestamp,
-    /// To the home of its receiver.
+    /// Whether the image justifies reconnecting to the home of its receiver.
     is_worth_moving: bool,
 }
 
@@ -294,7 +294,7 @@ impl SenderSession {
         }
     }
 
-    /// For tests and simulators: it begins all images that it may, however long they queue.
+    /// For tests and simulators: turns congestion control off.
     #[doc(hidden)]
     pub fn ignore_queues(&mut self) {
         self.window = None;
@@ -651,7 +651,7 @@ impl SenderSession {
         });
     }
 
-    /// Whether further images may begin here. If one waits, it is the time to find a better node. The sender goes there
+    /// Moves to a better node if an image waits, and returns whether further images may begin here. The sender moves
     /// once nothing is in flight, so no byte is sent twice.
     fn ensure_best_node(&mut self, now: Timestamp, actions: &mut Actions) -> bool {
         let (Some(up), Some(next), Some(_)) = (self.connector.up(), self.waiting.front(), self.session()) else {

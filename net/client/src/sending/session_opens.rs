@@ -23,7 +23,7 @@ pub(crate) struct SessionOpen {
 #[derive(Debug, Default)]
 pub(crate) struct SessionOpens {
     unasked: Vec<SessionOpen>,
-    /// On the present connection.
+    /// Sent on the present connection, and not answered.
     asked: BTreeMap<RequestId, SessionOpen>,
     request_last: u64,
     opened_at: Timestamp,
@@ -68,12 +68,13 @@ impl SessionOpens {
         self.opened_at = now;
     }
 
-    /// No answer is expected any more to those that were sent.
+    /// Queues all unanswered requests again.
     pub(crate) fn ask_again(&mut self) {
         self.unasked.splice(..0, std::mem::take(&mut self.asked).into_values());
     }
 
-    /// Gives up those of idempotency keys for which `is_over` holds, given the time since which they have waited.
+    /// Gives up the requests for idempotency keys for which `is_over` holds, given the time since which they have
+    /// waited.
     pub(crate) fn take_late(&mut self, is_over: impl Fn(Timestamp) -> bool) -> Vec<RequestKey> {
         let opened_at = self.opened_at;
         let is_late = |opening: &mut SessionOpen| opening.key.is_some() && is_over(opening.since.max(opened_at));

@@ -25,22 +25,23 @@ pub(crate) struct SenderShared {
 #[derive(Debug, Default)]
 pub(crate) struct SenderState {
     pub is_open: bool,
-    /// That was opened last.
+    /// The session that was opened last.
     pub session: SessionId,
     pub cluster: ClusterId,
-    /// It never moves to another cluster: this one may have accepted an image, or the user has learned an id of it.
+    /// The sender never moves to another cluster: this one may have accepted an image, or the user has learned one of
+    /// its ids.
     pub is_bound: bool,
-    /// `under_way <= SHELL_IMAGES_MAX`.
+    /// `under_way <= PENDING_IMAGES_MAX`.
     under_way: usize,
     pub last_errors: AddressErrors,
-    /// Since it was opened.
+    /// The cluster's limit, as of when the session was opened.
     pub image_bytes_max: u64,
     pub failure: Option<SessionFailure>,
     pub ended: bool,
     /// The last accepted record of each timeline, <= TIMELINES_MAX.
     pub pasts: Vec<TimelinePosition>,
     pub connections: u64,
-    /// An image was refused for that.
+    /// An image was refused with `Refusal::WrongSeal`, so the cached keys are stale.
     pub was_wrong_seal: bool,
 }
 
@@ -82,7 +83,7 @@ impl SenderShared {
         }
     }
 
-    /// For an image, or a key that is being opened.
+    /// Waits for one of the `PENDING_IMAGES_MAX` slots, for an image or a key that is being opened.
     pub(crate) async fn acquire_slot(&self) -> Result<(), ClientError> {
         loop {
             let changed = {

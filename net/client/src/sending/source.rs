@@ -16,7 +16,7 @@ use crate::limits::CHECKSUM_PIECE_BYTES;
 
 /// Bytes of an image: may be read more than once, in pieces, and must stay the same.
 pub trait ImageSource: Send + Sync {
-    /// Bytes in all.
+    /// The total number of bytes.
     fn length(&self) -> u64;
     /// Fills `buffer` with the bytes from `offset` on. `UnexpectedEof` means that there are fewer bytes than `length`
     /// said: the source changed.
@@ -57,8 +57,8 @@ pub struct FileSource {
 }
 
 impl FileSource {
-    /// Opens `path`, which must be a regular file that no program keeps open for writing. That is awaited for
-    /// two seconds. Reading its end fails if it was written to since this call.
+    /// Opens `path`, which must be a regular file. Waits up to two seconds for its writers to close it. Reading its end
+    /// fails if it was written to since this call.
     pub fn open(path: &Path) -> io::Result<FileSource> {
         // Check before opening: opening a pipe would wait for its other end.
         let metadata = std::fs::metadata(path)?;

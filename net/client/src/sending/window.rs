@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::limits::{QUEUED_TIME, UNQUEUED_MAX};
 
-/// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
-/// it.
+/// A congestion window in images or bytes. Each image that is accepted in time widens it by its size, and each late one
+/// narrows it.
 #[derive(Debug)]
 pub struct SendWindow {
     size: u64,
@@ -16,7 +16,7 @@ pub struct SendWindow {
 }
 
 impl SendWindow {
-    /// It begins with `size`.
+    /// A window that begins at `size`, and grows up to `size_max`.
     pub fn new(size: u64, size_max: u64) -> SendWindow {
         SendWindow { size, size_max, base_latency: None }
     }
@@ -38,7 +38,7 @@ impl SendWindow {
         } else if self.size > size_min {
             self.size = size_min.max(self.size - size);
         } else {
-            // So little of its own makes no queue: the cluster has become slower, or is farther away.
+            // A window this small causes no queue: the cluster has become slower, or is farther away.
             self.base_latency = Some(took.min(UNQUEUED_MAX));
         }
     }

@@ -12,7 +12,7 @@ use crate::working::prefetch::Batching;
 /// What the program waits for. The durations are timeouts.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Goal {
-    /// Up to so many jobs, or as many as a folder should store at once. It neither slows down nor needs admission.
+    /// Up to this many jobs, or as many as a folder should store at once. Skips the slowdown and the `ExclusiveLock`.
     Take(Option<u32>, Duration),
     /// One job, while others may be leased ahead.
     JobAhead(Duration),
@@ -30,7 +30,7 @@ pub enum Goal {
 pub struct Signals {
     /// The worker was told to stop.
     pub is_stopped: bool,
-    /// Another worker's suspect image will delay the next lease.
+    /// Another worker's suspected poison image will delay the next lease.
     pub must_yield: bool,
     /// The result of the oldest deferred job is accepted or refused.
     pub has_result: bool,
@@ -51,10 +51,10 @@ pub enum WorkerAction {
     Return(Vec<Job>),
 }
 
-/// The next step of the prefetcher, which works ahead of the function and behind it.
+/// The next step of the prefetcher, which leases and reads images ahead of the function, and commits finished ones.
 #[derive(Debug)]
 pub enum PrefetchAction {
-    /// Send this.
+    /// Send this request.
     Ask(PoolRequest),
     /// Read at least the first of these images, and call `on_fetched`.
     Fetch(Vec<(InboxSeq, Fingerprint)>),
@@ -67,7 +67,7 @@ pub enum PrefetchAction {
 pub struct PoolRequest {
     /// The change.
     pub action: InboxAction,
-    /// Who asks.
+    /// The worker that asks.
     pub worker: Box<WorkerInfo>,
     pub(super) purpose: RequestPurpose,
 }

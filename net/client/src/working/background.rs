@@ -20,10 +20,10 @@ use crate::error::ClientError;
 use crate::limits::{RENEWAL_POLL_INTERVAL, WORKER_DEADLINE};
 use crate::working::{PoolRequest, PrefetchAction, WorkerSession};
 
-/// Reads of this process besides the first of each prefetcher. A node lets a key wait for 16.
+/// Concurrent reads of this process besides the first of each prefetcher. A node allows a key 16 waiting reads.
 static SPARE_READS: Semaphore = Semaphore::new(12);
 
-/// Dropping it ends the renewer and the prefetcher.
+/// A session that is shared with the renewer and the prefetcher. Dropping it ends both.
 #[derive(Debug)]
 pub(crate) struct SharedSession {
     shared: Arc<WorkerShared>,
@@ -71,7 +71,7 @@ impl SharedSession {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(guard);
     }
 
-    /// For the prefetcher's next step.
+    /// A listener that fires after the prefetcher's next step.
     pub(crate) fn listen(&self) -> EventListener {
         self.shared.for_worker.listen()
     }

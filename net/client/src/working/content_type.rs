@@ -1,6 +1,6 @@
 //! The content type of bytes that a worker has made.
 
-/// So many first bytes are enough for `content_type_of`.
+/// The number of leading bytes that `content_type_of` needs.
 pub const TYPE_BYTES: usize = 16;
 
 /// The type that the first bytes show, or else the one that the name says.

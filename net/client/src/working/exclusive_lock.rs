@@ -7,7 +7,7 @@ use proto::time::Timestamp;
 
 use crate::limits::EXCLUSIVE_WAIT_MAX;
 
-/// All workers of a process share one. A call that returns `Err` is repeated after that time, or after any change.
+/// All workers of a process share one lock. A call that returns `Err` is repeated after that time, or after any change.
 #[derive(Debug, Default)]
 pub struct ExclusiveLock {
     permits: usize,
@@ -15,11 +15,11 @@ pub struct ExclusiveLock {
     closed_until: Option<Timestamp>,
 }
 
-/// A worker has one from asking for an image until its job has ended.
+/// A worker's share of the lock, from asking for an image until its job has ended.
 #[derive(Debug, Default)]
 pub struct JobPermit {
     has_suspect: bool,
-    /// For the other permits to end.
+    /// Until when a suspect image waits for the other permits to end.
     waits_until: Option<Timestamp>,
 }
 

@@ -26,7 +26,7 @@ pub struct Job {
     pub head: ImageHead,
     /// 1 for the first attempt.
     pub attempt: u32,
-    /// It may have crashed its last worker, so `Worker::run` runs it alone in the process.
+    /// Whether the image may have crashed its last worker, so that `Worker::run` runs it alone in the process.
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,
@@ -34,7 +34,7 @@ pub struct Job {
     /// See `LeaseGrant::is_shared`.
     pub(crate) is_shared: bool,
     pub(crate) pool: PoolId,
-    /// What the nodes know, once a sealed image is opened.
+    /// The head as the nodes know it, once a sealed image is opened.
     pub(crate) outer: Option<Box<ImageHead>>,
     /// How it ended, if the last attempt to read it failed.
     pub(crate) unread: Option<Ending>,
@@ -75,7 +75,7 @@ pub enum Ending {
     /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop
     /// or an outage.
     Superseded,
-    /// It was given back for that.
+    /// The image was given back for this fault.
     Fault(Fault),
 }
 
@@ -94,7 +94,7 @@ pub struct LeaseGrant {
 }
 
 impl LeaseGrant {
-    /// `None` if that is no answer to a worker.
+    /// Converts the reply to `action`. `None` if it is not a reply to a worker's request.
     #[doc(hidden)]
     pub fn from_reply(action: &InboxAction, answer: RpcReply) -> Option<LeaseGrant> {
         let lease = if let InboxAction::Lease { lease, .. } = *action { lease } else { 0 };
@@ -138,7 +138,7 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, is_shared: bo
     }
 }
 
-/// The `WorkerFacts::batch` that covers these jobs.
+/// The `WorkerInfo::batch` that covers these jobs.
 pub(super) fn span_of(jobs: &[Job]) -> u32 {
     match jobs {
         [first, .., last] => (last.lease - first.lease) as u32 + 1,

@@ -18,7 +18,7 @@ pub(crate) fn process_time() -> Timestamp {
     Timestamp::ZERO + ORIGIN.elapsed()
 }
 
-/// A worker's time from asking for an image until its job has ended. A thread needs at most one.
+/// A worker's `JobPermit`, held from asking for an image until its job has ended. A thread needs at most one.
 #[derive(Debug)]
 pub(crate) struct JobGuard {
     permit: JobPermit,

@@ -9,7 +9,7 @@ use proto::timelines::ImageProof;
 
 use super::job::Job;
 
-/// More than a worker has in hand, ahead and behind.
+/// More than a worker can have running, prefetched and deferred.
 const PROOFS_MAX: usize = 2048;
 
 /// The digest at each place.
@@ -26,7 +26,7 @@ impl LeaseProofs {
                 *known = !digest;
             }
         }
-        // The places furthest from the new ones go: a restored cluster counts from a lower one.
+        // Evict the places furthest from the new ones, not the lowest: a restored cluster counts from a lower one.
         let newest = jobs.last().map_or(0, |job| job.proof.place.0);
         while self.0.len() > PROOFS_MAX {
             let ends = [self.0.first_key_value(), self.0.last_key_value()].into_iter().flatten();
@@ -35,7 +35,7 @@ impl LeaseProofs {
         }
     }
 
-    /// Those for the places that the action finishes.
+    /// The proofs for the places that the action finishes.
     pub(crate) fn for_action(&self, action: &InboxAction) -> Vec<ImageProof> {
         let places = match action {
             InboxAction::Done { places } => &places[..],
@@ -45,7 +45,7 @@ impl LeaseProofs {
         places.iter().filter_map(|&place| Some(ImageProof { place, digest: *self.0.get(&place)? })).collect()
     }
 
-    /// The cluster has heard them.
+    /// Drops proofs that the cluster has received.
     pub(crate) fn forget(&mut self, proofs: &[ImageProof]) {
         for ImageProof { place, digest } in proofs {
             if self.0.get(place) == Some(digest) {

@@ -33,9 +33,9 @@ pub struct ResultChanges {
     pub name: Option<String>,
     /// Used without `name`. In it, `{name}`, `{stem}` and `{ext}` stand for those of the input.
     pub name_template: Option<String>,
-    /// They replace inherited ones of their keys.
+    /// Labels that replace inherited ones with the same keys.
     pub labels: BTreeMap<String, String>,
-    /// Without it, the first bytes decide, and then a new name.
+    /// The content type. By default the first bytes decide, and then a new name.
     pub content_type: Option<String>,
     removed: BTreeSet<String>,
 }
@@ -70,7 +70,7 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// Of the image with this id, sender, name and details.
+    /// The lineage of the image with this id, sender, name and details.
     pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Lineage {
         let origin = details.origin().unwrap_or(sender).to_owned();
         let known_here = |pool: &str| match link_of(sender) {
@@ -85,7 +85,7 @@ impl Lineage {
         Lineage::new(head.image, &head.sender, &head.name, &head.details)
     }
 
-    /// With only the id and the origin, and the pools that the `opened` image names.
+    /// What a plain result may show of a sealed input: the id, the origin, and the pools that the `opened` image names.
     pub(crate) fn hidden(self, opened: &Lineage) -> Lineage {
         Lineage { name: HIDDEN_NAME.to_owned(), details: Details::default(), pools: opened.pools.clone(), ..self }
     }
@@ -183,7 +183,7 @@ impl ResultChanges {
     }
 
     /// Leaves out the inherited label of this key, and those nested in it, such as `KEY.mm`. `OUTPUT_OF_LABEL` stays,
-    /// since it prevents circles.
+    /// since it prevents cycles.
     pub fn remove_label(&mut self, key: &str) {
         self.removed.insert(key.to_owned());
     }
@@ -221,7 +221,7 @@ fn numbered(name: &str, number: usize) -> String {
     [&stem[..stem.floor_char_boundary(FILE_NAME_BYTES_MAX - end.len())], &end].concat()
 }
 
-/// Braces in `name` stay text.
+/// Fills in a name template. Braces in `name` stay text.
 fn filled(template: &str, name: &str) -> String {
     let (stem, extension) = split(name);
     let fields =

@@ -11,6 +11,6 @@ pub enum WorkerMutant {
     UntouchedIsCharged,
     /// A job counts as done, although an outage kept that from the cluster.
     OutageCommits,
-    /// A running job does not keep others from a suspect image.
+    /// A suspect image does not wait for running jobs.
     SuspectInCompany,
 }

@@ -129,12 +129,12 @@ impl From<Option<Vec<u8>>> for Outcome {
 }
 
 impl Output {
-    /// These bytes.
+    /// An output with these bytes.
     pub fn new(bytes: Vec<u8>) -> Output {
         Output::from_source(SharedSource::from(bytes).0)
     }
 
-    /// The bytes of this source.
+    /// An output with the bytes of this source.
     pub fn from_source(source: Arc<dyn ImageSource>) -> Output {
         Output { bytes: SharedSource(source), changes: ResultChanges::default(), receivers: Vec::new() }
     }

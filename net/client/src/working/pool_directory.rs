@@ -24,12 +24,12 @@ use crate::working::actions::Goal;
 use crate::working::worker::batches::{ChunkResult, READ_AHEAD};
 use crate::working::worker::{Ending, Job, Worker};
 
-/// So much of a batch is made durable while the next part is written.
+/// This much of a batch is made durable while the next part is written.
 const PART_BYTES: u64 = 8 << 20;
 const _: () = assert!(LEASE_BATCH_IMAGES_MAX as usize <= BATCH_IMAGES_MAX);
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two
-/// steps, another worker may get the image, too. This directory does not, under the same conditions as that of a
+/// steps, another worker may get the image, too. This directory does not get it twice, under the same conditions as a
 /// `DirectoryInbox`.
 #[derive(Debug)]
 pub struct PoolDirectory {
@@ -173,7 +173,7 @@ impl PoolDirectory {
     fn store_all<'a>(&mut self, jobs: &[&'a Job], stored: &mut Vec<StoredFile>) -> Result<Unwritten<'a>, ClientError> {
         let PoolDirectory { worker, store, .. } = self;
         thread::scope(|scope| {
-            // An image is at least a piece and its end.
+            // An image takes at least two messages: a chunk and its end.
             let (piece_sender, pieces) = mpsc::sync_channel(2 * READ_AHEAD);
             let read = move || block_on(worker.0.read_all(jobs, |piece| piece_sender.send(piece).is_ok()));
             thread::Builder::new().spawn_scoped(scope, read).map_err(ClientError::Resources)?;

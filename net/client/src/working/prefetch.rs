@@ -33,13 +33,13 @@ impl Batching {
     }
 }
 
-/// It begins with one image, grows with each quick job, and shrinks at once after a slow one.
+/// Adapts the prefetch: it begins with one image, grows with each quick job, and shrinks at once after a slow one.
 #[derive(Debug)]
 pub(super) struct PrefetchSizer {
     pub images_max: u32,
     images: u32,
     stored: u32,
-    /// A moving mean.
+    /// An exponential moving average of a job's duration.
     job_time: Option<Duration>,
     /// When the function got its jobs, and how many.
     call: Option<(Timestamp, u32)>,
@@ -91,7 +91,7 @@ impl PrefetchSizer {
     }
 }
 
-/// The `WorkerFacts::batch` that asks for so many images.
+/// The `WorkerInfo::batch` that asks for so many images.
 pub(super) fn batch_of(count: u32) -> u32 {
     if count > 1 { count } else { 0 }
 }

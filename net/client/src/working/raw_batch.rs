@@ -16,7 +16,7 @@ use crate::working::worker::{Ending, Fault, Job, Worker};
 pub struct RawBatch<'a> {
     worker: &'a mut Worker,
     jobs: Vec<Job>,
-    /// The first jobs, whose bytes the caller has.
+    /// How many of the first jobs the caller has read.
     read: usize,
     /// Why the next one was not read.
     unread: Option<ClientError>,
@@ -103,7 +103,7 @@ impl<'a> RawBatch<'a> {
         block_on(self.worker.0.end_batch(&self.jobs, done)).and(outcome)
     }
 
-    /// All go back. That counts as no attempt.
+    /// Gives all images back. That counts as no attempt.
     pub fn give_back(self) -> Result<(), ClientError> {
         block_on(self.worker.0.end_batch(&self.jobs, Vec::new()))
     }

@@ -40,7 +40,7 @@ const RENEWALS_PER_LEASE: u32 = 4;
 /// One worker. Its program, its prefetcher and its renewer poll it; each completes a step before it polls again.
 #[derive(Debug, Default)]
 pub struct WorkerSession {
-    /// Among those that share a status.
+    /// Distinguishes the workers that share a `WorkerStatus`.
     id: u64,
     pool_name: String,
     pool: PoolId,
@@ -54,23 +54,24 @@ pub struct WorkerSession {
     next_lease: Option<u64>,
     lease_time: Duration,
     attempt: Option<CurrentAttempt>,
-    /// The next lease finishes it.
+    /// An image that was leased alone and is done. The next lease request finishes it.
     done_alone: Option<InboxSeq>,
     ahead: VecDeque<Prefetched>,
     taken: Vec<u64>,
-    /// Of the taken jobs.
+    /// The prefetched bytes of the taken jobs.
     fetched: BTreeMap<InboxSeq, Vec<u8>>,
     deferred: VecDeque<DeferredEnd>,
-    /// The renewer is giving them back, which a process does not wait for.
+    /// Leases that the renewer is giving back. `settle` gives them back too, since a process does not wait for the
+    /// renewer.
     returning: Vec<u64>,
-    /// No shared lease is older.
+    /// All shared leases were granted or renewed since this time.
     renewed: Timestamp,
-    /// How many should be ahead.
+    /// How many images should be leased ahead.
     wanted: u32,
-    /// None if the pool had fewer images than were asked for.
+    /// When more may be leased ahead. `None` if the pool had fewer images than were asked for.
     asks_from: Option<Timestamp>,
     is_asking: bool,
-    /// Later after a failure.
+    /// The earliest time for the next commit; postponed after a failure.
     commits_from: Timestamp,
     /// None while the program waits for images.
     busy_since: Option<Timestamp>,
@@ -84,13 +85,13 @@ struct GoalProgress {
     began: Timestamp,
     jobs: Vec<Job>,
     gathers_since: Option<Timestamp>,
-    /// Spent waiting for a batch to fill; none until more was asked for.
+    /// The time spent waiting for a batch to fill; `None` until more was asked for.
     idle: Option<Duration>,
     /// `jobs` came straight from a request.
     has_lease: bool,
     has_asked: bool,
     is_over: bool,
-    /// Something was given up, and a stop waits out no outage twice.
+    /// A request or job was given up, so a stopping worker does not wait out the outage again.
     is_stuck: bool,
 }
 
@@ -98,7 +99,7 @@ struct GoalProgress {
 #[derive(Debug)]
 struct CurrentAttempt {
     lease: u64,
-    /// See `WorkerFacts::batch`.
+    /// See `WorkerInfo::batch`.
     batch: u32,
     place: InboxSeq,
     number: u32,
@@ -123,7 +124,7 @@ struct DeferredEnd {
     lease: u64,
     place: InboxSeq,
     result_bytes: Option<u64>,
-    /// Without a result, until the cluster knows.
+    /// For a job without a result: when it was done. `None` once the cluster knows.
     done_since: Option<Timestamp>,
 }
 
@@ -138,7 +139,7 @@ impl WorkerSession {
         self.mutant = mutant;
     }
 
-    /// Its name and failures, to share or replace.
+    /// The worker's name and failure streak, to share or replace.
     pub(crate) fn status(&mut self) -> &mut Arc<WorkerStatus> {
         &mut self.status
     }
@@ -275,7 +276,7 @@ impl WorkerSession {
     /// Starts the attempt, or returns the requests that give the jobs back. Shared jobs always start.
     pub fn on_admission(&mut self, now: Timestamp, jobs: &[Job], is_admitted: bool) -> Vec<PoolRequest> {
         if jobs[0].is_shared {
-            // If several hang, none is charged.
+            // If a call with several jobs hangs, none loses an attempt.
             self.hold(now, &jobs[0], u32::from(jobs.len() > 1));
         } else if is_admitted {
             self.sizer.on_called(now, 1);
@@ -524,7 +525,7 @@ impl WorkerSession {
         }
     }
 
-    /// The answer to a wait may be the call to ask again, so the last request does not wait.
+    /// Asks for a lease. A waiting request may only be told to ask again, so the last request does not wait.
     fn lease(&mut self, now: Timestamp, batch: u32, timeout: Duration) -> Option<WorkerAction> {
         if self.progress.is_over {
             return None;
@@ -624,7 +625,7 @@ impl WorkerSession {
         self.ahead.extend(jobs.into_iter().map(|job| Prefetched { job, is_ready: false, bytes: None }));
     }
 
-    /// Their leases. No more are asked for.
+    /// Removes the prefetched jobs, returns their leases, and stops leasing ahead.
     fn take_ahead(&mut self) -> Vec<u64> {
         self.asks_from = None;
         self.ahead.drain(..).map(|ahead| ahead.job.lease).collect()
@@ -649,13 +650,13 @@ impl WorkerSession {
         fitting.map(|head| (head.seq, head.fingerprint)).collect()
     }
 
-    /// A batch also uses the ids that follow.
+    /// The id of a new lease. A batch also uses the ids that follow.
     fn draw_lease(&mut self) -> u64 {
         self.leases_drawn += 1;
         self.id / 2 + self.leases_drawn * u64::from(LEASE_BATCH_IMAGES_MAX)
     }
 
-    /// As batches, which charge no image.
+    /// Gives leases back as batches, which costs no image an attempt.
     fn give_back_shared(&self, purpose: RequestPurpose, leases: &[u64], how: GiveBackKind) -> Vec<PoolRequest> {
         let how = if self.mutant == Some(WorkerMutant::UntouchedIsCharged) { GiveBackKind::Retry } else { how };
         self.for_runs(purpose, leases, |lease| InboxAction::GiveBack { lease, how, reason: String::new() })

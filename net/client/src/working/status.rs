@@ -8,7 +8,7 @@ use proto::workers::WorkerInfo;
 
 use crate::limits::{SLOWDOWN_AFTER_FAILURES, SLOWDOWN_PAUSE_FIRST, SLOWDOWN_PAUSE_MAX};
 
-/// Workers that run the same function share one.
+/// A worker's name and failure streak, shared by the workers that run the same function.
 #[derive(Debug, Default)]
 pub struct WorkerStatus {
     name: String,
@@ -23,12 +23,12 @@ struct FailureStreak {
     images: u32,
     pause: Duration,
     paused_until: Option<Timestamp>,
-    /// Who tries for all that share this, and since when.
+    /// The one worker that may take images during a slowdown, and since when.
     prober: Option<(u64, Timestamp)>,
 }
 
 impl WorkerStatus {
-    /// Without failures.
+    /// A status with this name, and no failures.
     pub fn named(name: String) -> Arc<WorkerStatus> {
         Arc::new(WorkerStatus { name, streak: Mutex::default() })
     }

@@ -21,12 +21,12 @@ const OUTPUTS_AT_ONCE: usize = 16;
 /// The result and outputs of one job that are not accepted yet.
 #[derive(Debug)]
 pub(crate) struct OutcomeUpload {
-    /// By number.
+    /// The outputs, by their numbers.
     outputs: BTreeMap<usize, Image>,
     result: Option<Image>,
 }
 
-/// What a shipment needs to know of its worker.
+/// What an upload needs to know of its worker.
 #[derive(Clone, Debug)]
 pub(crate) struct UploadSettings {
     pub pool: String,
@@ -75,7 +75,7 @@ impl OutcomeUpload {
             Ok(image) => {
                 Ok(OutcomeUpload { outputs, result: Some(image.input_seen(job.proof).to(&settings.receivers)) })
             }
-            // The image's own labels leave no room, so another attempt cannot help.
+            // The image's own labels already reach the limit, so another attempt cannot help.
             Err(error) if *changes == ResultChanges::default() => {
                 Err(Fault::Rejected(format!("its result has no room for the label `input`: {error}")))
             }

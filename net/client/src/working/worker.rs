@@ -92,7 +92,8 @@ impl Worker {
         block_on(AsyncWorker::on(Runtime::Threads, options, name)).map(Worker)
     }
 
-    /// It runs the same function as `other`, on another thread: they have one name, and slow down together.
+    /// Declares that it runs the same function as `other`, on another thread: they have one name, and slow down
+    /// together.
     pub fn beside(self, other: &Worker) -> Worker {
         Worker(self.0.beside(&other.0))
     }
@@ -105,7 +106,7 @@ impl AsyncWorker {
         AsyncWorker::on(Runtime::Tokio, options, name).await
     }
 
-    /// It runs the same function as `other`, in another task: they have one name, and slow down together.
+    /// Declares that it runs the same function as `other`, in another task: they have one name, and slow down together.
     pub fn beside(self, other: &AsyncWorker) -> AsyncWorker {
         let status = other.session.step(|session, _| session.status().clone());
         self.session.step(|session, _| *session.status() = status);
@@ -351,7 +352,7 @@ impl AsyncWorker {
     }
 }
 
-/// `HOST:PID`, with a number from the second one on.
+/// `HOST:PID`, with a number for each further worker of the process.
 fn default_name() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(1);
     let end = match COUNT.fetch_add(1, Ordering::Relaxed) {

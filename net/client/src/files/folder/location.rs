@@ -18,7 +18,7 @@ use crate::files::file_name::{printable, printable_path};
 
 /// Mount points that are no drives. Each container, service or boot may get other filesystems there.
 const SYSTEM_MOUNTS: [&str; 4] = ["/", "/tmp", "/var/tmp", "/dev/shm"];
-/// The same holds for each login and the mount points in this folder.
+/// Mount points in this folder are no drives either: each login may get other filesystems there.
 const LOGIN_MOUNTS: &str = "/run/user";
 
 /// Where a folder is, or would be if it were created. Without `/proc`, only links are seen, not mounts.
@@ -178,7 +178,7 @@ fn volume_of(mount: &Path, kind: &str, source: &Path) -> Option<String> {
     match kind {
         // These derive the id from their UUID. Most others use the device number.
         "ext2" | "ext3" | "ext4" | "btrfs" => Some(format!("fsid {:x}", fsid()?)),
-        // It cannot come back after its machine or container has ended, so a new one is expected then.
+        // A tmpfs does not outlive its machine or container, so a new one is expected after a restart.
         "tmpfs" => Some(format!("fsid-{} {:x}", system_start()?, fsid()?)),
         _ if is_device(source) => Some(format!("uuid {}", uuid_of(source)?)),
         _ => Some(format!("source {}", source.display())),

@@ -27,7 +27,8 @@ use super::location::{FolderLocation, unescape};
 const VERSION: &[u8] = b"heliograph folder 1\n";
 /// Four paths of the greatest length fit, with every byte escaped.
 const NOTE_BYTES_MAX: u64 = 128 << 10;
-/// For each subject. Scripts may use a new folder for each run, so the notes that were unused for longest are removed.
+/// The limit for each `LocationKind`. Scripts may use a new folder for each run, so the least recently used notes are
+/// removed.
 const NOTES_MAX: usize = 4096;
 
 /// What a note is about.

@@ -39,7 +39,7 @@ impl SidecarFields {
         self.0.iter().any(|field| field.picks(key))
     }
 
-    /// One that is needed, and has none of these keys.
+    /// A required field that matches none of these keys.
     pub(super) fn missing(&self, keys: &[&str]) -> Option<&str> {
         let is_missing = |field: &&FieldPattern| !field.typed.contains('*') && !keys.iter().any(|key| field.picks(key));
         self.0.iter().find(is_missing).map(|field| &*field.typed)

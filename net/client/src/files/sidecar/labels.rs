@@ -60,7 +60,7 @@ impl<'a> JsonMembers<'a> {
     }
 }
 
-/// The parser stops in or just before such a word.
+/// Recognises an error caused by one of `NO_NUMBERS`. The parser stops in or just before such a word.
 fn no_number(text: &str, error: &serde_json::Error) -> Option<JsonLabelsError> {
     let line = text.split('\n').nth(error.line().checked_sub(1)?)?;
     let near = line.as_bytes().get(error.column().saturating_sub(2)..)?;

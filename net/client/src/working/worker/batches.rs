@@ -6,7 +6,7 @@ use super::{AsyncWorker, Job};
 use crate::administering::chunk_reader::read_small;
 use crate::error::ClientError;
 
-/// Images that are asked for together. A node lets a key wait for twice as many.
+/// Images that are read together. A node allows a key twice as many waiting reads.
 pub(crate) const READ_AHEAD: usize = 8;
 
 /// The next bytes of an image; `None` at its end.

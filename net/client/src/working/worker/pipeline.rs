@@ -9,7 +9,7 @@ use super::{AsyncWorker, DeferredJob, Ending, Job, JobGuard, Outcome, Worker};
 use crate::error::{ClientError, SendError};
 use crate::working::actions::{Goal, Signals, WorkerAction};
 
-/// Hears what has become of a job that was given to `finish_behind`.
+/// A callback for the ending of a job that was given to `finish_behind`.
 pub(super) type OnEnd<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
 
 #[blocking(Worker)]
@@ -21,9 +21,9 @@ impl AsyncWorker {
         self
     }
 
-    /// As `take`, with the care of `run`: the job has a `JobGuard`, and there is none after a stop, or while this
-    /// worker slows down. Further images are fetched meanwhile. End each job before the next call, and `settle` after
-    /// the last.
+    /// As `take`, with the safeguards of `run`: the job has a `JobGuard`, and no job is returned after a stop, or while
+    /// this worker slows down. Further images are fetched meanwhile. End each job before the next call, and `settle`
+    /// after the last.
     #[doc(hidden)]
     pub async fn next_ahead(&mut self, timeout: Duration, on_end: OnEnd<'_>) -> Result<Option<Job>, SendError> {
         self.runtime.yield_now().await;
@@ -58,7 +58,7 @@ impl AsyncWorker {
         Err(error)
     }
 
-    /// For a goal that confirms no deferred job.
+    /// Runs the session until it reaches a goal that confirms no deferred job.
     pub(crate) async fn pursue(&mut self, goal: Goal) -> Result<Vec<Job>, ClientError> {
         self.session.step(|session, now| session.pursue(now, goal));
         Ok(self.advance(goal).await?.unwrap_or_default())
@@ -83,7 +83,7 @@ impl AsyncWorker {
         }
     }
 
-    /// `None` at `WorkerAction::Confirm`.
+    /// Executes actions until the session returns jobs. `None` at `WorkerAction::Confirm`.
     async fn advance(&mut self, goal: Goal) -> Result<Option<Vec<Job>>, ClientError> {
         let mut guard = None;
         loop {

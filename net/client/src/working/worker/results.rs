@@ -63,7 +63,7 @@ impl AsyncWorker {
         self.results.as_ref()?.sender.start(result).await.ok()
     }
 
-    /// The labels of a sealed image are inside its bytes.
+    /// Whether passing the image on needs an upload, since the labels of a sealed image are inside its bytes.
     fn needs_copy(&self, job: &Job, outcome: &Outcome) -> bool {
         matches!(outcome.body, ResultBody::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty())
     }
@@ -108,7 +108,7 @@ impl AsyncWorker {
         Ok(Some(ending))
     }
 
-    /// Fails the attempt if the error is about this image. Any other would meet all images, and is returned.
+    /// Fails the attempt if the error is about this image. Any other would affect all images, and is returned.
     async fn on_refused(
         &mut self,
         job: &Job,
@@ -142,7 +142,7 @@ impl AsyncWorker {
         Err(error)
     }
 
-    /// Only once, since a filter returns nothing on purpose.
+    /// Warns only once, since a filter returns nothing on purpose.
     pub(super) fn warn_of_no_result(&mut self, job: &Job) {
         if !self.warns_of_no_result {
             return;

@@ -206,7 +206,8 @@ impl AsyncWorker {
         Ok(())
     }
 
-    /// A blocking function has ended before its time is looked at.
+    /// Runs `work`, catching panics, and cancels it when the attempt's time is up. A blocking function cannot be
+    /// cancelled.
     async fn supervise<T>(&mut self, work: impl Future<Output = Worked<T>>) -> Worked<T> {
         let AsyncWorker { session, runtime, .. } = self;
         let hung = async {
