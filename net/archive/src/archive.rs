@@ -23,11 +23,11 @@ use crate::writer::{BatchWriter, WriteOutcome, WriteOutcomes};
 const FORMAT: &str = "heliograph-archive";
 const VERSION: u64 = 1;
 const MARKER_BYTES_MAX: u64 = 4096;
-/// For so long, an erasure is applied again: a writer that was frozen and then killed may have left some of it.
+/// Erasures this recent are applied again: a writer that was frozen and then killed may have left erased images behind.
 const RECENT: Duration = Duration::from_secs(31 * 86_400);
 
-/// Any number of threads and processes may use one archive at once. Every change may be repeated after an error or a
-/// kill.
+/// An open archive. Any number of threads and processes may use it at once. Every change may be repeated after an error
+/// or a kill.
 pub struct Archive {
     store: Box<dyn ArchiveStore>,
     name: String,
@@ -39,12 +39,12 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// See `ArchiveLocation::connect`.
+    /// Connects to the store and opens its archive. A request fails once it has made no progress for `timeout`.
     pub fn open(location: &ArchiveLocation, mode: OpenMode, timeout: Duration) -> Result<Archive, Error> {
         Archive::from_store(location.connect(mode, timeout)?, &location.to_string(), mode)
     }
 
-    /// `name` is what messages call it.
+    /// Opens the archive in `store`. Messages refer to it as `name`.
     pub fn from_store(store: Box<dyn ArchiveStore>, name: &str, mode: OpenMode) -> Result<Archive, Error> {
         let mut archive = Archive {
             store,
@@ -64,22 +64,23 @@ impl Archive {
         Ok(archive)
     }
 
-    /// What messages call it.
+    /// The archive's name in messages.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Random, so that a cluster tells it from another one at its address; 0 if a release before 0.7.0 has created it.
+    /// A random id, by which a cluster tells this archive from another at the same address. 0 if a release before 0.7.0
+    /// created it.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Whether opening it has created it.
+    /// Whether the archive was created when it was opened.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Its bucket or folder.
+    /// The archive's bucket or folder.
     pub fn store(&self) -> &dyn ArchiveStore {
         &*self.store
     }
@@ -147,12 +148,12 @@ impl Archive {
         self.writer.is_suspect(name)
     }
 
-    /// The images that fit. Receivers, states and places do not count.
+    /// Searches for the images that match `query`. Its receivers, states and places are ignored.
     pub fn search(&self, query: &Query) -> Result<IndexSearch<'_>, Error> {
         Ok(IndexSearch::new(self.store(), query, self.store.days(INDEX)?))
     }
 
-    /// Gives the bytes of an image to `take`, piece by piece. The last piece is only given if all were right.
+    /// Passes the bytes of an image to `take`, piece by piece. The last piece is passed only if the checksum is right.
     pub fn read<E: From<Error>>(&self, row: &IndexRow, take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         self.reader.read(self.store(), row, take)
     }
@@ -167,13 +168,13 @@ impl Archive {
         self.store.days(INDEX)
     }
 
-    /// From now on these images are not found, and never archived again. `finish_erasures` removes them. The names
-    /// ascend.
+    /// Writes tombstones: from now on these images are not found, and never archived again. `finish_erasures` deletes
+    /// them. `names` must be sorted.
     pub fn list_as_erased(&self, names: &[ObjectName]) -> Result<(), Error> {
         erasure_list::write(self.store(), names)
     }
 
-    /// The days with lists that no erasure has finished.
+    /// The days with erasure lists that are not yet fully applied.
     pub fn unfinished_days(&self) -> Result<BTreeSet<Day>, Error> {
         Ok(erasure_list::unfinished_markers(self.store())?
             .iter()
@@ -181,12 +182,12 @@ impl Archive {
             .collect())
     }
 
-    /// Deletes the objects and rows that those lists name.
+    /// Deletes the objects and rows that the day's unfinished erasure lists name.
     pub fn finish_erasures(&self, day: Day) -> Result<Damage, Error> {
         Merger::new(self.store(), day).finish_lists()
     }
 
-    /// The same for all lists of a day.
+    /// Like `finish_erasures`, but also applies the finished lists again.
     pub fn apply_erasures(&self, day: Day) -> Result<Damage, Error> {
         Merger::new(self.store(), day).apply_lists()
     }
@@ -201,8 +202,8 @@ impl Archive {
         Ok(recent?.into_iter().flatten().collect())
     }
 
-    /// Asks for one of these objects from each minute, for `ArchiveStore::has_versions`: versioning may have been on
-    /// only for a while. The names ascend.
+    /// Probes one of these objects from each minute, to update `ArchiveStore::has_versions`: versioning may have been
+    /// on only for a while. `names` must be sorted.
     pub fn look_for_versions(&self, names: &[ObjectName]) -> Result<(), Error> {
         let minutes = Vec::from_iter(names.chunk_by(|one, other| one.accepted_s() / 60 == other.accepted_s() / 60));
         in_parallel(&minutes, |minute| self.store.size(&minute[0].to_string())).map(drop)

@@ -54,7 +54,7 @@ impl<'a> MergeCursor<'a> {
         }
     }
 
-    /// Rows up to the last one that was given are left out.
+    /// Adds these row groups of a file. Rows up to the last one returned are skipped.
     pub fn add(&mut self, file: IndexFile, groups: Vec<usize>) {
         for group in groups {
             let span = &file.spans()[group];
@@ -66,12 +66,12 @@ impl<'a> MergeCursor<'a> {
         self.files.push(file);
     }
 
-    /// Keeps its position.
+    /// Drops all files, but keeps the cursor's position.
     pub fn forget_files(&mut self) {
         *self = MergeCursor { last_returned: self.last_returned, ..MergeCursor::new(self.store, self.query.clone()) };
     }
 
-    /// After an error it goes on without the group that failed.
+    /// The next row. After an error, the cursor continues without the group that failed.
     pub fn next(&mut self) -> Result<Option<IndexRow>, Error> {
         while let Some(&unread) = self.unread.first()
             && self.buffered.first_key_value().is_none_or(|(first, _)| unread.from <= *first)

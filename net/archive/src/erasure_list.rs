@@ -15,12 +15,12 @@ use crate::names::{Day, ERASED, ObjectName, has_extension};
 use crate::parallel::in_parallel;
 use crate::store::{ArchiveStore, ListedObject, NewObject};
 
-/// A list stays below the 1 MiB that many proxies take. Those of 0.4.0 have twice as many.
+/// Keeps a list below the 1 MiB that many proxies accept. Lists written by 0.4.0 have twice as many names.
 const NAMES_MAX: usize = 5000;
 const LIST_BYTES_MAX: u64 = 2_000_000;
 const UNFINISHED: &str = "erased/unfinished";
 
-/// What the lists of one day name.
+/// The objects that one day's erasure lists name.
 #[derive(Clone, Debug, Default)]
 pub struct ErasedSet {
     lists: BTreeSet<String>,
@@ -48,7 +48,7 @@ impl ErasedSet {
         Ok(true)
     }
 
-    /// Stands for the set of lists.
+    /// A checksum of the names of the lists read so far.
     pub fn digest(&self) -> u64 {
         crc64(String::from_iter(self.lists.iter().map(String::as_str)).as_bytes())
     }
@@ -72,7 +72,7 @@ pub fn list(store: &dyn ArchiveStore, day: Day) -> Result<Vec<ListedObject>, Err
     Ok(lists)
 }
 
-/// The names ascend.
+/// Writes erasure lists for `names`, which must be sorted.
 pub fn write(store: &dyn ArchiveStore, names: &[ObjectName]) -> Result<(), Error> {
     for some in names.chunk_by(|one, other| one.day() == other.day()).flat_map(|day| day.chunks(NAMES_MAX)) {
         let text = String::from_iter(some.iter().map(|name| format!("{name}\n")));

@@ -8,7 +8,7 @@ pub type Damage = BTreeMap<String, String>;
 /// A failure of an archive or of its store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The address or a variable is wrong, or the place holds something else.
+    /// The address or an environment variable is wrong, or the location holds no archive of this format.
     #[error("{0}")]
     Setting(String),
     /// The store has refused the credentials or the request.
@@ -29,13 +29,13 @@ pub enum Error {
     /// The object is in a storage class such as Glacier.
     #[error("{0} is in cold storage (InvalidObjectState): restore it with the store's own tools, and try again")]
     Cold(String),
-    /// The store gives other images, and keeps failing for this one.
+    /// The store serves other images, but keeps failing for this one.
     #[error("{0}. Other images can be read, so this one is damaged or blocked")]
     Unreadable(String),
     /// The object has other bytes than were written.
     #[error("{name} is damaged ({reason}): restore it from a backup or an older version")]
     Damaged {
-        /// Below the archive's root.
+        /// The object's name, relative to the archive's root.
         name: String,
         /// What is wrong.
         reason: String,

@@ -1,7 +1,7 @@
 //! Finds all that an erasure reaches in the index: the other stages of the same pictures, and on request their results.
 //!
-//! This is a breadth-first search. Each round looks up the rows that name an image of the round before, or that it
-//! names, and takes those whose relation is proven.
+//! This is a breadth-first search. Each round looks up the rows that refer to the previous round's images, or that
+//! those refer to. A row whose relation is proven is *taken*: marked for erasure.
 
 mod members;
 
@@ -19,7 +19,7 @@ use crate::names::ObjectName;
 use crate::row::IndexRow;
 use crate::stages::{PictureStage, digest};
 
-/// As in the cluster.
+/// The most images that one erasure takes. The cluster has the same limit.
 const TAKEN_MAX: usize = 1_000_000;
 const MEMBERS_MAX: usize = 4 * TAKEN_MAX;
 /// A fixed camera can produce endless identical frames, so the list is capped.
@@ -31,7 +31,7 @@ pub struct Family<'a> {
     takes_results: bool,
     labels: Details,
     members: Vec<FamilyMember>,
-    /// By `PictureStage::name`.
+    /// Indices into `members`, by `PictureStage::name`.
     positions: HashMap<u64, usize>,
     /// The members that each archive has.
     rows: Vec<HashSet<u64>>,
@@ -52,7 +52,7 @@ struct TakenKeys {
     checksums: HashSet<u64>,
     /// Digests of a cluster and a record.
     records: HashSet<u64>,
-    /// Their own ids, and those of their originals.
+    /// The members' own ids, and those of their originals.
     ids: HashSet<u64>,
     inputs: HashSet<u64>,
     /// Origin and file time, which results inherit.
@@ -67,25 +67,25 @@ pub struct TakenImage {
     pub object: ObjectName,
     /// The image whose bytes it has, as far as that is known.
     pub original: Option<ImageId>,
-    /// The records of the stages that it knows of. An older row has none.
+    /// The log records of its known stages. Rows from older archivers have none.
     pub records: Vec<LogIndex>,
 }
 
 /// What an erasure means for one archive. All lists ascend.
 #[derive(Default)]
 pub struct ErasureReach {
-    /// The rows that go, in the rounds that have found them.
+    /// The rows to erase, grouped by the round that found them.
     pub rounds: Vec<Vec<ObjectName>>,
     /// Proven results that stay.
     pub results: Vec<ObjectName>,
-    /// Rows that stay, and may be copies or results. Of those that name no taken image, it has the first 10,000.
+    /// Rows that stay, but may be copies or results. Those that refer to no taken image are capped at 10,000.
     pub suspects: Vec<ObjectName>,
     /// The index files that could not be read.
     pub damage: Damage,
 }
 
 impl<'a> Family<'a> {
-    /// Without members.
+    /// Creates an empty family. With `takes_results`, proven results are erased too.
     pub fn new(archives: &'a [Archive], takes_results: bool) -> Family<'a> {
         Family {
             archives,
@@ -109,7 +109,8 @@ impl<'a> Family<'a> {
         Family { labels: labels.clone(), ..self }
     }
 
-    /// This image goes. `archive` is the position of the one that has the row; a cluster's image has none.
+    /// Marks an image for erasure. `archive` is the index of the archive that has the row, or `None` for a cluster's
+    /// image.
     pub fn take(&mut self, row: &IndexRow, archive: Option<usize>) -> Result<(), Error> {
         let at = self.add(row, archive)?;
         self.take_member(at)
@@ -128,8 +129,8 @@ impl<'a> Family<'a> {
         Ok(())
     }
 
-    /// An image of a cluster that may be a relative, once the family is complete. Returns whether `judge_offered` will
-    /// look at it.
+    /// Offers a cluster's image as a possible relative, once the family is complete. Returns whether `judge_offered`
+    /// will examine it.
     pub fn offer(&mut self, row: &IndexRow) -> Result<bool, Error> {
         let is_linked = self.taken_keys.is_linked(&FamilyMember::new(row, &self.labels));
         if is_linked {
@@ -147,7 +148,7 @@ impl<'a> Family<'a> {
         Ok(self.reached_among(&self.offered, ErasureReach::default()))
     }
 
-    /// The images that go.
+    /// The images to erase.
     pub fn taken(&self) -> impl Iterator<Item = TakenImage> {
         self.members.iter().filter(|member| member.taken_in.is_some()).map(|member| TakenImage {
             object: member.object,
@@ -167,7 +168,7 @@ impl<'a> Family<'a> {
         Pictures::new(&self.members).overturned()
     }
 
-    /// For the archive at this position.
+    /// What the erasure reaches in the archive with this index.
     pub fn reached(&self, archive: usize) -> ErasureReach {
         let suspects = self.lookalikes[archive].iter().copied().collect();
         let damage = self.damage[archive].clone();
@@ -196,7 +197,7 @@ impl<'a> Family<'a> {
         if let Some(archive) = archive {
             self.rows[archive].insert(name);
         }
-        // A member is judged, so it must not be named as well.
+        // A member gets its own verdict, so it must not also be reported as a lookalike.
         for (lookalikes, rows) in self.lookalikes.iter_mut().zip(&mut self.rows) {
             if lookalikes.remove(&row.object) {
                 rows.insert(name);
@@ -288,7 +289,8 @@ impl TakenKeys {
             || self.has_input_of(member)
     }
 
-    /// By label or record, which both may mean another image.
+    /// Whether the member's input may be a taken image, by label or by record. After a restore, either may mean another
+    /// image.
     fn has_input_of(&self, member: &FamilyMember) -> bool {
         let record = member.records.and_then(|records| records.input);
         self.ids.contains(&member.stage.input)

@@ -30,7 +30,7 @@ use crate::store::{ArchiveStore, ListedObject, NewObject};
 pub const LISTINGS_MAX: usize = 100;
 const GROUP_ROWS_MAX: usize = 8192;
 const GROUP_MEMORY_BYTES_MAX: usize = 8 << 20;
-/// The first request for a file. It usually has the footer, and all of a file that is not merged yet.
+/// The bytes first read from a file's end. They usually contain the footer, and all of a file that is not merged yet.
 const TAIL_BYTES: u64 = 32 << 10;
 const FOOTER_BYTES_MAX: u64 = 16 << 20;
 const MAGIC: &[u8] = b"PAR1";
@@ -76,8 +76,8 @@ impl IndexFileName {
     }
 }
 
-/// The files of a day. Some stores read a page's names first, and then leave out what was deleted meanwhile. So only
-/// a listing counts that still has all files of the one before it.
+/// Lists the index files of a day. Some stores read a page's names first, and then omit what was deleted meanwhile. So
+/// a listing is trusted only if it still has all files of the previous one.
 pub fn list(store: &dyn ArchiveStore, day: Day) -> Result<Vec<ListedObject>, Error> {
     let folder = format!("{INDEX}/{day}");
     let mut before = store.list(&folder)?;
@@ -136,7 +136,7 @@ impl IndexWriter {
         }
     }
 
-    /// `None` without rows.
+    /// Returns the finished file, or `None` if it has no rows.
     pub fn finish(self, generation: u64) -> Option<NewObject> {
         let start = format!("{INDEX}/{}/{generation:08}-{}", self.last?.day(), self.rows);
         let bytes = self.into_bytes().expect("memory can be written");
@@ -232,7 +232,7 @@ impl IndexFile {
         &self.spans
     }
 
-    /// The row groups in which a row may fit, and have one of the keys if there are any.
+    /// The row groups that may have a row which matches the query and, if `keys` is not empty, one of the keys.
     pub fn groups_for(&self, store: &dyn ArchiveStore, query: &Query, keys: &[LookupKey]) -> Result<Vec<usize>, Error> {
         let seconds = |group: usize| self.spans[group].start().accepted_s()..=self.spans[group].end().accepted_s();
         let mut groups = Vec::from_iter((0..self.spans.len()).filter(|group| overlaps(query, seconds(*group))));
@@ -257,7 +257,7 @@ impl IndexFile {
             .map_err(|error| Error::damaged(&self.name, error))
     }
 
-    /// A search only gets slower by a damaged filter.
+    /// Verifies the label filter's checksums. A search does not report such damage: it only gets slower.
     pub fn check_filter(&self, store: &dyn ArchiveStore) -> Result<(), Error> {
         if self.summary.filter.is_intact(|range| self.read(store, range))? {
             return Ok(());
@@ -273,7 +273,7 @@ impl IndexFile {
     }
 }
 
-/// From the start of the footer to the end of the file.
+/// The number of bytes from the start of the footer to the end of the file.
 fn footer_bytes(tail: &[u8]) -> Option<u64> {
     Some(u64::from(u32::from_le_bytes(*tail.strip_suffix(MAGIC)?.last_chunk()?)) + 8)
 }

@@ -20,7 +20,7 @@ use crate::row::IndexRow;
 use crate::search::IndexSearch;
 use crate::stages::PictureStage;
 
-/// Selects each picture's stage that counts for a query, by partitioning the rows. It takes eight bytes for each row that it has found.
+/// The deciding stage of each picture that matches a query. Takes eight bytes of memory for each row found.
 pub struct LatestStages {
     /// The checksums of all rows that were found, if they are few.
     checksums: Option<HashSet<u64>>,
@@ -31,8 +31,8 @@ pub struct LatestStages {
 }
 
 impl LatestStages {
-    /// `rule.rs` says which stage counts, with and without `labels`. Stages that were accepted at
-    /// `until_ms` or later do not.
+    /// Finds the deciding stages by the rule in `rule.rs`, which also explains `labels`. Stages accepted at `until_ms`
+    /// or later are ignored.
     pub fn find(
         archive: &Archive,
         query: &Query,
@@ -49,7 +49,7 @@ impl LatestStages {
         }
         let mut parts = Partitions::new();
         let mut damage = Damage::new();
-        // Yesterday's review outranks today's verdict.
+        // A stage from before the query's time may decide: yesterday's review outranks today's verdict.
         let mut needs_earlier = rule.needs_earlier();
         let mut unseen = None;
         let mut times = Query::everywhere();
@@ -85,7 +85,7 @@ impl LatestStages {
         Ok(latest)
     }
 
-    /// Gives these rows. `query` is the one that found them, perhaps with a shorter time.
+    /// Searches for the chosen rows. `query` is the one given to `find`, perhaps with a shorter time range.
     pub fn search<'a>(&'a self, archive: &'a Archive, query: &Query) -> Result<IndexSearch<'a>, Error> {
         let search = near(archive.search(query)?.without_labels(), self.checksums.as_ref());
         Ok(search.only(|row| self.contains(row), self.damage.clone()))
@@ -102,7 +102,7 @@ impl LatestStages {
     }
 }
 
-/// Of the rows that fit one of the queries; `None` if there are too many to look them up.
+/// The checksums of the rows that match any of the queries; `None` if there are too many to look up.
 fn few_checksums(archive: &Archive, queries: &[Query]) -> Result<Option<HashSet<u64>>, Error> {
     let mut checksums = HashSet::new();
     for query in queries {

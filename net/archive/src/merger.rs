@@ -15,7 +15,7 @@ use crate::names::Day;
 use crate::parallel::in_parallel;
 use crate::store::{ArchiveStore, ListedObject};
 
-/// Of the inputs together. A file is small below half of each.
+/// Limits for the inputs of one merge, taken together. A file is *small* below half of each limit.
 const ROWS_MAX: u64 = 125_000;
 pub const BYTES_MAX: u64 = 32 << 20;
 const INPUTS_MAX: usize = 256;
@@ -24,9 +24,9 @@ pub struct Merger<'a> {
     store: &'a dyn ArchiveStore,
     day: Day,
     erased: ErasedSet,
-    /// These lists are not read.
+    /// The erasure lists that were applied before, and are not read.
     finished: BTreeSet<String>,
-    /// These files are left alone.
+    /// The unreadable index files, which are left alone.
     damage: Damage,
 }
 
@@ -35,7 +35,7 @@ impl<'a> Merger<'a> {
         Merger { store, day, erased: ErasedSet::default(), finished: BTreeSet::new(), damage: Damage::new() }
     }
 
-    /// Merges while the day has at least `files_min` small files. `bytes_max` falls to what the store takes.
+    /// Merges while the day has at least `files_min` small files. Lowers `bytes_max` if the store rejects an output.
     pub fn merge(mut self, files_min: usize, bytes_max: &AtomicU64) -> Result<Damage, Error> {
         for _ in 0..LISTINGS_MAX {
             let inputs = self.choose(index::list(self.store, self.day)?, files_min, bytes_max.load(Ordering::Relaxed));
@@ -68,7 +68,7 @@ impl<'a> Merger<'a> {
         Ok(self.damage)
     }
 
-    /// The same without the lists that are finished by now. No file that it may copy has their rows.
+    /// Like `apply_lists`, but skips the finished lists. No file that this merger may copy still has their rows.
     pub fn finish_lists(mut self) -> Result<Damage, Error> {
         let store = self.store;
         // In this order, since a marker is written before its list.
@@ -84,7 +84,7 @@ impl<'a> Merger<'a> {
         Ok(damage)
     }
 
-    /// Returns whether there are new ones.
+    /// Reads the day's erasure lists. Returns whether any were new.
     fn read_lists(&mut self) -> Result<bool, Error> {
         let mut lists = erasure_list::list(self.store, self.day)?;
         lists.retain(|entry| !self.finished.contains(&entry.name));
@@ -161,11 +161,11 @@ impl<'a> Merger<'a> {
         while let Some(row) = cursor.next()? {
             if self.erased.contains(&row.object) { dropped.push(row.object) } else { writer.push(row) }
         }
-        // A repeated erasure finds an object by its row.
+        // Objects go before their rows, since a repeated erasure finds an object by its row.
         delete_objects(self.store, &dropped)?;
         if let Some(output) = writer.finish(generation) {
-            // Without the right to delete, each attempt would add another copy of the rows. No file ever has this
-            // name, since a proxy may pass a request on long after it has answered it.
+            // Test the right to delete: without it, each attempt would add another copy of the rows. The test uses a
+            // name that no file ever has, since a proxy may pass a request on long after answering it.
             self.store.delete(&[format!("{}.unwritten", output.name)])?;
             self.store.put(&[output])?;
         }

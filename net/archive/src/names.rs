@@ -22,8 +22,8 @@ pub const ERASED: &str = "erased";
 const DAY_SECONDS: i64 = 86_400;
 const EXTENSION_BYTES_MAX: usize = 8;
 
-/// Whether a file in the index or among the lists counts. One that was renamed to `x.parquet.bak` does, so that it is
-/// reported. What file managers leave there does not.
+/// Whether a file counts as an index file or erasure list. One renamed to `x.parquet.bak` does, so that it is reported.
+/// The hidden files of file managers do not.
 pub fn has_extension(name: &str, extension: &str) -> bool {
     name.contains(extension) && !name.contains("/.")
 }
@@ -33,12 +33,12 @@ pub fn has_extension(name: &str, extension: &str) -> bool {
 pub struct Day(Date);
 
 impl Day {
-    /// By this machine's clock.
+    /// The current day, by this machine's clock.
     pub fn today() -> Day {
         Day(Offset::UTC.to_datetime(Timestamp::now()).date())
     }
 
-    /// Its seconds since 1970.
+    /// The day's first and last second, counted from 1970.
     pub fn seconds(self) -> RangeInclusive<i64> {
         let first = self.0.duration_since(date(1970, 1, 1)).as_secs();
         first..=first + DAY_SECONDS - 1
@@ -69,7 +69,7 @@ pub struct ObjectName {
 }
 
 impl ObjectName {
-    /// The extension is that of `file_name`, if it is a plain one.
+    /// Takes the extension from `file_name` if it is short and alphanumeric, and uses `bin` otherwise.
     pub fn new(cluster: ClusterId, image: ImageId, accepted_ms: u64, checksum: u64, file_name: &str) -> ObjectName {
         let own = file_name.rsplit_once('.').map_or("", |(_, extension)| extension);
         let is_plain =
@@ -104,17 +104,17 @@ impl ObjectName {
         self.accepted_s.into()
     }
 
-    /// The day of that.
+    /// The day on which the image was accepted.
     pub fn day(&self) -> Day {
         Day(self.accepted().date())
     }
 
-    /// The cluster that accepted it.
+    /// The cluster that accepted the image.
     pub fn cluster(&self) -> ClusterId {
         ClusterId(self.cluster)
     }
 
-    /// Its id in the cluster that accepted it.
+    /// The image's id in that cluster.
     pub fn image(&self) -> ImageId {
         self.image
     }

@@ -20,10 +20,10 @@ use crate::store::ArchiveStore;
 
 /// An image is read in pieces of this size.
 const PIECE_BYTES: u64 = 8 << 20;
-/// Until an image has been read, so many of the newest serve as canaries.
+/// Until an image has been read, this many of the newest images serve as canaries.
 const CANARIES_MAX: usize = 16;
 
-/// What the reads of a process share.
+/// Reads images for a whole process, and remembers the last good one as a canary.
 #[derive(Default)]
 pub struct ObjectReader {
     last_read: Mutex<Option<ObjectName>>,

@@ -19,13 +19,13 @@ use crate::names::ObjectName;
 /// An archived image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexRow {
-    /// It includes id, time of acceptance and checksum.
+    /// The object's name, which includes the id, time of acceptance and checksum.
     pub object: ObjectName,
-    /// Its length.
+    /// The image's length.
     pub bytes: u64,
     /// The pool from which it was archived.
     pub pool: String,
-    /// Its place there.
+    /// Its place in that pool.
     pub place: u64,
     /// Who sent or replayed it.
     pub sender: String,
@@ -33,12 +33,12 @@ pub struct IndexRow {
     pub description: Description,
     /// The image whose bytes it has: itself, unless it was passed on or replayed. `None` if that is unknown.
     pub original: Option<ImageId>,
-    /// What the cluster knew of its descent. `None` if an archiver before 0.6.0 has written or merged the row.
+    /// Its lineage in the cluster's log. `None` if an archiver before 0.6.0 wrote or merged the row.
     pub records: Option<LineageRecords>,
 }
 
 impl IndexRow {
-    /// For an image that was leased, and not opened. `found` is what a search of the pool says of it.
+    /// The row for a leased image that was not unsealed. `found` is the same image from a search of the pool.
     pub fn from_job(cluster: ClusterId, pool: &str, job: &Job, found: Option<&FoundImage>) -> IndexRow {
         let head = &job.head;
         let object = ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name);
@@ -56,7 +56,7 @@ impl IndexRow {
         }
     }
 
-    /// For an image that a cluster has, in whichever inbox.
+    /// The row for an image that a cluster has in any inbox.
     pub fn from_found(cluster: ClusterId, found: &FoundImage) -> IndexRow {
         IndexRow {
             object: ObjectName::from_found(cluster, found),
@@ -70,8 +70,8 @@ impl IndexRow {
         }
     }
 
-    /// Ties its records to one past of the cluster, so that no restore repeats them. The cluster was asked for its
-    /// timelines before the search that found the image.
+    /// Adds timelines to the row's records, so that they stay unique across restores. `timelines` must have been
+    /// fetched before the search that found the image.
     #[must_use]
     pub fn with_timelines(self, timelines: &Timelines) -> IndexRow {
         IndexRow { records: self.records.map(|records| records.with_timelines(timelines)), ..self }
@@ -104,12 +104,13 @@ impl IndexRow {
         self.description.name() == seal::OUTER_NAME
     }
 
-    /// The image of which a worker has made it, by its label. A replay may have carried that in.
+    /// The image from which a worker made this one, according to the label `input`. A replay may have copied that
+    /// label.
     pub(crate) fn input(&self) -> Option<ImageId> {
         self.description.details().label(INPUT_LABEL)?.parse().ok()
     }
 
-    /// Receivers, states and places do not count.
+    /// Whether the row matches the query. Receivers, states and places are ignored.
     pub(crate) fn fits(&self, query: &Query) -> bool {
         let details = self.description.details();
         let has_modified = query.modified_since_ms.or(query.modified_until_ms).is_some();

@@ -13,19 +13,19 @@ use crate::parallel::in_parallel;
 use crate::row::{IndexRow, overlaps};
 use crate::store::{ArchiveStore, ListedObject};
 
-/// It gives each image that was archived before it began once, in order, whatever is merged meanwhile. It goes on past
-/// unreadable index files, so look at `damage` in the end. Do not use it after an error: it would leave rows out.
+/// Yields each image that was archived before the search began, once and in order, even during merges. Unreadable index
+/// files are skipped, so check `damage` at the end. Do not use it after an error: it would omit rows.
 pub struct IndexSearch<'a> {
     store: &'a dyn ArchiveStore,
     query: Query,
     keys: Vec<LookupKey>,
     is_wanted: Box<dyn Fn(&IndexRow) -> bool + Sync + 'a>,
-    /// The first one is being read.
+    /// The days left to search. The first is being read.
     days: VecDeque<Day>,
-    /// The cursor has the files of that day.
+    /// Whether the cursor has the files of the current day.
     is_listed: bool,
     cursor: MergeCursor<'a>,
-    /// Read at the day's first hit.
+    /// The current day's erasure lists, read at its first hit.
     erased: Option<ErasedSet>,
     shows_erased: bool,
     needs_details: bool,
@@ -55,7 +55,7 @@ impl<'a> IndexSearch<'a> {
         }
     }
 
-    /// Also gives the rows that an unfinished erasure has left.
+    /// Also yields the rows that an unfinished erasure has left.
     #[must_use]
     pub fn with_erased(self) -> IndexSearch<'a> {
         IndexSearch { shows_erased: true, ..self }
@@ -78,17 +78,18 @@ impl<'a> IndexSearch<'a> {
         IndexSearch { cursor: MergeCursor::new(self.store, self.query.clone()), ..self }
     }
 
-    /// `damage` is what could not be read to decide which rows are wanted.
+    /// Yields only the rows that pass `is_wanted`. `damage` names the files that were unreadable when that test was
+    /// built.
     pub(crate) fn only(self, is_wanted: impl Fn(&IndexRow) -> bool + Sync + 'a, damage: Damage) -> IndexSearch<'a> {
         IndexSearch { is_wanted: Box::new(is_wanted), damage, ..self }
     }
 
-    /// The index files that it could not read.
+    /// The index files that the search could not read.
     pub fn damage(&self) -> &Damage {
         &self.damage
     }
 
-    /// Whether it has met sealed images, whose details the query needs and cannot see.
+    /// Whether the search has met sealed images, whose details the query needs but cannot see.
     pub fn has_hidden(&self) -> bool {
         self.has_sealed && self.needs_details
     }
@@ -116,7 +117,7 @@ impl<'a> IndexSearch<'a> {
         Ok(None)
     }
 
-    /// Up to `count` rows; none at the end. It reads the erasure lists anew, for a caller that takes hours.
+    /// Up to `count` rows; none at the end. Each call rereads the erasure lists, since the caller may run for hours.
     pub fn next_rows(&mut self, count: usize) -> Result<Vec<IndexRow>, Error> {
         if let Some((erased, day)) = self.erased.as_mut().zip(self.days.front()) {
             erased.add(self.store, &erasure_list::list(self.store, *day)?)?;

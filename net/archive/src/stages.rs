@@ -1,8 +1,8 @@
 //! Groups rows into pictures, by union-find. A worker that passes an image on makes a new row with the same bytes:
 //! another *stage* of the same *picture*.
 //!
-//! Equal bytes prove nothing, since a still scene repeats them. Neither does an equal id, since a restored cluster uses
-//! ids again.
+//! Equal bytes prove nothing, since a fixed camera repeats them. Neither does an equal id, since a restored cluster
+//! reuses ids.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,7 +14,7 @@ use crate::row::IndexRow;
 /// What relates a row to others. Names and ids are digests, which hold only within a process, and 0 stands for none.
 #[derive(Clone, Copy, Debug)]
 pub struct PictureStage {
-    /// Cluster, length and checksum.
+    /// A digest of cluster, length and checksum.
     pub content: u64,
     pub name: u64,
     pub id: u64,
@@ -52,14 +52,14 @@ impl PictureStage {
     }
 }
 
-/// Never 0.
+/// A hash that is valid only within this process. Never 0.
 pub fn digest(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish().max(1)
 }
 
-/// For each stage, the position of one that stands for its picture. The stages ascend by `PictureStage::order`.
+/// For each stage, the index of its picture's union-find root. `stages` must be sorted by `PictureStage::order`.
 pub fn pictures(stages: &[PictureStage]) -> Vec<usize> {
     let mut roots = Vec::from_iter(0..stages.len());
     let mut forwards = HashMap::new();

@@ -16,14 +16,15 @@ use crate::row::{IndexRow, overlaps};
 use crate::search::IndexSearch;
 
 const ROWS_AT_ONCE: usize = 256;
-/// Rows come before their objects. So the newest missing objects are asked for again in the end, after a pause.
+/// Rows are written before their objects. So this many of the newest missing objects are checked again at the end,
+/// after a pause.
 const DOUBTFUL_MAX: usize = 4096;
 const DOUBT_PAUSE: Duration = Duration::from_secs(2);
 
 /// What a verification has seen.
 #[derive(Debug)]
 pub enum VerifyFinding {
-    /// An image of so many bytes.
+    /// An intact image, with its length.
     Intact(u64),
     /// An image that is missing, damaged or in cold storage.
     Unreadable(Error),
@@ -33,7 +34,8 @@ pub enum VerifyFinding {
     Undeleted(ObjectName),
 }
 
-/// Of the query, only the times of acceptance count. Returns the index files and erasure lists that cannot be read.
+/// Verifies the images in the query's range of acceptance times; its other filters are ignored. Returns the index files
+/// and erasure lists that cannot be read.
 pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(VerifyFinding)) -> Result<Damage, Error> {
     let mut run = Verification {
         archive,
@@ -99,7 +101,7 @@ impl Verification<'_> {
         let mut query = Query::everywhere();
         query.since_ms = self.query.since_ms.max(Some(start * 1000));
         query.until_ms = Some(self.query.until_ms.unwrap_or(i64::MAX).min((start + 3600) * 1000));
-        // Listed before the rows are read, so each has its row by then.
+        // Objects are listed before the rows are read, so each listed object has its row by then.
         let listed = store.list(&format!("{IMAGES}/{day}/{hour:02}"))?;
         let mut objects = BTreeSet::from_iter(listed.into_iter().filter_map(|entry| ObjectName::parse(&entry.name)));
         objects.retain(|name| overlaps(&query, name.accepted_s()..=name.accepted_s()));
@@ -137,7 +139,7 @@ impl Verification<'_> {
         added.map(drop).or_else(|error| error.note_in(&mut self.damage))
     }
 
-    /// Returns whether it is erased.
+    /// Reports an erased image that is still there. Returns whether the image is erased.
     fn note_if_erased(&mut self, name: ObjectName) -> bool {
         if self.erased_before.contains(&name) {
             (self.report)(VerifyFinding::Undeleted(name));

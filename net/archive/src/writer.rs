@@ -26,7 +26,7 @@ const CANARY_AGE_MAX: Duration = Duration::from_secs(3600);
 /// If more images in a row fail, that is an outage, even though the store still overwrites the canary.
 const REFUSALS_MAX: usize = 128;
 
-/// What has become of an image for good. One without an outcome is to be written again.
+/// The final outcome of writing an image. An image without one must be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
     /// Its row and its object are durable.
@@ -37,17 +37,17 @@ pub enum WriteOutcome {
     Refused(String),
 }
 
-/// See `WriteOutcome`.
+/// The outcome for each object.
 pub type WriteOutcomes = BTreeMap<ObjectName, WriteOutcome>;
 
-/// What the batches of a process share.
+/// Writes the batches of a whole process, and keeps what they have learned about the store.
 #[derive(Default)]
 pub struct BatchWriter {
     /// A cache of the erasure lists of the day that was last written to.
     erased: Mutex<Option<(Day, ErasedSet)>>,
     /// The newest objects that the store has confirmed. A batch may still fail after its uploads.
     confirmed: Mutex<BTreeSet<ObjectName>>,
-    /// The newest whose upload has failed.
+    /// The newest objects whose upload has failed.
     suspects: Mutex<BTreeSet<ObjectName>>,
     canary: Mutex<Option<Canary>>,
 }
@@ -108,7 +108,7 @@ impl BatchWriter {
         let mut failed_before = BTreeSet::new();
         loop {
             due.retain(|(row, _)| !outcomes.contains_key(&row.object));
-            // Otherwise the same failures would keep the others from being tried, each time.
+            // Suspects go last. Otherwise the same failures would keep the others from being tried, each time.
             due.sort_by_cached_key(|(row, _)| self.is_suspect(&row.object));
             let mut failures = self.upload_once(store, &due, outcomes)?;
             if failures.is_empty() {
@@ -171,7 +171,7 @@ impl BatchWriter {
         stored_at.elapsed() < CANARY_AGE_MAX && refusals < REFUSALS_MAX && write().unwrap_or(false)
     }
 
-    /// An erasure may have come and gone while they were written, or during an earlier attempt. Returns their names.
+    /// Removes images whose erasure ran during this write or an earlier attempt. Returns their names.
     fn remove_erased(&self, store: &dyn ArchiveStore, images: &[(IndexRow, Bytes)]) -> Result<Vec<ObjectName>, Error> {
         let (_, erased) = self.erased_among(store, images)?;
         if let Some(first) = erased.first() {
@@ -180,7 +180,7 @@ impl BatchWriter {
         Ok(erased)
     }
 
-    /// By the lists as they are now, whose digest it also returns.
+    /// The digest of the current erasure lists, and the images that they name.
     fn erased_among(
         &self,
         store: &dyn ArchiveStore,
@@ -196,7 +196,7 @@ impl BatchWriter {
     }
 }
 
-/// Those whose objects the store shows are stored.
+/// Marks as stored the images whose objects the store lists with the right size.
 fn note_present(
     store: &dyn ArchiveStore,
     images: &[&(IndexRow, Bytes)],

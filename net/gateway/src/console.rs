@@ -11,7 +11,7 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::shared::gateway::Gateway;
 use crate::shared::sizes::GatewaySizes;
 
-/// Its routes.
+/// The console's routes.
 pub fn routes(decoder: Option<thumbnails::ThumbnailDecoder>, sizes: &GatewaySizes) -> OpenApiRouter<Arc<Gateway>> {
     pages::routes().merge(sign_in::routes()).merge(thumbnails::routes(decoder, sizes))
 }

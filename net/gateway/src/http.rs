@@ -28,7 +28,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::shared::gateway::Gateway;
 
-/// Its routes.
+/// The routes of this API.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     send::routes()
         .merge(inboxes::routes())

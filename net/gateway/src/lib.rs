@@ -62,17 +62,18 @@ use crate::tus::Tus;
 
 /// What a gateway needs to know.
 pub struct GatewayConfig {
-    /// Nodes to begin with, and the key of this gateway: only its authorities are used, to know the nodes.
+    /// The nodes to contact first, and this gateway's key. Only the key's certificate authorities are used, to verify
+    /// the nodes.
     pub options: Options,
-    /// Where images wait that do not fit into memory. They have no names there, and are gone when the gateway ends.
+    /// The folder for bodies that do not fit into memory. Their files have no names, and vanish when the gateway ends.
     pub spool: PathBuf,
-    /// Host names under which browsers may use it, beside addresses of this machine.
+    /// Host names under which browsers may use the gateway, besides this machine's addresses.
     pub names: Vec<String>,
-    /// The state of the cluster.
+    /// Reports the cluster's status.
     pub report: ReportSource,
     /// The node beside this gateway, if there is one.
     pub node: Option<NodeId>,
-    /// What the node beside this gateway has done, if there is one.
+    /// The metrics of the node beside this gateway, if there is one.
     pub metrics: Option<MetricsSource>,
 }
 
@@ -81,17 +82,18 @@ pub struct GatewayConfig {
 pub struct GatewaySettings {
     /// With a certificate, the port speaks HTTPS, too.
     pub certificates: Certificates,
-    /// Who may use it without TLS. Probes always may.
+    /// Who may connect without TLS. Probes always may.
     pub plain: PlainHttp,
     /// Connections that are served at the same time, at least 1. Each may need two descriptors.
     pub connections_max: usize,
-    /// Descriptors for receivers and workers that wait, beside those connections. A claim takes two, any other one.
+    /// Descriptors for waiting receivers and workers, in addition to those connections. A claim takes two, any other
+    /// wait takes one.
     pub waiting_max: usize,
     /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
     pub idle_timeout: Duration,
     /// The S3 endpoint, if there is to be one.
     pub s3: Option<S3Endpoint>,
-    /// Host names of the S3 endpoint before which clients may put a bucket, beside `localhost`.
+    /// The domains for virtual-hosted-style S3 requests (`BUCKET.DOMAIN`), besides `localhost`.
     pub s3_domains: Vec<String>,
     /// Makes thumbnails. Without it there are none.
     pub decoder: Option<ThumbnailDecoder>,
@@ -103,16 +105,16 @@ pub struct GatewaySettings {
 pub struct S3Endpoint {
     /// The port on which it serves.
     pub listener: TcpListener,
-    /// If the cluster has keys. Without it, requests are not verified, and such a cluster admits none.
+    /// Needed if the cluster has keys. Without it, requests are not verified, and such a cluster admits none.
     pub secret: Option<S3Secret>,
-    /// An upload in parts is deleted when it was not used for this long.
+    /// A multipart upload is deleted when it was not used for this long.
     pub upload_idle: Duration,
 }
 
-/// Gives a gateway a connection of another gateway, which came through the node's port for clients. It never blocks.
+/// Hands a gateway a connection from another gateway, which arrived at the node's client port. It never blocks.
 pub type HandoverSink = Arc<dyn Fn(TcpStream) + Send + Sync>;
 
-/// A gateway that runs. Dropping it ends it at once.
+/// A running gateway. Dropping this stops it at once.
 pub struct RunningGateway {
     address: SocketAddr,
     handover_sink: mpsc::Sender<TcpStream>,
@@ -148,8 +150,8 @@ impl GatewaySettings {
         }
     }
 
-    /// `GatewayConfig::spool` is the data directory of a node with these further drives and this reserve. The gateway then
-    /// reserves disk space for bodies, which stored images cannot take.
+    /// Declares that `GatewayConfig::spool` is the data directory of a node with these further drives and this reserve.
+    /// The gateway then reserves disk space for bodies, which stored images cannot take.
     #[must_use]
     pub fn beside_node(self, drives: Vec<PathBuf>, reserve_bytes: u64) -> GatewaySettings {
         GatewaySettings { node_disks: Some((drives, reserve_bytes)), ..self }
@@ -188,7 +190,8 @@ fn build_runtime(sizes: &GatewaySizes) -> std::io::Result<tokio::runtime::Runtim
         .build()
 }
 
-/// Whether so many more threads can run. If one of tokio's cannot, it panics and then waits for the others for ever.
+/// Checks that `count` more threads can start. If one of tokio's cannot, tokio panics and then waits for the others for
+/// ever.
 fn check_threads(count: usize) -> std::io::Result<()> {
     let gate = std::sync::RwLock::new(());
     let started = thread::scope(|scope| {
@@ -278,16 +281,16 @@ fn start(
                 _ = stopped => {}
             }
         });
-        // What still waits for the cluster is not waited for.
+        // Do not wait for tasks that still wait for the cluster.
         runtime.shutdown_background();
     })?;
     Ok(RunningGateway { address, handover_sink, stop: Some(stop), thread: Some(thread) })
 }
 
-/// Never returns.
+/// Refills the reserve file for bodies periodically. Never returns.
 async fn maintain_reserve(gateway: Arc<Gateway>) {
     loop {
-        // First, since the node may still have to make its directory.
+        // Sleep first, since the node may still have to create its directory.
         tokio::time::sleep(RESERVE_REFILL_INTERVAL).await;
         let gateway = gateway.clone();
         _ = offload(move || gateway.body_files.refill_reserve(gateway.callers.known_image_bytes_max().unwrap_or(0)))
@@ -296,12 +299,12 @@ async fn maintain_reserve(gateway: Arc<Gateway>) {
 }
 
 impl RunningGateway {
-    /// Where it listens.
+    /// The address on which the gateway listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where the node beside it puts the connections that begin with `RELAY_MARK`. Their sockets must not block.
+    /// The sink for the node's connections that begin with `RELAY_MARK`. Their sockets must be non-blocking.
     pub fn handover_sink(&self) -> HandoverSink {
         let handover_sink = self.handover_sink.clone();
         // If too many wait, or the gateway has ended, the connection is closed.
@@ -346,7 +349,7 @@ fn http_router(
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
                 .with_reason(ProblemReason::NoSuchRoute)
         })
-        // `send` counts by itself, against the cluster's limit.
+        // `send` counts the bytes itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(gateway.options.key.is_some(), basic_auth::admit))
         .layer(middleware::from_fn_with_state(readiness, identity::check))

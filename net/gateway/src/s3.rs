@@ -61,7 +61,8 @@ use crate::shared::relay;
 /// How often abandoned uploads and unused key indexes are looked for.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The routes, and the work beside them, which never ends. Each part of an upload may keep a file open.
+/// The routes, and their background task, which never ends. Each part of an upload may keep a file open, hence
+/// `parts_max`.
 pub fn routes(
     gateway: Arc<Gateway>,
     secret: Option<S3Secret>,

@@ -61,8 +61,7 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Serves those who connect to either port, and the connections of other gateways that the node passes on. Never
-    /// returns.
+    /// Serves both ports, and the connections of other gateways that the node hands over. Never returns.
     pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut handovers: mpsc::Receiver<std::net::TcpStream>) {
         let mut connections = ConnectionLimiter::new(self.connections_max, self.waiting.clone());
         let server = Arc::new(self);
@@ -147,7 +146,7 @@ impl HttpServer {
         http1::Builder::new()
             // Some clients close their half after the request. With this, hyper also reads only when it needs more from the client.
             .half_close(true)
-            // It would count the time in which bytes move, too.
+            // This timeout would also count the time in which bytes are moving.
             .header_read_timeout(None)
             .max_buf_size(if large_buffer.is_ok() { LARGE_BUFFER_BYTES } else { BUFFER_BYTES })
             .max_header_size(BUFFER_BYTES)

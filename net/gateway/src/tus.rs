@@ -3,7 +3,7 @@
 //! ```text
 //! POST /v1/uploads -> Location      HEAD Location -> how far it is      PATCH Location: more bytes      DELETE Location
 //! ```
-//! The image is sent when its last byte is here, and only its acceptance ends the last `PATCH` well.
+//! The image is sent when its last byte is here, and the last `PATCH` succeeds only once the cluster has accepted it.
 //!
 //! Uploads live at one gateway. Others relay requests to it, or answer 409 if it is gone: then clients begin again, while 404 would end
 //! their work. With a `key` in the metadata the image cannot arrive twice then.
@@ -203,7 +203,8 @@ async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Respon
     Ok((StatusCode::CREATED, place, expiry(), context.report(&guard)).into_response())
 }
 
-/// The cluster says now, and not after hours, whether this may be sent. It decides again when the image is whole.
+/// Checks now, and not after hours of uploading, whether the image may be sent. The cluster decides again when it is
+/// whole.
 async fn check_spec(caller: &Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<(), Problem> {
     let submission = open_submission(caller.clone(), spec, name).await?;
     submission.check_length(spec.length)?;
@@ -224,7 +225,7 @@ async fn check_rights(caller: &Caller, spec: &UploadSpec) -> Result<(), Problem>
     caller.check_sending(&spec.from, &parse_receivers(&spec.to)?).await
 }
 
-/// Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
+/// Without an idempotency key, the upload's name serves as one, so that at least this gateway sends it only once.
 async fn open_submission(caller: Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<Submission, Problem> {
     let sending = Envelope { from: spec.from.clone(), to: spec.to.clone(), described: spec.described.clone() };
     Submission::open(caller, sending, Some(spec.key.as_deref().unwrap_or(name).to_owned())).await
@@ -350,7 +351,7 @@ async fn end(context: &UploadRequest) -> Result<Response, Problem> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// A request at the upload that it is for.
+/// A request, and the upload that it is for.
 #[derive(Clone)]
 struct UploadRequest {
     tus: Arc<Tus>,
@@ -367,7 +368,8 @@ impl UploadRequest {
         self.tus.uploads.find(&self.name).map(|_| guard).ok_or_else(|| ended(method))
     }
 
-    /// Adds a body, and sends the image if it is whole then. That goes on whatever becomes of the request, so the next one finds the outcome.
+    /// Appends a body, and sends the image if it is then whole. This runs as a task that outlives the request, so the
+    /// next request finds the outcome.
     async fn add(
         &self,
         mut guard: UploadGuard,
@@ -395,7 +397,7 @@ impl UploadRequest {
             return Err(too_long(spec.length));
         }
         let Some(image) = guard.append(body, sum).await? else {
-            // The client decides how long its body takes.
+            // Check the rights again, since the client can make its body take arbitrarily long.
             return check_rights(&self.caller, spec).await;
         };
         if spec.checksum.is_some_and(|expected| expected != image.fingerprint.checksum) {
@@ -466,7 +468,7 @@ fn wrong_type() -> Problem {
     Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("expected the Content-Type {BODY_CONTENT_TYPE}"))
 }
 
-/// Who was in the middle of it begins again.
+/// The error for an upload that has ended. A `PATCH` gets 409, so that its client begins again.
 fn ended(method: &Method) -> Problem {
     let status = if method == Method::PATCH { StatusCode::CONFLICT } else { StatusCode::NOT_FOUND };
     Problem::new(status, "this upload has ended, or its node was restarted: begin a new one")

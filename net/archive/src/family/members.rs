@@ -21,7 +21,7 @@ pub struct FamilyMember {
     /// Whether it is a result of a taken picture.
     pub is_result: bool,
     pub taken_in: Option<u32>,
-    /// The rows with its file time, or else with its input.
+    /// The key that finds the rows with the same file time, or else with the same input.
     source: LookupKey,
     has_origin: bool,
     /// Whether it has the labels that the erasure asks for.
@@ -32,11 +32,11 @@ pub struct FamilyMember {
 /// A stage that has another value for a label that the erasure asks for.
 #[derive(Clone, Debug)]
 pub struct Contradiction {
-    /// Its id.
+    /// The stage's image id.
     pub image: ImageId,
     /// Its path or name.
     pub path: String,
-    /// `KEY=VALUE`, as it has it.
+    /// The contradicting label, as `KEY=VALUE`.
     pub label: String,
     /// All stages of its picture.
     pub stages: Vec<ObjectName>,
@@ -75,7 +75,7 @@ impl FamilyMember {
         }
     }
 
-    /// Another row of the same image may have what an older archiver has dropped.
+    /// Merges in another row of the same image, which may have columns that an older archiver dropped.
     pub fn learn(&mut self, row: &IndexRow) {
         if self.original.is_none() {
             self.original = row.original;
@@ -84,7 +84,7 @@ impl FamilyMember {
         self.records = self.records.max(row.records);
     }
 
-    /// What finds its relatives.
+    /// The lookup keys that find the member's relatives.
     pub fn keys(&self) -> impl Iterator<Item = LookupKey> {
         let ids = self.original.into_iter().chain([self.object.image()]);
         ids.flat_map(|id| [LookupKey::id(id), LookupKey::input(id)])
@@ -92,12 +92,13 @@ impl FamilyMember {
             .chain([LookupKey::checksum(self.object.checksum()), self.source])
     }
 
-    /// See `LineageRecords::stages`.
+    /// The log entries that are known to be stages of the member's picture.
     pub fn stage_records(&self) -> impl Iterator<Item = TimelinePosition> + use<> {
         self.records.into_iter().flat_map(LineageRecords::stages)
     }
 
-    /// `other` is its input by id, or a forward of that. A result is later, and inherits origin and file time.
+    /// Whether this member was made from `other`, which is its input by id, or a forward of that input. A result is
+    /// later than its input, and inherits origin and file time.
     fn descent_from(&self, other: &FamilyMember) -> Descent {
         let is_input = other.stage.id == self.stage.input;
         let times = [self.stage.modified, other.stage.modified];
@@ -116,7 +117,7 @@ impl FamilyMember {
         }
     }
 
-    /// For two stages of one picture. Times are whole seconds, and places compare only within a pool.
+    /// Orders two stages of one picture. Times are whole seconds, and places compare only within a pool.
     fn is_before(&self, other: &FamilyMember) -> bool {
         if let Some((own, others)) = self.records.zip(other.records) {
             return own.own.index < others.own.index;
@@ -131,7 +132,7 @@ impl FamilyMember {
 /// The pictures that members form.
 pub struct Pictures<'a> {
     members: &'a [FamilyMember],
-    /// For each member, one that stands for its picture.
+    /// For each member, the union-find root of its picture.
     roots: Vec<usize>,
     /// Indexed by a picture's root.
     is_taken: Vec<bool>,
@@ -174,8 +175,8 @@ impl<'a> Pictures<'a> {
         self.members.iter().map(is_result).collect()
     }
 
-    /// For each taken picture, its newest stage that contradicts the labels which an earlier one has. A match after
-    /// that counts only if it was made of it: any other may have inherited its labels from before.
+    /// For each taken picture, the newest stage that contradicts the labels of an earlier match. A later match cancels
+    /// the contradiction only if it was made from that stage: any other may have inherited its labels from before.
     pub fn overturned(&self) -> Vec<Contradiction> {
         let mut first_matches: HashMap<usize, &FamilyMember> = HashMap::new();
         let mut last_others: HashMap<usize, &FamilyMember> = HashMap::new();
@@ -206,7 +207,7 @@ impl<'a> Pictures<'a> {
         overturned.into_iter().filter_map(with_stages).collect()
     }
 
-    /// Its label names a taken picture, something confirms that, and it can mean no other picture.
+    /// Whether the member's label `input` names a taken picture, is confirmed, and can mean no other picture.
     fn is_result_by_label(&self, member: &FamilyMember, bearers: &[(u64, usize)]) -> bool {
         let input = member.stage.input;
         let named = bearers[bearers.partition_point(|(id, _)| *id < input)..].iter();
@@ -226,8 +227,8 @@ impl<'a> Pictures<'a> {
     }
 }
 
-/// After a restore, a still scene can give two pictures the same id and bytes. Their records differ. A row without
-/// records could then belong to either, so it stands alone.
+/// Splits pictures whose log records differ: after a restore, a fixed camera can give two pictures the same id and
+/// bytes. A row without records could then belong to either, so it stands alone.
 fn split_by_records(members: &[FamilyMember], roots: &mut [usize]) {
     let mut originals = HashMap::new();
     let mut mixed = HashSet::new();

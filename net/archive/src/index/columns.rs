@@ -90,7 +90,7 @@ fn write_texts(
     write::<ByteArrayType>(group, rows.map(|texts| texts.into_iter().map(|text| text.into().into_bytes().into())))
 }
 
-/// The next column, from the values of each row. The library ignores the levels that a column does not have.
+/// Writes the next column from the values of each row. The library ignores the levels that a column does not have.
 fn write<T: DataType>(
     group: &mut GroupWriter<'_>,
     rows: impl Iterator<Item = impl IntoIterator<Item = T::T>>,

@@ -29,7 +29,7 @@ pub const KEYS_MAX: usize = 5000;
 /// A request for one line costs about as much as reading so many bytes.
 const REQUEST_BYTES: u64 = 64 << 10;
 
-/// What a row's relatives are looked up by. No label's name has a `#`.
+/// A hash by which a row's relatives are looked up. Names with `#` cannot collide with labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LookupKey(u64);
 
@@ -42,7 +42,7 @@ impl LookupKey {
         LookupKey(hash_of("#checksum", &format!("{checksum:016x}")))
     }
 
-    /// Only rows with an input have it.
+    /// The key of the row's file time. Only rows with an input are entered under it.
     pub fn modified(row: &IndexRow) -> Option<LookupKey> {
         Some(LookupKey(hash_of("#modified", &row.description.details().modified_ns()?.to_string())))
     }
@@ -51,7 +51,7 @@ impl LookupKey {
         LookupKey(hash_of(INPUT_LABEL, &id.to_string()))
     }
 
-    /// It also finds results whose labels are sealed.
+    /// The key of an input's log record. It also finds results whose labels are sealed.
     pub fn input_record(record: LogIndex) -> LookupKey {
         LookupKey(hash_of("#input_record", &record.0.to_string()))
     }
@@ -68,7 +68,7 @@ pub struct LabelFilter {
 }
 
 impl LabelFilter {
-    /// Also returns the bytes to write at `offset`.
+    /// Builds the filter from each group's hashes. Also returns the bytes to write at `offset`.
     pub fn build(offset: u64, groups: &[Vec<u64>]) -> (LabelFilter, Vec<u8>) {
         let labels: usize = groups.iter().map(Vec::len).sum();
         // The last group is not full. An odd number makes all bits of a hash count.
@@ -144,7 +144,7 @@ impl LabelFilter {
     }
 }
 
-/// Each once.
+/// The distinct hashes of these rows' labels and lookup keys.
 pub fn hashes_of(rows: &[IndexRow]) -> Vec<u64> {
     let labels = rows.iter().flat_map(|row| row.description.details().labels());
     let mut hashes = Vec::from_iter(labels.map(|(key, value)| hash_of(key, value)));
@@ -159,12 +159,12 @@ pub fn hashes_of(rows: &[IndexRow]) -> Vec<u64> {
     hashes
 }
 
-/// Equal for all spellings that a search takes for one: see `proto::text_matching::is_equivalent`.
+/// Hashes a label. Spellings that a search treats as equal hash alike: see `proto::text_matching::is_equivalent`.
 fn hash_of(key: &str, value: &str) -> u64 {
     crc64(format!("{key}={}", normalized(value).trim_end_matches(".0")).to_ascii_lowercase().as_bytes())
 }
 
-/// Tests a group. A damaged line excludes none.
+/// Returns a test of whether a group may contain `hash`. A damaged line excludes no group.
 fn may_have(line: &[u8], hash: u64) -> impl Fn(&usize) -> bool {
     let (blocks, _) = blocks_of(line).unwrap_or_default().as_chunks::<BLOCK_BYTES>();
     move |group| blocks.get(*group).is_none_or(|block| Sbbf::new(block).check(&hash.to_le_bytes()[..]))

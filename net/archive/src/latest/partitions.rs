@@ -8,9 +8,9 @@ use super::rule::StageCandidate;
 use crate::stages::PictureStage;
 
 pub const PARTITIONS: usize = 256;
-/// In the file.
+/// The size of a candidate in the temporary file.
 pub const CANDIDATE_BYTES: usize = size_of::<PackedCandidate>();
-/// Of one part, in memory.
+/// How many candidates of one partition stay in memory before they spill.
 const BLOCK_CANDIDATES: usize = 1024;
 
 pub struct Partitions {
@@ -52,7 +52,7 @@ impl Partitions {
     }
 }
 
-/// `/tmp` is often in memory.
+/// Prefers `/var/tmp`, since `/tmp` is often in memory.
 fn temporary_file() -> io::Result<File> {
     match std::env::var_os("TMPDIR") {
         Some(folder) => tempfile::tempfile_in(folder),

@@ -3,9 +3,10 @@
 //! A picture fits if it meets each *criterion*. Each label of the filter is one, and the newest stage that set that
 //! label decides it. A stage has set a label unless its input is archived with the same value.
 //!
-//! The user may list labels, such as `review,verdict`. Together they are one criterion, and the first of them that any
-//! stage has is the picture's. The stage that decides it stands for the picture; if none has such a label, the last one
-//! does. Without a list, the newest stage stands for it that has the most labels of the filter.
+//! The user may list labels in order of priority, such as `review,verdict`. Together they are one criterion, which uses
+//! the first of them that any stage has. The stage that decides this criterion represents the picture; if no stage has
+//! a listed label, the newest does. Without a list, the picture is represented by the newest of the stages that match
+//! the most labels of the filter.
 
 use proto::query::Query;
 use proto::text_matching::is_equivalent;
@@ -22,7 +23,7 @@ pub struct StageRule<'a> {
     criteria: Vec<Criterion<'a>>,
     /// The first criterion is the user's list, or has no labels.
     has_list: bool,
-    /// All else that the query asks.
+    /// The query without its labels.
     rest: Query,
 }
 
@@ -38,13 +39,14 @@ pub struct StageCandidate {
     pub stage: PictureStage,
     /// The position of the criterion.
     pub criterion: u16,
-    /// The position of the first of its labels that the row has. Later ones cannot be its picture's.
+    /// The position of the first of the criterion's labels that the row has. Later labels cannot decide for its
+    /// picture.
     pub rank: u32,
     /// A digest of that label's value.
     pub value: u64,
     /// The query asks for that value, or for none.
     pub has_value: bool,
-    /// It fits the query, apart from the labels.
+    /// Whether the row matches the query, apart from the labels.
     pub fits_rest: bool,
 }
 
@@ -69,8 +71,8 @@ impl<'a> StageRule<'a> {
         !self.criteria[0].keys.is_empty()
     }
 
-    /// Lists of queries. In each list, one query finds a stage of each picture that fits. They name labels, so that the
-    /// index can skip most rows.
+    /// Alternative lists of queries. Any one list finds at least one stage of each matching picture. The queries name
+    /// labels, so that the index can skip most rows.
     pub fn prefilters(&self) -> Vec<Vec<Query>> {
         let chosen_by = if self.has_list { &self.criteria[..1] } else { &self.criteria };
         let mut lists = vec![Vec::from_iter(chosen_by.iter().flat_map(|criterion| criterion.queries(&self.rest)))];
@@ -82,7 +84,7 @@ impl<'a> StageRule<'a> {
         lists
     }
 
-    /// One for each criterion.
+    /// The row's candidate for each criterion.
     pub fn candidates(&self, row: &IndexRow) -> impl Iterator<Item = StageCandidate> {
         let details = row.description.details();
         let stage = PictureStage::from_row(row);
@@ -99,7 +101,7 @@ impl<'a> StageRule<'a> {
     /// pictures.
     pub fn choose(&self, mut candidates: Vec<StageCandidate>) -> Vec<u64> {
         candidates.sort_unstable_by_key(|it| (it.criterion, it.stage.order(), it.stage.name));
-        // Each has the same stages in the same order.
+        // Each criterion has the same stages in the same order.
         let by_criterion = Vec::from_iter(candidates.chunk_by(|one, next| one.criterion == next.criterion));
         let Some(&first) = by_criterion.first() else { return Vec::new() };
         let stages = Vec::from_iter(first.iter().map(|candidate| candidate.stage));
@@ -125,7 +127,7 @@ impl<'a> StageRule<'a> {
 }
 
 impl Criterion<'_> {
-    /// One of these finds each row that fits `base` and has the wanted value.
+    /// Queries that together find every row which matches `base` and has the wanted value.
     fn queries(&self, base: &Query) -> Vec<Query> {
         let Some(value) = self.values.first() else { return vec![base.clone()] };
         let with_label = |key: &&str| {

@@ -4,19 +4,19 @@ use proto::ids::LogIndex;
 use proto::query::FoundImage;
 use proto::timelines::{TimelinePosition, Timelines};
 
-/// The log entries that accepted an image and those that it was made of. Timeline 0 stands for an unknown one.
+/// The log entries that accepted an image and the images that it was made from. Timeline 0 means unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LineageRecords {
-    /// Of the image itself.
+    /// The entry of the image itself.
     pub own: TimelinePosition,
-    /// Of the image whose bytes it has.
+    /// The entry of the image whose bytes it has.
     pub original: TimelinePosition,
-    /// Of the image that a worker had when it made this one, or passed it on. `None` if no worker did.
+    /// The entry of the image from which a worker made or forwarded this one. `None` if no worker did.
     pub input: Option<TimelinePosition>,
 }
 
 impl LineageRecords {
-    /// Without timelines.
+    /// Leaves the timelines unknown.
     pub(crate) fn from_found(found: &FoundImage) -> LineageRecords {
         let entry = |index| TimelinePosition { timeline: 0, index };
         LineageRecords {

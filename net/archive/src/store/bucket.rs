@@ -34,23 +34,23 @@ use super::upload_limiter::UploadLimiter;
 use crate::error::Error;
 use crate::names::{IMAGES, MARKER};
 
-/// Of one call.
+/// The concurrent uploads of one call.
 const UPLOADS_MAX: usize = 8;
-/// What one request of S3 takes.
+/// The most objects that one bulk deletion of S3 accepts.
 const DELETIONS_MAX: usize = 1000;
-/// For each object, in the request and its answer together.
+/// The estimated bytes for each deleted object, in the request and its response together.
 const DELETION_BYTES: u64 = 512;
 /// The pause before a retry doubles, from the first to the last.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_millis(3200);
 /// A refused request for an image is repeated at once, since only a failure that lasts may be blamed on the image.
 const IMAGE_REPEATS: usize = 3;
-/// A listing asks for so many entries for each object that it looks for: other jobs write theirs in between.
+/// A listing asks for this many entries for each wanted object, since other jobs write theirs in between.
 const ENTRIES_PER_NAME: usize = 4;
 const ENTRIES_MAX: usize = 1000;
 
 pub struct Bucket {
-    /// Ends a request whose answer stands still.
+    /// Has a read timeout, which ends a request whose response stalls.
     reader: AmazonS3,
     /// Has no read timeout: `limiter` decides when to give up.
     writer: AmazonS3,
@@ -119,7 +119,8 @@ impl Bucket {
         Path::parse(format!("{}{name}", self.prefix)).map_err(|error| Error::damaged(name, error))
     }
 
-    /// Garage and R2 name a version in the answer to each upload, and keep none. So only reads count.
+    /// Notes whether the bucket keeps versions. Only reads count: Garage and R2 name a version in the response to each
+    /// upload, but keep none.
     fn note_version(&self, found: &ObjectMeta) {
         let has_version = found.version.as_deref().is_some_and(|version| !["", "null"].contains(&version));
         self.has_versions.fetch_or(has_version, Ordering::Relaxed);
@@ -191,7 +192,8 @@ impl Bucket {
         }
     }
 
-    /// Adds to `bytes` what they lack of the range. Returns whether that was all. It fails only without progress.
+    /// Appends the missing rest of `range` to `bytes`. Returns whether the read is complete. Fails only if it made no
+    /// progress.
     async fn read_on(&self, path: &Path, range: &Range<u64>, bytes: &mut Vec<u8>) -> Result<bool, FailedResponse> {
         let before = bytes.len();
         let rest = range.start + before as u64..range.end;
@@ -219,7 +221,7 @@ impl Bucket {
 
     async fn put_once(&self, path: &Path, bytes: &Bytes) -> Result<PutResult, FailedResponse> {
         let mut options = PutOptions::default();
-        // By its bytes alone: a sender must not be able to make a browser run an object as a page.
+        // The type comes from the bytes alone: a sender must not be able to make a browser run an object as a page.
         if let Some(content_type) = content_type_of(bytes, None) {
             options.attributes.insert(Attribute::ContentType, content_type.into());
         }
@@ -245,7 +247,7 @@ impl Bucket {
     ) -> Result<Vec<usize>, Error> {
         let is_down = Cell::new(false);
         let mut unproven = Vec::new();
-        // Those that are under way at an outage go on, so that their bytes are not wasted.
+        // After an outage no upload starts, but those in flight continue, so that their bytes are not wasted.
         let due = positions.iter().take_while(|_| !is_down.get());
         let uploads = stream::iter(due).map(async |&at| (at, self.upload(&objects[at]).await));
         self.runtime.block_on(uploads.buffer_unordered(UPLOADS_MAX).for_each(|(at, outcome)| {
@@ -264,8 +266,8 @@ impl Bucket {
         Ok(unlisted)
     }
 
-    /// Lists from the first of these names on, until it is passed. They ascend, and are of one folder. Returns how many
-    /// of them the listing has covered.
+    /// Lists from the first of `names` until the listing has passed it. `names` must be sorted, and in one folder.
+    /// Returns how many of them the listing covered.
     fn list_from(&self, names: &[&str], sizes: &mut BTreeMap<String, u64>) -> Result<usize, Error> {
         let first = names[0];
         let before = &first[..first.floor_char_boundary(first.len() - 1)];
@@ -307,7 +309,7 @@ impl Bucket {
         })
     }
 
-    /// Lists the names that begin with `start`, up to their next slash. `take` also hears whether a page is the last.
+    /// Lists the names that begin with `start`, up to their next slash. `take` is also told whether a page is the last.
     fn for_each_page(
         &self,
         start: &str,
@@ -331,7 +333,7 @@ impl Bucket {
         }
     }
 
-    /// The answer to a single deletion is only a status.
+    /// Verifies deletions by a listing, since the response to a single deletion is only a status.
     fn check_deleted(&self, names: &[String]) -> Result<(), Error> {
         let sizes = self.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str)))?;
         match sizes.iter().position(Option::is_some) {
@@ -359,7 +361,7 @@ impl ArchiveStore for Bucket {
         on_answer: &mut dyn FnMut(usize, Result<(), Error>),
     ) -> Result<(), Error> {
         let mut unlisted = self.put_some(objects, &Vec::from_iter(0..objects.len()), on_answer)?;
-        // A proxy has swallowed them, or a merge or an erasure has deleted them already.
+        // Retry unlisted uploads: a proxy swallowed them, or a merge or an erasure has already deleted them.
         for pause in self.pauses() {
             if unlisted.is_empty() {
                 break;

@@ -21,7 +21,8 @@ const KEEPALIVE_PROBES: u32 = 127;
 pub struct BucketConnector(HttpClient);
 
 impl BucketConnector {
-    /// Of `settings`, it uses those for TLS and proxies. Without `read_timeout`, nothing ends a request once it is connected.
+    /// Uses only the TLS and proxy options of `settings`. Without `read_timeout`, nothing ends a request once it is
+    /// connected.
     pub fn new(
         settings: &AmazonS3Builder,
         connect_timeout: Duration,

@@ -23,7 +23,7 @@ pub enum FailureClass {
     Misconfigured,
     /// The store will not take or give this object. Others may pass.
     Refusal,
-    /// The store's own word that it has no such object.
+    /// The store itself says that it has no such object.
     Missing,
 }
 
@@ -33,7 +33,7 @@ const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSI
 const STORE: &str = "check the store, and any proxy before it";
 const TOO_LARGE: &str = "raise the size limit of the store or its proxy, such as nginx's client_max_body_size";
 
-/// The first row applies that has the response's code, its status, or the first digit of that.
+/// The first row that matches the response's error code, its status, or the status's first digit applies.
 #[rustfmt::skip]
 const TABLE: &[(&str, &[StoreVerb], FailureClass, &str)] = &[
     ("413 EntityTooLarge MaxMessageLengthExceeded", &[Write], Refusal, TOO_LARGE),
@@ -113,7 +113,7 @@ impl FailedResponse {
         self.meaning(verb).0
     }
 
-    /// `action` says what has failed, and `name` with which object.
+    /// Converts to an `Error` with a remedy. `action` says what failed, and `name` is the object.
     pub fn into_error(self, verb: StoreVerb, action: &str, name: &str) -> Error {
         let (class, remedy) = self.meaning(verb);
         let said = format!("{} {}", self.status, self.code);
@@ -138,7 +138,8 @@ impl FailedResponse {
     }
 }
 
-/// Whether a bulk deletion says of one object that it was gone. The same code for the whole request would not.
+/// Whether a bulk deletion reports that one object was already gone. The same code for the whole request does not
+/// count.
 pub fn was_gone(error: &object_store::Error) -> bool {
     word_after(&error.to_string(), "(code: ") == Some("NoSuchKey")
 }
@@ -147,7 +148,8 @@ fn word_after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.split_once(start)?.1.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.').next()
 }
 
-/// Up to its first quotation, since parsers quote the answer. TLS quotes only host names.
+/// The innermost error's text, cut at its first quotation, since parsers quote the response. TLS quotes only host
+/// names.
 pub fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(source) = error.source() {
         error = source;

@@ -23,13 +23,13 @@ use crate::names::{INDEX, MARKER};
 
 const PARTIAL: &str = ".partial";
 const LOCK: &str = ".lock";
-/// Files that are open and synced together.
+/// How many files are open at once, and synced together.
 const FILES_MAX: usize = 64;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct FolderStore {
     root: PathBuf,
-    /// None while it is unmounted or replaced.
+    /// `None` while the folder is unmounted or replaced.
     folder: Mutex<Option<Arc<OpenFolder>>>,
     timeout: Duration,
 }
@@ -49,7 +49,7 @@ impl FolderStore {
         Ok(FolderStore { root: root.to_owned(), folder: Mutex::new(Some(Arc::new(folder))), timeout })
     }
 
-    /// The outcome counts only if the path led to the archive both before and after.
+    /// Runs `request`, and fails unless the path led to the archive both before and after.
     fn guarded<T>(&self, verb: &str, name: &str, request: impl FnOnce() -> io::Result<T>) -> Result<T, Error> {
         let lost = |error| Error::Folder(format!("the archive {}: {error}", self.root.display()));
         let folder = self.current().map_err(lost)?;
@@ -71,7 +71,7 @@ impl FolderStore {
     fn write(&self, objects: &[NewObject]) -> io::Result<()> {
         let names = objects.iter().map(|object| object.name.as_str());
         let folders = BTreeSet::from_iter(names.flat_map(|name| Path::new(name).ancestors().skip(1)));
-        // Never the root: if that is missing, so is the drive.
+        // Never create the root: if it is missing, the drive is not mounted.
         for folder in folders.iter().skip(1).chain([&Path::new(PARTIAL)]) {
             match fs::create_dir(self.root.join(folder)) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
@@ -96,7 +96,7 @@ impl FolderStore {
         Ok(())
     }
 
-    /// Its lock shows that its writer lives.
+    /// Creates a file in `.partial` and locks it, to show that its writer is alive.
     fn create_partial(&self) -> io::Result<(PathBuf, File)> {
         for _ in 0..100 {
             let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
@@ -177,7 +177,7 @@ impl ArchiveStore for FolderStore {
 
     fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error> {
         self.guarded("list", folder, || {
-            // A copy of an archive may lack the file, and be read-only.
+            // A copy of an archive may lack the lock file, and be read-only.
             let lock = if folder.starts_with(INDEX) { if_present(File::open(self.root.join(LOCK)))? } else { None };
             let _held = lock.map(|file| self.lock(file, File::try_lock_shared)).transpose()?;
             let mut entries = Vec::new();
@@ -251,13 +251,13 @@ fn if_present<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
 
 fn sync_folder(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
-        // Some shares have no such call. Their server has renamed the file before it answers.
+        // Some network shares cannot sync a folder. Their server has renamed the file before it answers.
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
         synced => synced,
     }
 }
 
-/// Makes the name of a new folder durable. One that cannot be read was not made by this user.
+/// Makes the name of a new folder durable. An unreadable parent was not created by this user, and is skipped.
 fn sync_parents(root: &Path) -> io::Result<()> {
     root.canonicalize()?.ancestors().skip(1).try_for_each(|parent| match sync_folder(parent) {
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => Ok(()),

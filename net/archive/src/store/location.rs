@@ -13,19 +13,19 @@ use crate::error::Error;
 /// `s3://BUCKET/PREFIX`, or a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveLocation {
-    /// The variables `AWS_*` have its endpoint and credentials.
+    /// An S3 bucket. The variables `AWS_*` give its endpoint and credentials.
     Bucket {
-        /// Its name.
+        /// The bucket's name.
         bucket: String,
         /// Without a slash at either end. It may be empty.
         prefix: String,
     },
-    /// On any filesystem with file locks.
+    /// A folder on any filesystem with file locks.
     Folder(PathBuf),
 }
 
 impl ArchiveLocation {
-    /// No error quotes the text, which may have a password in it.
+    /// Parses an address. No error quotes the text, which may contain a password.
     pub fn parse(given: &OsStr) -> Result<ArchiveLocation, Error> {
         let wrong = |text: &str| Err(Error::Setting(text.to_owned()));
         let text = given.to_string_lossy();
@@ -59,7 +59,7 @@ impl ArchiveLocation {
         }
     }
 
-    /// A request fails once it has made no progress for `timeout`.
+    /// Opens the store. A request fails once it has made no progress for `timeout`.
     pub fn connect(&self, mode: OpenMode, timeout: Duration) -> Result<Box<dyn ArchiveStore>, Error> {
         Ok(match self {
             ArchiveLocation::Bucket { bucket, prefix } => Box::new(Bucket::new(bucket, prefix, timeout)?),

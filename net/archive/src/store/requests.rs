@@ -11,16 +11,16 @@ use crate::names::Day;
 /// Whether a missing archive is an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It is.
+    /// The archive must exist.
     Open,
-    /// An empty place becomes an archive.
+    /// An empty bucket prefix or folder becomes an archive.
     Create,
 }
 
-/// Something to store.
+/// An object to store.
 #[derive(Clone, Debug)]
 pub struct NewObject {
-    /// Below the archive's root.
+    /// The name, relative to the archive's root.
     pub name: String,
     /// Its content.
     pub bytes: Bytes,
@@ -29,7 +29,7 @@ pub struct NewObject {
 /// An object as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
-    /// Below the archive's root.
+    /// The name, relative to the archive's root.
     pub name: String,
     /// Its length.
     pub bytes: u64,
@@ -37,8 +37,8 @@ pub struct ListedObject {
     pub modified: SystemTime,
 }
 
-/// A change is durable when its call returns: the store itself has confirmed it. After an error any part of it may
-/// have happened, but no object is partial.
+/// An object store. A change is durable when its call returns: the store itself has confirmed it. After an error any
+/// part of the change may have happened, but no object is partial.
 pub trait ArchiveStore: Send + Sync {
     /// Creates or replaces objects, in any order.
     fn put(&self, objects: &[NewObject]) -> Result<(), Error>;
@@ -63,7 +63,7 @@ pub trait ArchiveStore: Send + Sync {
     /// The length of an object, if it exists.
     fn size(&self, name: &str) -> Result<Option<u64>, Error>;
 
-    /// The same for several, in their order, and as proof: no proxy's page can pass for the answer.
+    /// Like `size` for several objects, in their order, but reliable: no proxy's error page can pass for the answer.
     fn proven_sizes(&self, names: &[&str]) -> Result<Vec<Option<u64>>, Error> {
         names.iter().map(|name| self.size(name)).collect()
     }
@@ -71,18 +71,18 @@ pub trait ArchiveStore: Send + Sync {
     /// The objects directly in a folder, by name.
     fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error>;
 
-    /// The last parts of the names of the folders in it.
+    /// The names of a folder's direct subfolders, without their path.
     fn folders(&self, folder: &str) -> Result<Vec<String>, Error>;
 
-    /// Objects that are missing count as deleted.
+    /// Deletes objects. Missing ones count as deleted.
     fn delete(&self, names: &[String]) -> Result<(), Error>;
 
-    /// Removes what killed writers have left outside of objects.
+    /// Removes the temporary files that killed writers have left.
     fn remove_partials(&self) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Whether an answer has shown that deleting only hides an object.
+    /// Whether a response has shown that the store keeps versions, so that deleting only hides an object.
     fn has_versions(&self) -> bool {
         false
     }

@@ -88,8 +88,8 @@ fn listed_prefix(request: &HttpRequest) -> Option<String> {
     value_of("list-type").map(|_| value_of("prefix").unwrap_or_default())
 }
 
-/// Otherwise a read would report a healthy object as damaged. A restore by another tool may have given that type to
-/// an object with that extension.
+/// Whether a proxy's HTML page came instead of the object, which would otherwise be reported as damaged. Objects named
+/// `.htm` or `.html` are exempt: a restore by another tool may have given them that type.
 fn is_web_page(request: &HttpRequest, answer: &HeaderMap) -> bool {
     answer.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"))
         && !answer.keys().any(|name| name.as_str().starts_with("x-amz-"))
@@ -111,8 +111,8 @@ fn check_listing(prefix: &str, body: &[u8]) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The library takes an object that the answer does not name for deleted, and panics at an error about an object that
-/// it did not ask for.
+/// Checks that the response names exactly the requested objects. The library treats an unnamed object as deleted, and
+/// panics at an error about an object that it did not ask for.
 fn check_deletion(request: &[u8], body: &[u8]) -> Result<(), &'static str> {
     match (parse(request), parse(body)) {
         (Some(S3Document::Delete(asked)), Some(S3Document::DeleteResult(confirmed)))

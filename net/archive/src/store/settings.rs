@@ -9,7 +9,7 @@ use crate::error::Error;
 /// With the value 1, the cloud's metadata service is asked for credentials if no variable has any.
 const OPT_IN: &str = "HELIO_INSTANCE_CREDENTIALS";
 
-/// Also returns what messages call the server.
+/// Configures an S3 client from environment variables. Also returns the server's name for messages.
 pub fn builder(variables: impl Iterator<Item = (String, String)>) -> Result<(AmazonS3Builder, String), Error> {
     // Only a lack of progress ends a request.
     let options = ClientOptions::new().with_timeout_disabled();

@@ -51,12 +51,12 @@ impl UploadLimiter {
         UploadLimiter { timeout, state: Mutex::new(state), slot_freed: Notify::new() }
     }
 
-    /// Any part of any answer has come.
+    /// Records that the store is alive: some part of a response has arrived.
     pub fn on_heard(&self) {
         self.lock().heard_at = Instant::now();
     }
 
-    /// Whether nothing was heard for the timeout, by a request of this age.
+    /// Whether the store has been silent for the whole timeout, counted from `began` at the earliest.
     pub fn is_dead(&self, began: Instant) -> bool {
         self.time_left(began).is_zero()
     }

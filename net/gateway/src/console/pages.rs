@@ -13,7 +13,7 @@ use utoipa_axum::routes;
 use crate::shared::gateway::Gateway;
 use crate::shared::problem::{Path, Problem};
 
-/// Only this site's own files run, and no other site may show them in a frame.
+/// The Content-Security-Policy: only this site's own files run, and no other site may show them in a frame.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self' blob: data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -43,7 +43,6 @@ const FILES: &[(&str, &str, &[u8])] = files! {
     "application/wasm" => ["seal_bg.wasm"];
 };
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(page)).routes(routes!(part)).routes(routes!(dashboard))
 }

@@ -27,7 +27,6 @@ use crate::shared::problem::{Notes, Problem};
 
 static SIGN_INS: Semaphore = Semaphore::const_new(SIGN_INS_MAX);
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(rights)).routes(routes!(sign_in, sign_out)).routes(routes!(redeem))
 }
@@ -78,7 +77,8 @@ pub struct ConsoleToken {
 }
 
 impl ConsoleToken {
-    /// Asks the cluster for a new one, with an administrator's client. Those that have expired are revoked, so that it may forget them.
+    /// Asks the cluster for a new token, with an administrator's client. Expired tokens are revoked, so that the
+    /// cluster can forget them.
     pub fn make(administrator: &mut Client) -> Result<ConsoleToken, ClientError> {
         administrator.block_on(ConsoleToken::request)
     }
@@ -104,7 +104,7 @@ impl ConsoleToken {
         Ok(ConsoleToken { token: token.reveal(), until_ms })
     }
 
-    /// Ends it before its time.
+    /// Revokes the token before it expires.
     pub fn revoke(&self, administrator: &mut Client) -> Result<(), ClientError> {
         let invalid =
             || ClientError::Refused { refusal: Refusal::BadRequest, text: "a token has 64 hex digits".to_owned() };
@@ -170,7 +170,7 @@ async fn redeem(
     if !link.has_key() {
         return Err(without_keys());
     }
-    // Every key but a link may ask for the status.
+    // Every key but that of a sign-in link may ask for the status.
     if if_permitted(link.status().await)?.is_some() {
         return Err(Problem::bad("this is a token, not the code of a link: use it as it is"));
     }
@@ -204,7 +204,7 @@ async fn sign_out(State(gateway): GatewayState, headers: HeaderMap) -> Result<Js
     let mut client = caller.client()?;
     let end = async {
         match grant {
-            // It never expires, so it is from a key file. This answer needs no leader.
+            // The grant never expires, so it is from a key file. This answer needs no leader.
             Some(Grant { until_ms: 0, .. }) => Ok(false),
             None if client.grants().await?.iter().any(|grant| grant.key == key.id() && is_made_here(grant)) => {
                 client.change_cluster(ClusterChange::Revoke(key.id())).await.map(|()| true)

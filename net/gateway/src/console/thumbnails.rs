@@ -34,7 +34,6 @@ use crate::shared::sizes::GatewaySizes;
 /// Part of the ETag. Raise it when thumbnails come out differently, or browsers keep showing the old ones.
 const RENDERING: u32 = 2;
 
-/// The routes of this file.
 pub fn routes(decoder: Option<ThumbnailDecoder>, sizes: &GatewaySizes) -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(thumbnail))
@@ -85,7 +84,7 @@ async fn thumbnail(
     request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mut view = InboxView { caller: gateway.authenticate(&request_headers)?, name, expected };
-    // The cluster judges the caller here, also if the thumbnail is known.
+    // The cluster checks the caller's rights here, even if the thumbnail is cached.
     let Some(image) = view.find(place).await? else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,

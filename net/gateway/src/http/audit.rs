@@ -18,7 +18,6 @@ use super::history::selection::parse_time_ms;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::problem::{Problem, Query, quoted};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(audit))
 }

@@ -22,9 +22,9 @@ use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTE
 use crate::shared::problem::{Notes, Problem, ProblemReason};
 use crate::shared::spool::{InMemory, Spool, SpooledImage};
 
-/// The bytes after the list.
+/// A reader of the image bytes that follow the list.
 pub struct Bundle {
-    /// An image had to go into a file. Leave the others to the next request, or each would take a descriptor.
+    /// An image has spilled to a file. Leave the others to the next request, or each would take a descriptor.
     pub has_spilled: bool,
     content: RequestBody,
     rest: Bytes,
@@ -140,7 +140,7 @@ impl Bundle {
     }
 }
 
-/// An item's query as that of a request. It may have only the `known` parameters.
+/// Turns an item's query into a URI, to be parsed like a request's. Only the `known` parameters are allowed.
 pub fn uri_of(query: &str, known: &[&str]) -> Result<Uri, Problem> {
     let mut keys = query.split('&').filter(|pair| !pair.is_empty()).filter_map(|pair| pair.split('=').next());
     if !keys.all(|key| known.contains(&key)) {

@@ -38,7 +38,6 @@ use crate::shared::problem::{Path, Problem, ProblemReason, Query};
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(claim))
 }
@@ -51,7 +50,7 @@ enum ClaimEvent {
     Lost { detail: String, reason: Option<ProblemReason> },
 }
 
-/// What an inbox has.
+/// How full an inbox is.
 #[derive(Clone, Copy)]
 struct InboxFill {
     waiting: u64,
@@ -87,9 +86,9 @@ async fn claim(
 ) -> Result<Response, Problem> {
     let caller = gateway.authenticate(&headers)?;
     let mut view = InboxView { caller: caller.clone(), name: name.clone(), expected };
-    // A request that is refused must not end the present receiver.
+    // Check the request before claiming: a refused one must not end the current receiver.
     let status = view.page(InboxSeq(0), true).await?.inbox;
-    // The stream could only say `lost`, after which receivers claim again.
+    // Refuse now: the stream could only say `lost`, after which receivers claim again.
     if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(&name)) {
         let text = format!("this key may only read '{name}': list or find its images, which changes nothing");
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
@@ -138,7 +137,7 @@ fn events(
     })
 }
 
-/// Tells when images have come. It never ends: whatever ends the claim, the home says so.
+/// Yields an event when images arrive. It never ends: only the home reports the end of a claim.
 fn arrivals(pages: InboxWatch) -> impl Stream<Item = ClaimEvent> {
     stream::unfold(pages, |mut pages| async move {
         match pages.next().await {
@@ -174,7 +173,7 @@ impl ClaimKeeper {
         })
     }
 
-    /// Until the next confirmation is due. False if the connection to the home is lost.
+    /// Opens the claim, or holds it until the next confirmation is due. False if the connection to the home is lost.
     async fn hold(&mut self) -> Result<bool, ClientError> {
         if let Some(claim) = &mut self.claim {
             return claim.keep(CONFIRM_EVERY).await;

@@ -17,7 +17,6 @@ use crate::shared::limits::KEY_CHECK_TIMEOUT;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(cluster)).routes(routes!(metrics))
 }
@@ -31,7 +30,7 @@ async fn cluster(State(gateway): GatewayState, headers: HeaderMap) -> Result<Res
     Ok(axum::Json(state).into_response())
 }
 
-/// Reports and metrics are made with the gateway's own key, so the caller must first get an answer with its own.
+/// Checks the caller's key by a status request, since reports and metrics are made with the gateway's own key.
 ///
 /// A node is asked only once: its operator wants these pages most when it has no leader, and then it may refuse for long.
 async fn admit(gateway: &Gateway, caller: &Caller) -> Result<(), Problem> {

@@ -36,7 +36,6 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How long a browser waits before it connects again.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(events))
 }
@@ -49,26 +48,27 @@ struct StartParams {
     after: u64,
 }
 
-/// What somebody who watches an inbox has seen.
+/// The state of one client's stream of events.
 struct EventStream {
     wanted: Details,
     coverage: Option<AckCoverage>,
     images: VecDeque<WaitingImage>,
-    /// When the cluster last let the key see them.
+    /// When the cluster last confirmed that the key may see these images.
     admitted_at: Instant,
     /// Yields the images that follow `images`.
     pages: InboxWatch,
 }
 
 impl EventStream {
-    /// Waits for the next image. `None` if the inbox is gone, or the right to see it: the client hears which when it asks again.
+    /// Waits for the next image. `None` if the inbox or the right to read it is gone: the client learns which when it
+    /// reconnects.
     async fn next(&mut self) -> Option<Event> {
         loop {
             while let Some(image) = self.images.pop_front() {
                 if !image.details.has_labels_of(&self.wanted) {
                     continue;
                 }
-                // The client decides how long a page takes.
+                // Check the rights again: a slow client can make one page last arbitrarily long.
                 while self.admitted_at.elapsed() > RIGHTS_TTL {
                     match self.pages.view.check_reading().await {
                         Ok(()) => self.admitted_at = Instant::now(),

@@ -16,7 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::shared::gateway::Gateway;
 
-/// Its routes.
+/// The routes of this folder.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     find::routes()
         .merge(locate::routes())

@@ -35,7 +35,6 @@ use crate::shared::openapi::{LabelParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::submission::parse_receivers;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(inboxes))
@@ -86,7 +85,8 @@ async fn register(
     Ok(Json(Registered { name, notes: notes.texts() }))
 }
 
-/// The preconditions of a request that changes an inbox. It has no ETag, so only `*` can match: if the name is registered.
+/// Checks the preconditions of a request that changes an inbox. An inbox has no ETag, so only `*` can match: if the
+/// name is registered.
 async fn check_conditions(caller: &Arc<Caller>, name: &str, headers: &HeaderMap) -> Result<(), Problem> {
     let failed = |text: &str| Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
     let wants_known = match headers.typed_get::<IfMatch>() {
@@ -170,7 +170,7 @@ struct InboxListParams {
     receivers: bool,
 }
 
-// The patterns are the rule of `check_prefix`. An annotation can only have the number itself.
+// The patterns above repeat the rule of `check_prefix`. A utoipa attribute takes only a literal.
 const _: () = assert!(proto::limits::INTERNAL_NAME_BYTES_MAX == 161);
 
 #[derive(Serialize, ToSchema)]
@@ -243,7 +243,7 @@ struct ImageListParams {
     limit: Option<usize>,
 }
 
-// An annotation can only have the number itself.
+// The attribute above repeats this limit, since utoipa takes only a literal.
 const _: () = assert!(LIST_MAX == 256);
 
 #[derive(Serialize, ToSchema)]
@@ -297,7 +297,7 @@ async fn list(
         check_reached(&inbox, query.after)?;
     }
     let mut coverage = AckCoverage::new(&inbox);
-    // Otherwise nothing that waits was passed over.
+    // The proof matters only if `after` skips waiting images.
     if proofs.at(query.after)?.is_some() && query.after > inbox.acked.0 {
         view.check_proof(&inbox, query.after, &proofs).await?;
         if let Some(coverage) = &mut coverage {
@@ -331,7 +331,7 @@ struct Upto {
 }
 
 impl Upto {
-    /// To JSON Schema, 17.0 is an integer too.
+    /// The number as a place. JSON Schema counts 17.0 as an integer too.
     fn place(self) -> Option<u64> {
         let is_whole = |number: &f64| number.fract() == 0.0 && (0.0..u64::MAX as f64).contains(number);
         self.upto.as_u64().or_else(|| self.upto.as_f64().filter(is_whole).map(|number| number as u64))
@@ -381,11 +381,11 @@ async fn acknowledge(
     let left_out = proofs.left_out()?;
     let is_from_list = image_proof.is_some() || expected.inbox.is_some();
     if is_from_list && check_reached(&inbox, upto).is_err() || left_out > inbox.acked {
-        // A leader that was deposed may only lack the image, or an acknowledgement.
+        // Read again, confirmed: a deposed leader may just lack the image, or an acknowledgement.
         inbox = client.waiting(&name, InboxSeq(u64::MAX), true).await?.inbox;
         check_reached(&inbox, upto)?;
     }
-    // Images that come later are not meant.
+    // The acknowledgement does not cover images that arrive later.
     if upto.min(inbox.acked.0 + inbox.images) > inbox.acked.0 {
         let image_proof = image_proof.ok_or_else(|| unproven(&name))?;
         if left_out > inbox.acked {
@@ -396,7 +396,8 @@ async fn acknowledge(
             error => error.into(),
         })?;
     } else if inbox.acked.0 + inbox.images == 0 {
-        // A route has an empty status, too. So has an inbox that the key of a link may not read.
+        // Let a listing report the error: a route has an empty status too, as has an inbox that a link's key may not
+        // read.
         client.waiting(&name, InboxSeq(0), false).await?;
     }
     Ok(Json(Left { received_upto: inbox.acked.0, waiting: inbox.images, notes: notes.texts() }))

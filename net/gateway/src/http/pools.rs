@@ -34,7 +34,6 @@ use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::reader::small_images;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(lease))
@@ -59,7 +58,7 @@ pub struct PoolHandle {
 }
 
 impl PoolHandle {
-    /// An id in the request is believed here: the cluster checks it with each change.
+    /// Resolves the pool. An inbox id in the request is trusted here, since the cluster checks it with each change.
     pub async fn find(caller: Arc<Caller>, name: String, expected: &ExpectedInbox) -> Result<PoolHandle, Problem> {
         let named = expected
             .inbox
@@ -88,7 +87,7 @@ impl PoolHandle {
         PoolHandle::find(gateway.authenticate(headers)?, name, &ExpectedInbox { inbox: Some(inbox) }).await
     }
 
-    /// Its change spares a place that has another image than the client saw.
+    /// Attaches the proofs, so that a change skips a place whose image is not the one that the client saw.
     fn with_proof(self, proofs: &ProofParams) -> Result<PoolHandle, Problem> {
         let mut worker = WorkerInfo::default();
         worker.proofs = proofs.image_proofs()?;
@@ -112,7 +111,7 @@ impl PoolHandle {
         }
     }
 
-    /// Also returns whether the image had failed.
+    /// Asks for a lease. Also returns whether the image had failed.
     async fn lease(&self, lease: u64, place: InboxSeq, wait_ms: u32) -> Result<(LeaseGrant, bool), Problem> {
         let action = InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms };
         if let Some(worker) = self.worker.clone().filter(|worker| worker.batch > 0) {
@@ -218,7 +217,7 @@ struct RenewParams {
     waits: bool,
 }
 
-// An annotation can only have the number itself.
+// The attributes above repeat these limits, since utoipa takes only literals.
 const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000 && LEASE_BATCH_IMAGES_MAX == 128);
 
 #[derive(Serialize, ToSchema)]
@@ -305,7 +304,8 @@ async fn lease(
     let ask = |wait_ms| pool.lease(lease, InboxSeq(params.place), wait_ms);
     let (mut changed, was_failed) = ask(0).await?;
     let mut permit = None;
-    // A wait only ends with the call to ask again. A named worker does that itself, which proves that it is still there.
+    // A wait ends without an image, only with a signal to ask again. A named worker asks again itself, which proves
+    // that it is still alive.
     while changed.images.is_empty() && !changed.is_over && params.place == 0 {
         let left_ms = u128::from(params.wait_ms).saturating_sub(started.elapsed().as_millis());
         if left_ms == 0 {

@@ -21,10 +21,9 @@ use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
 use crate::shared::{description, media_types};
 
-/// Bytes of a file name that a header has as %XX.
+/// The bytes of a file name that are percent-encoded in a header.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(read)).routes(routes!(read_history))
 }

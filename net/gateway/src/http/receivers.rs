@@ -1,4 +1,5 @@
-//! Counts who is connected to inboxes. Only one node knows that of each: its home, or the leader if it is a pool.
+//! Counts the receivers connected to each inbox. Only one node knows the number: the inbox's home, or the leader for a
+//! pool.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

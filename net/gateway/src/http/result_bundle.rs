@@ -29,7 +29,6 @@ use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::spool::SpooledImage;
 use crate::shared::submission::{Envelope, Submission, check_from};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_results))
 }
@@ -116,7 +115,7 @@ async fn send_results(
 }
 
 impl BundleInputs {
-    /// The images of a batch are neighbours, so one page usually has all.
+    /// Looks up the items' images. Those of a batch are neighbours, so one page usually has all.
     async fn find(mut view: InboxView, address: ResultParams, items: &[ResultItem]) -> Result<BundleInputs, Problem> {
         let mut places = Vec::from_iter(items.iter().map(|item| item.place));
         places.sort_unstable();
@@ -133,7 +132,7 @@ impl BundleInputs {
         }
     }
 
-    /// Also returns the result's name.
+    /// Starts sending one result. Also returns its name.
     async fn start(
         &self,
         sender: &AsyncSender,

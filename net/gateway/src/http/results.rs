@@ -40,7 +40,6 @@ use crate::shared::reader::ImageReader;
 use crate::shared::spool::{self, Spool, SpooledImage};
 use crate::shared::submission::{Envelope, Submission};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(with_described(routes!(send_result)))
@@ -146,7 +145,7 @@ async fn forward(
     Ok(created(&receipt, &description, &notes))
 }
 
-// An annotation can only have the number itself.
+// The attribute below repeats this limit, since utoipa takes only a literal.
 const _: () = assert!(OUTPUTS_MAX == 10_000);
 
 /// Send a further output of an image, such as a crop, before its result
@@ -206,7 +205,7 @@ async fn send(mut submission: Submission, image: SpooledImage, notes: &Notes) ->
     submission.send(image).await
 }
 
-/// Enough to tell the content type.
+/// Reads enough of the image to detect its content type.
 pub async fn first_bytes(image: &SpooledImage) -> Result<Vec<u8>, Problem> {
     let source = image.source.clone();
     let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
@@ -244,7 +243,8 @@ impl ResultInput {
         Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
-    /// The cluster takes new bytes only as the result of an image that was leased, and would call any other one gone.
+    /// Fails unless the image was leased. The cluster accepts new bytes only as the result of a leased image, and would
+    /// report any other as gone.
     async fn check_leased(&mut self) -> Result<(), Problem> {
         if self.image.work.is_some() {
             return Ok(());
@@ -293,7 +293,7 @@ impl ResultInput {
             .map(|submission| submission.for_input(&self.image))
     }
 
-    /// What the worker has made of it.
+    /// Reads the worker's result or output from the request body.
     async fn read_body(
         &self,
         gateway: &Gateway,
@@ -308,7 +308,7 @@ impl ResultInput {
         read_image(gateway, RequestBody::open(headers, body, bytes_max, spool::too_large, notes)?, bytes_max).await
     }
 
-    /// Its own bytes.
+    /// Copies the input's own bytes into a spool.
     async fn copy(mut self, gateway: &Gateway) -> Result<SpooledImage, Problem> {
         self.check_leased().await?;
         let bytes_max = self.view.caller.image_bytes_max().await?;

@@ -17,7 +17,6 @@ use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
 
-/// The endpoints of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(list_routes)).routes(routes!(show_route))
 }

@@ -18,7 +18,6 @@ use crate::shared::ignored_input::IgnoredInput;
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(register_pool)).routes(routes!(change_rules))
 }
@@ -54,7 +53,7 @@ struct Rules {
 }
 
 impl Rules {
-    /// A limit can delete images, so nothing beside it may be ignored.
+    /// Refuses ignored input if the rules set a limit, since a limit can delete images.
     fn check(&self, ignored: IgnoredInput) -> Result<(), Problem> {
         let has_limit = self.max_images.max(self.max_bytes).max(self.keep_for_ms) > Some(0);
         if has_limit || self.drops_oldest == Some(true) { ignored.0 } else { Ok(()) }
@@ -94,7 +93,7 @@ struct Stages {
 }
 
 impl InboxSummary {
-    /// As the status says.
+    /// Summarises an inbox's status.
     pub fn from_status(inbox: &InboxStatus) -> InboxSummary {
         let heliograph::Rules {
             max_images,

@@ -25,10 +25,9 @@ use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::proof::AckCoverage;
 
-/// Characters of `path`. Any so many fit into the bytes of a path.
+/// The most characters in `path`. So many always fit into a path's byte limit.
 const TEXT_MAX: usize = 256;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(search))
 }

@@ -36,7 +36,6 @@ use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::{self, Spool, SpooledImage};
 use crate::shared::submission::{self, Envelope, Submission};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(with_described(routes!(send))).routes(routes!(send_after))
 }
@@ -100,7 +99,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// That of a single image.
+    /// The receipt for a single image.
     pub fn from_receipt(receipt: &heliograph::Receipt, name: String, notes: &Notes) -> Receipt {
         Receipt { first: Stored::from_receipt(receipt, name), images: Vec::new(), notes: notes.texts() }
     }
@@ -152,7 +151,7 @@ async fn send(
         in_query
     };
     let named = name.map(|name| FileHints::from_name(&name, &notes));
-    // What is wrong with the address is said before the body is sent.
+    // Report a bad sender or receiver before the client sends the body.
     if boundary.is_none() || address.from.is_some() && address.to.is_some() {
         let described = explicit.describe(&named.clone().unwrap_or_default(), &notes)?;
         Submission::open(caller.clone(), address.envelope(described)?, None).await?;
@@ -241,13 +240,14 @@ pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(key)
 }
 
-/// Waits until an image of that length may be read, if it is to stay in memory. Reading more than the cluster takes gains nothing.
+/// Waits for an admission permit for a body of this length, if it will stay in memory. Reading faster than the cluster
+/// accepts gains nothing.
 async fn admit_body(bytes: u64) -> AdmissionPermit<'static> {
     let bytes = if bytes <= budgets::body_bytes_max() as u64 { bytes as u32 } else { 0 };
     AdmissionPermit::acquire(ADMISSION_TIMEOUT, &ADMISSION.permits, bytes).await
 }
 
-/// The whole body.
+/// Reads the whole body into a spool, as one image.
 pub async fn read_image(gateway: &Gateway, mut content: RequestBody, bytes_max: u64) -> Result<SpooledImage, Problem> {
     let mut spool = Spool::new(&gateway.body_files, content.expected());
     while let Some(piece) = content.next().await? {
@@ -318,7 +318,7 @@ async fn send_all(
     Ok(stored)
 }
 
-/// The answer to a form whose file `name` failed. `is_own` tells that the key came with the request.
+/// The response to a form whose file `name` failed. `is_own` says whether the client chose the idempotency key.
 fn partial_failure(mut problem: Problem, stored: &[Stored], name: &str, key: &str, is_own: bool) -> Problem {
     // Clients repeat a request after a server error. Without the key, the stored files would arrive twice.
     if problem.status.is_server_error() && !is_own && !stored.is_empty() {

@@ -28,7 +28,6 @@ use crate::shared::refusals::RequestPurpose;
 use crate::shared::spool::SpooledImage;
 use crate::shared::submission::{Envelope, Submission, check_from};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_several))
 }
@@ -95,7 +94,7 @@ async fn send_several(
     let mut is_sealed = false;
     let feed = async {
         for (index, item) in items.iter().enumerate() {
-            // An earlier attempt may have brought the bytes whole, so this is no final answer.
+            // A read error is no final answer: an earlier attempt may have delivered the bytes whole.
             let image = match bundle.next(item.bytes, &item.checksum).await {
                 Ok(image) => image,
                 Err(problem) => {
@@ -155,7 +154,7 @@ async fn start(
     Ok(StartedImage { pending, name, notes, until: Instant::now() + BUNDLE_IMAGE_TIMEOUT })
 }
 
-/// Up to the first image whose outcome is open.
+/// Collects the answers in order, up to the first image whose outcome is unknown.
 async fn collect(mut started: mpsc::Receiver<Result<StartedImage, Problem>>) -> Vec<Answer> {
     let mut answers = Vec::new();
     while let Some(start) = started.recv().await {
@@ -189,7 +188,7 @@ async fn collect(mut started: mpsc::Receiver<Result<StartedImage, Problem>>) -> 
     answers
 }
 
-/// Whether it is about the image, and not about the cluster or the caller's key.
+/// Whether the problem concerns the image, and not the cluster or the caller's key.
 fn is_final(problem: &Problem) -> bool {
     matches!(problem.status.as_u16(), 400 | 404 | 409 | 413 | 422 | 507)
 }

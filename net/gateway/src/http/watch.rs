@@ -26,7 +26,7 @@ impl InboxWatch {
         InboxWatch { view, after, gap, next_at: Instant::now(), _permit: permit }
     }
 
-    /// `None` when the inbox is gone, or the right to see it.
+    /// Waits for the next page. `None` once the inbox or the right to read it is gone.
     pub async fn next(&mut self) -> Option<Arc<WaitingPage>> {
         let InboxView { caller, name, expected } = &self.view;
         loop {

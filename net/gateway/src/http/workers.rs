@@ -15,7 +15,6 @@ use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(workers))
 }

@@ -16,7 +16,7 @@ use super::request::S3Request;
 use super::xml::{Xml, format_time};
 
 const BUCKETS_MAX: usize = 10_000;
-/// What answers name. Signatures for any other region are taken, too.
+/// The region that responses name. Signatures for any other region are accepted too.
 const REGION: &str = "us-east-1";
 
 /// The only body that CreateBucket takes. Its region means nothing here.
@@ -25,7 +25,7 @@ enum CreateBucketBody {
     CreateBucketConfiguration {},
 }
 
-/// Those that the key may read.
+/// Lists the buckets that the key may read.
 pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&["bucket-region", "continuation-token", "max-buckets", "prefix"])?;
     let [prefix, mut after] =
@@ -34,7 +34,7 @@ pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     let count = request.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX);
     let mut names = Vec::new();
     let mut has_more = true;
-    // A node may not have applied yet what another has confirmed.
+    // A read barrier: this node may not yet have applied what another has confirmed.
     request.caller.client()?.probe(&[]).await?;
     while has_more && names.len() <= count {
         let page = request.caller.client()?.inboxes(&prefix, &after).await?;
@@ -80,14 +80,14 @@ pub async fn head(request: S3Request) -> Result<Response, S3Error> {
     Ok([("x-amz-bucket-region", REGION)].into_response())
 }
 
-/// No text means `REGION`.
+/// Answers with an empty location, which in S3 means `REGION`.
 pub async fn location(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&["location"])?;
     check(&request).await?;
     Ok(Xml::new("LocationConstraint").finish())
 }
 
-/// Whether it exists, and the key may send to it or read it.
+/// Fails unless the bucket exists, and the key may send to it or read it.
 pub async fn check(request: &S3Request) -> Result<(), S3Error> {
     match request.dedup_record().await {
         Err(error) if error.is_denied() => Ok(request.view().page(InboxSeq(u64::MAX), true).await.map(drop)?),

@@ -19,7 +19,7 @@ pub const COMPOSITE: &str = "COMPOSITE";
 /// The algorithm of the checksum that the cluster keeps of every image.
 pub const STORED: &str = "crc64nvme";
 
-/// Those of a body, by algorithm. The MD5 is always there.
+/// The checksums of a body, by algorithm. The MD5 is always there.
 pub type Sums = BTreeMap<String, Vec<u8>>;
 
 /// The algorithm in a header's name, if it is that of a checksum.
@@ -38,7 +38,7 @@ pub fn begin(name: &str) -> Result<RunningChecksum, S3Error> {
         .ok_or_else(|| S3Error::not_offered(&format!("the checksum {}", crate::shared::problem::quoted(name))))
 }
 
-/// As headers have it.
+/// A checksum in base64, as headers have it.
 pub fn text_of(sum: &[u8]) -> String {
     STANDARD.encode(sum)
 }

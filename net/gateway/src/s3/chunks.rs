@@ -13,9 +13,9 @@ use super::signature::SignatureChain;
 const LINE_BYTES_MAX: usize = 256;
 const TRAILER_LINES_MAX: usize = 16;
 
-/// Is fed the body as it arrives. Its bytes may be used once `finish` has succeeded.
+/// Decodes a body as it arrives. The decoded bytes may be used only once `finish` has succeeded.
 pub struct ChunkDecoder {
-    /// If the chunks must be signed.
+    /// Present if the chunks must be signed.
     chain: Option<SignatureChain>,
     stage: ChunkState,
     line: Vec<u8>,

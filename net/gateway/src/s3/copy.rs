@@ -1,4 +1,5 @@
-//! CopyObject of a key onto itself with new metadata. So rclone sends a file whose bytes already wait under its key.
+//! CopyObject of a key onto itself with new metadata. This is how rclone sends a file whose bytes already wait under
+//! its key.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ pub async fn copy(mut request: S3Request) -> Result<Response, S3Error> {
     let (mut view, image_proof) = view.zip(object.image_proof).ok_or_else(|| request.no_such_key())?;
     let image = view.find(image_proof.place.0).await?.ok_or_else(|| request.no_such_key())?;
     let mut accepted_at = WallTime::from_millis(image.accepted_ms);
-    // The run that uploaded it may still delete it as failed. It cannot once the cluster has seen a repetition.
+    // The rclone run that uploaded a fresh image may still delete it as failed. Once the cluster has seen a repetition,
+    // it cannot.
     let is_fresh = now() - accepted_at < Duration::from_millis(DEDUP_WINDOW_MS / 2);
     if is_fresh || image.sender != request.sender() || stable_details(&image.details) != stable_details(&details) {
         put::send(&request, details, read(&request, view, image).await?, &object.etag).await?;

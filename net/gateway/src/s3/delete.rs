@@ -28,7 +28,7 @@ use super::xml::Xml;
 use crate::shared::inbox_view::InboxView;
 
 const KEYS_MAX: usize = 1000;
-/// Those of DeleteObject. DeleteObjects has them in its body.
+/// The conditional headers of DeleteObject. DeleteObjects has its conditions in the body.
 const CONDITIONS: [&str; 3] = ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"];
 /// Queries for dedup records that one request has under way. Each waits for a read barrier.
 const QUERIES_MAX: usize = 16;
@@ -107,7 +107,8 @@ pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, 
     if object.len() > KEYS_MAX {
         return Err(S3Error::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
-    // The key index tells which keys wait, and the key may have lost its rights while the body arrived.
+    // Check the rights again: the key index reveals which keys wait, and the client may have lost its rights while the
+    // body arrived.
     deletion.view.check_reading().await?;
     let errors = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");
@@ -148,7 +149,7 @@ impl<'a> DeleteOperation<'a> {
 
     /// Returns the keys whose images stay, with the reasons.
     async fn run(mut self, objects: &'a [ObjectIdentifier]) -> Result<BTreeMap<&'a str, S3Error>, S3Error> {
-        // An image that has left must not cause doubt.
+        // Refresh the index first, so that an image which has left makes no key ambiguous.
         let is_unclear = |named: &ObjectIdentifier| {
             !self.is_downloaded(&named.key) && self.key_index.images().under(&named.key).nth(1).is_some()
         };
@@ -193,7 +194,8 @@ impl<'a> DeleteOperation<'a> {
         Ok(errors)
     }
 
-    /// The cluster checks this for each deletion that reaches it. Other remedies would not help such a key.
+    /// Fails unless the key may delete. The cluster checks this only for deletions that reach it, and other errors
+    /// would suggest remedies that cannot help such a key.
     async fn check_right(&self) -> Result<(), S3Error> {
         let caller = &self.request.caller;
         let bucket = &self.request.bucket;
@@ -214,7 +216,7 @@ impl<'a> DeleteOperation<'a> {
         })
     }
 
-    /// By key, where no download decides.
+    /// The client's last upload under each key for which no download decides.
     async fn last_uploads(&self, objects: &[ObjectIdentifier]) -> Result<BTreeMap<String, LastUpload>, S3Error> {
         let mut uploads = BTreeMap::new();
         for batch in objects.chunks(QUERIES_MAX) {
@@ -229,7 +231,7 @@ impl<'a> DeleteOperation<'a> {
         Ok(uploads)
     }
 
-    /// `None` if the image has left already.
+    /// Chooses the image that this entry means. `None` if it has left already.
     fn target_of(&self, named: &'a ObjectIdentifier, upload: LastUpload) -> Result<Option<DeleteTarget<'a>>, S3Error> {
         if named.last_modified_time.is_some() || named.version_id.as_ref().is_some_and(|id| id != "null") {
             return Err(S3Error::not_offered("deleting by time or version"));
@@ -280,7 +282,7 @@ impl<'a> DeleteOperation<'a> {
         })
     }
 
-    /// All of the batch are withdrawn, or none. Returns how many images left.
+    /// Discards a batch whose targets are either all withdrawals or none. Returns how many images left.
     async fn discard(&self, batch: &[DeleteTarget<'_>]) -> Result<u64, S3Error> {
         let name = self.request.bucket.clone();
         let inbox = self.inbox;

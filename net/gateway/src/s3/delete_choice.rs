@@ -26,13 +26,13 @@ pub struct DeleteEvidence<'a> {
 /// The client's last upload under the key, while the cluster remembers it.
 #[derive(Clone, Copy)]
 pub enum LastUpload {
-    /// The query was saved, since a download is expected to decide.
+    /// The query was skipped, since a download is expected to decide.
     NotAsked,
     None,
     At {
         /// 0 if a route has sent it to other inboxes only.
         place: InboxSeq,
-        /// The DELETE may be that of another device with the same credentials, which takes this image for its own.
+        /// The DELETE may come from another device with the same credentials, which mistakes this image for its own.
         is_contested: bool,
     },
 }
@@ -40,7 +40,7 @@ pub enum LastUpload {
 pub enum DeleteChoice<'a> {
     Downloaded(&'a WaitingImage),
     Unread(&'a WaitingImage),
-    /// The image that it means has left.
+    /// The image that the DELETE means has left.
     Gone,
     /// No image has the ETag.
     Mismatch,
@@ -79,7 +79,8 @@ impl<'a> DeleteEvidence<'a> {
     fn by_download(&self) -> Option<DeleteChoice<'a>> {
         let waiting = self.activity.downloaded().filter_map(|image| self.images.by_proof(image));
         only(waiting.filter(|image| self.is_named(image)), |image| {
-            // Its own image would have been shown instead, so it has uploaded since, and may mean either.
+            // The client's own image would have been shown instead, so it has uploaded since the download, and may mean
+            // either.
             let has_uploaded = image.sender != self.client && self.own().next().is_some();
             if has_uploaded { DeleteChoice::Ambiguous } else { DeleteChoice::Downloaded(image) }
         })
@@ -120,7 +121,7 @@ impl<'a> DeleteEvidence<'a> {
     }
 }
 
-/// `None` if there is no image, and doubt if there are several.
+/// Chooses the only image. `None` if there is none, and `Ambiguous` if there are several.
 fn only<'a>(
     mut images: impl Iterator<Item = &'a WaitingImage>,
     choose: impl FnOnce(&'a WaitingImage) -> DeleteChoice<'a>,

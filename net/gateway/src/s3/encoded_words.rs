@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
 
-/// Encodes what a header would change, or what `decoded` would.
+/// Encodes a text if a header cannot carry it unchanged, or if `decoded` would change it.
 pub fn encoded(text: &str) -> HeaderValue {
     let is_plain =
         text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && text.trim() == text && decoded(text).is_none();

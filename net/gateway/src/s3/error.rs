@@ -9,7 +9,7 @@ use super::xml::Xml;
 use crate::shared::problem::Problem;
 use crate::shared::refusals::{RefusalCause, RefusalCounting};
 
-/// A problem document of this gateway has less.
+/// An upper bound for this gateway's problem documents.
 const PROBLEM_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]

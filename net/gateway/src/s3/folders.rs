@@ -15,7 +15,7 @@ pub async fn put(request: &S3Request, length: u64) -> Result<(), S3Error> {
     if length > 0 {
         return Err(S3Error::invalid("a key that ends with / marks a folder, and takes no bytes: add a file name"));
     }
-    request.dedup_record().await?; // Fails unless it may send to the bucket.
+    request.dedup_record().await?; // Fails unless the client may send to the bucket.
     request.s3.folders.insert(id_of(request, &request.key), now());
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::request::S3Request;
 use crate::shared::domains::host_name;
 use crate::shared::problem::quoted;
 
-/// A bucket in a host name may have dots. So many of the host's first labels are tried.
+/// A bucket in a host name may contain dots. This many of the host's first labels are tried.
 const LABELS_MAX: usize = 4;
 
 /// Refuses a change if its host begins with one bucket that the client may send to, and its path with another.

@@ -13,14 +13,14 @@ use proto::timelines::ImageProof;
 
 /// Entries of one generation. There are two.
 const GENERATION_ENTRIES_MAX: usize = 100_000;
-/// Images of one history.
+/// The most downloads remembered for one client and key.
 const DOWNLOADS_MAX: usize = 4;
 /// Separate ranges of one download.
 const RANGES_MAX: usize = 32;
 /// For so long, another DELETE may be a retry.
 const RETRY_WINDOW: Duration = Duration::from_secs(600);
 
-/// By a hash of client, inbox and key.
+/// The activity of all clients, by a hash of client, inbox and key.
 #[derive(Default)]
 pub struct KeyActivities {
     requests: GenerationalCache<KeyActivity>,
@@ -35,7 +35,7 @@ struct GenerationalCache<T>(Mutex<[HashMap<u128, T>; 2]>);
 /// What one client has done under one key.
 #[derive(Default)]
 pub struct KeyActivity {
-    /// The latest is last.
+    /// Oldest first.
     downloads: Vec<DownloadProgress>,
     /// Whole downloads of the latest image that no DELETE has followed. Several processes may share credentials.
     pub deletes_due: u32,
@@ -64,7 +64,7 @@ pub enum DeleteOutcome {
 struct DownloadProgress {
     image: ImageProof,
     is_whole: bool,
-    /// Ascending and apart; sent since it last became whole.
+    /// The ranges sent since the download was last complete; sorted and disjoint.
     ranges: Vec<Range<u64>>,
 }
 
@@ -132,7 +132,7 @@ impl KeyActivity {
 
     pub fn on_delete(&mut self, outcome: DeleteOutcome, newest: InboxSeq) {
         if let DeleteOutcome::Refused = outcome {
-            // So the next download removes the doubt.
+            // Start afresh, so that the next download resolves the ambiguity.
             *self = KeyActivity::default();
         }
         self.deletes_due = self.deletes_due.saturating_sub(1);

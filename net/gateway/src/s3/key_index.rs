@@ -1,8 +1,9 @@
 //! An in-memory index from S3 keys to the images of an inbox. The cluster knows images only by place, so a gateway
 //! keeps an index for each token and inbox in use.
 //!
-//! After `refresh` an index has every image that waits. It may also have some that have left a pool; their number
-//! tells. An erased image may keep its place in an ordered inbox, but has no key; the count of dropped images tells.
+//! After `refresh` an index has every waiting image. It may also have some that have left a pool, which shows as a
+//! difference in their number. An erased image may keep its place in an ordered inbox, but has no key; that shows in
+//! the count of dropped images.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,15 +23,15 @@ use crate::shared::budgets;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView, is_erased};
 use crate::shared::limits::CLUSTER_TIMEOUT;
 
-/// What an image takes beside its texts.
+/// The memory that an image takes besides its texts.
 const IMAGE_BYTES: usize = 704;
 const INDEXES_MAX: usize = 4096;
 const IDLE: Duration = Duration::from_secs(600);
-/// While memory or indexes are short.
+/// The idle time while memory or indexes are scarce.
 const IDLE_SHORT: Duration = Duration::from_secs(2);
-/// A larger inbox is read anew for a list at most a tenth of the time.
+/// For a larger inbox, full rereads for listings take at most a tenth of the time.
 const SMALL_IMAGES: u64 = 16 * WAITING_PAGE as u64;
-/// Deleted images whose dedup records no longer count here.
+/// How many deleted images are remembered, so that their dedup records are ignored here.
 const DELETED_MAX: usize = 1024;
 
 /// The memory of all indexes of this process.
@@ -53,17 +54,17 @@ pub struct KeyIndex {
 struct RefreshTimes {
     /// When the last successful refresh began.
     at: Option<Instant>,
-    /// A large inbox may be read anew from then on.
+    /// The earliest time at which a large inbox may be reread in full.
     full_read_at: Option<Instant>,
 }
 
 /// The content of a `KeyIndex`.
 #[derive(Default)]
 pub struct IndexedImages {
-    /// As `ExpectedInbox` names it.
+    /// The inbox's id, in the form of `ExpectedInbox`.
     pub id: Option<String>,
     pub inbox: InboxStatus,
-    /// Whether all its images waited at the last refresh.
+    /// Whether all indexed images were still waiting at the last refresh.
     pub is_exact: bool,
     /// The inbox's count of dropped images when it was last read from its start.
     dropped: u64,
@@ -71,7 +72,7 @@ pub struct IndexedImages {
     last: InboxSeq,
     by_place: BTreeMap<InboxSeq, (Arc<str>, WaitingImage)>,
     by_key: BTreeSet<(Arc<str>, InboxSeq)>,
-    /// The hash of sender and key.
+    /// Keyed by the hash of sender and key.
     by_sender: BTreeSet<(u128, InboxSeq)>,
     /// Places that their own senders have deleted, the newest first.
     deleted: VecDeque<InboxSeq>,
@@ -90,7 +91,7 @@ impl KeyIndexes {
         key_index.clone()
     }
 
-    /// Frees those that are not in use. May block.
+    /// Frees the indexes that are not in use. May block.
     pub fn sweep(&self) {
         let mut all = lock(&self.0);
         let is_short = all.len() > INDEXES_MAX / 2 || BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() / 2;
@@ -131,7 +132,8 @@ impl KeyIndex {
         Ok(InboxView { expected: ExpectedInbox { inbox: self.images().id.clone() }, ..view })
     }
 
-    /// A place has another image than the index knows, so the cluster was restored. Reads all anew.
+    /// Rereads the whole inbox. Needed when a place has another image than the index knows, which means that the
+    /// cluster was restored.
     pub async fn rebuild(&self, mut view: InboxView) -> Result<(), S3Error> {
         let _refresh = self.lock_refresh().await?;
         self.images().id = None;
@@ -169,7 +171,7 @@ impl IndexedImages {
         self.by_place.get(&place).map(|(_, image)| image)
     }
 
-    /// That very image, if it is still here.
+    /// The image with exactly this proof, if it is still indexed.
     pub fn by_proof(&self, image_proof: ImageProof) -> Option<&WaitingImage> {
         self.at(image_proof.place).filter(|image| ImageProof::from_image(image) == image_proof)
     }
@@ -181,7 +183,7 @@ impl IndexedImages {
         places.rev().map(|(_, place)| &self.by_place[place].1)
     }
 
-    /// Those of them that `sender` sent.
+    /// The images with this key that `sender` sent, newest first.
     pub fn sent_by<'a>(&'a self, sender: &str, key: &str) -> impl Iterator<Item = &'a WaitingImage> + use<'a> {
         let hash = session_key(sender, key);
         let places = self.by_sender.range((hash, InboxSeq(0))..=(hash, InboxSeq(u64::MAX)));
@@ -203,17 +205,17 @@ impl IndexedImages {
         self.deleted.push_front(place);
     }
 
-    /// Whether its sender deleted it through this index, and has not put it again since.
+    /// Whether the sender deleted the image at `place` through this index, and has not put it again since.
     pub fn was_deleted(&self, place: InboxSeq) -> bool {
         self.deleted.contains(&place)
     }
 
-    /// Its sender has put it again, and is about to ask for it.
+    /// Forgets a deletion: the sender has put the image again, and is about to ask for it.
     pub fn forget_deleted(&mut self, place: InboxSeq) {
         self.deleted.retain(|other| *other != place);
     }
 
-    /// It has left the inbox.
+    /// Removes an image that has left the inbox.
     pub fn remove(&mut self, place: InboxSeq) {
         let Some((key, image)) = self.by_place.remove(&place) else { return };
         self.by_sender.remove(&(session_key(&image.sender, &key), place));
@@ -272,7 +274,8 @@ impl Drop for IndexedImages {
     }
 }
 
-/// That of an image which did not come through S3 looks like that of one part, so that no tool takes it for an MD5.
+/// An image's ETag. If the image did not come through S3, the ETag looks like that of a multipart upload, so that no
+/// tool takes it for an MD5.
 pub fn etag_of(image: &WaitingImage) -> String {
     let of_checksum = || format!("{:016x}{:016x}-1", image.fingerprint.checksum, image.fingerprint.length);
     image.details.etag().map_or_else(of_checksum, str::to_owned)

@@ -25,7 +25,8 @@ const KNOWN: [&str; 9] = [
     "start-after",
 ];
 
-/// A route is empty, and so is any bucket for a key that may only send. Tools list it before they copy.
+/// Lists a bucket. A route lists as empty, as does any bucket for a key that may only send, since tools list before
+/// they copy.
 pub async fn list(request: S3Request) -> Result<Response, S3Error> {
     request.check_parameters(&KNOWN)?;
     let text = |name| request.parameter(name).unwrap_or_default();

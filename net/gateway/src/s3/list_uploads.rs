@@ -19,7 +19,7 @@ use crate::shared::relay::{self, Relayed};
 const KNOWN: [&str; 7] =
     ["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker", "uploads"];
 const ENTRIES_MAX: usize = 1000;
-/// Other nodes that one request asks.
+/// The most other nodes that one request asks.
 const NODES_MAX: usize = 32;
 
 /// Lists the client's own uploads, by key and id.
@@ -75,7 +75,8 @@ fn entries<'a>(request: &S3Request, uploads: &'a [ListedUpload]) -> Vec<(&'a str
     entries
 }
 
-/// A node that has no S3 endpoint or does not answer is left out: no upload could go on there.
+/// Collects the other nodes' uploads. A node without an S3 endpoint, or without an answer, is skipped: no upload could
+/// continue there.
 async fn list_other_nodes(request: &S3Request) -> Result<Vec<ListedUpload>, S3Error> {
     let ring = request.caller.status().await?.ring;
     let others = ring.members().iter().filter(|member| member.up && Some(member.node) != request.s3.gateway.node);

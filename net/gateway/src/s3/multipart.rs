@@ -1,8 +1,8 @@
 //! Multipart uploads. Their parts wait at the gateway where the upload began, and become one image when it is
 //! completed.
 //!
-//! The cluster does not see these requests, so each checks its key's rights. One with a body checks them again after
-//! that, since the client decides how long it takes.
+//! The cluster does not see these requests, so each checks its key's rights. One with a body checks them again
+//! afterwards, since the client can make the body take arbitrarily long.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +30,7 @@ use crate::shared::spool::{self, SpooledImage};
 
 const ALGORITHM_HEADER: &str = "x-amz-checksum-algorithm";
 const NUMBER_MAX: u16 = 10_000;
-/// Of one upload. S3 wants parts of 5 MiB, so the largest image needs 205.
+/// The most parts of one upload. S3 wants parts of 5 MiB, so the largest image needs 205.
 const PARTS_MAX: usize = 1024;
 
 #[derive(Deserialize)]
@@ -58,7 +58,7 @@ pub async fn begin(request: S3Request) -> Result<Response, S3Error> {
         .into_response())
 }
 
-/// The one that a new upload asks for.
+/// The kind of checksum that a new upload asks for.
 fn checksum_of(request: &S3Request) -> Result<Option<UploadChecksum>, S3Error> {
     let Some(algorithm) = request.header(ALGORITHM_HEADER)?.map(str::to_lowercase) else { return Ok(None) };
     checksums::begin(&algorithm)?;
@@ -194,7 +194,7 @@ pub async fn abort(request: &S3Request, id: &str) -> Result<Response, S3Error> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// What an upload is found by, if the key may still send it.
+/// The client, bucket and key by which an upload is found. Fails unless the client may still send.
 async fn admitted_subject(request: &S3Request) -> Result<UploadTarget, S3Error> {
     request.check_sending().await?;
     Ok(UploadTarget { owner: request.owner.clone(), bucket: request.bucket.clone(), key: request.key.clone() })
@@ -226,7 +226,8 @@ fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Re
     if chosen.is_empty() { Err(S3Error::bad("MalformedXML", "no part is named")) } else { Ok(chosen) }
 }
 
-/// A checksum of the whole may be that of all bytes, or that of the parts' checksums. Returns which the request has.
+/// Verifies the whole object's checksum, which covers either all bytes or the parts' checksums. Returns the kind that
+/// the request has.
 async fn check_whole(request: &S3Request, joined: &Arc<JoinedParts>) -> Result<Option<UploadChecksum>, S3Error> {
     if request.header("x-amz-mp-object-size")?.is_some_and(|bytes| bytes.parse() != Ok(joined.length())) {
         return Err(S3Error::bad("InvalidRequest", "the parts do not have the size that x-amz-mp-object-size names"));
@@ -259,7 +260,7 @@ impl JoinedParts {
         Fingerprint { length: self.length(), checksum }
     }
 
-    /// `None` if a part came without one.
+    /// The composite checksum: that of the parts' checksums. `None` if a part came without one.
     fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, S3Error> {
         let mut sum = checksums::begin(algorithm)?;
         for part in &self.0 {
@@ -269,7 +270,7 @@ impl JoinedParts {
         Ok(Some(sum.finish()))
     }
 
-    /// In base64.
+    /// The checksum of all bytes, in base64.
     async fn sum_of_bytes(self: &Arc<JoinedParts>, algorithm: &str) -> Result<String, S3Error> {
         if algorithm == STORED {
             return Ok(checksums::text_of(&checksums::stored(self.fingerprint())));
@@ -279,7 +280,7 @@ impl JoinedParts {
         Ok(checksums::text_of(&offload(move || joined.sum(sum)).await?.map_err(spool::no_space)?))
     }
 
-    /// May block.
+    /// Feeds all bytes into `sum`. May block.
     fn sum(&self, mut sum: RunningChecksum) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; CHUNK_BYTES_MAX];
         let length = self.length();

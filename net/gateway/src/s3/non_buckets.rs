@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 const TTL: Duration = Duration::from_secs(5);
 const REMEMBERED_MAX: usize = 1024;
 
-/// A hash of client and name, and when that was asked.
+/// Each entry has a hash of client and name, and the time of the lookup.
 #[derive(Default)]
 pub struct NonBuckets(Mutex<VecDeque<(u128, Instant)>>);
 

@@ -14,7 +14,7 @@ use crate::shared::inbox_view::{InboxView, is_erased};
 
 /// What headers say of an image.
 pub struct ObjectInfo {
-    /// `None` if it has left, or the client may not read it.
+    /// `None` if the image has left, or the client may not read it.
     pub image_proof: Option<ImageProof>,
     pub etag: String,
     pub fingerprint: Fingerprint,
@@ -24,12 +24,13 @@ pub struct ObjectInfo {
 
 pub struct ObjectLookup {
     pub object: ObjectInfo,
-    /// Of its inbox, if the client may read that.
+    /// A view of the bucket's inbox, if the client may read that.
     pub view: Option<InboxView>,
     pub may_send: bool,
 }
 
-/// A sender finds its last upload, even if that was received or it may not read the inbox: tools check what they uploaded.
+/// Finds the object. A sender finds its last upload even if that was received, or it may not read the inbox: tools
+/// check what they uploaded.
 pub async fn find(request: &S3Request) -> Result<ObjectLookup, S3Error> {
     let key_index = request.key_index();
     let (view, dedup_record) = tokio::join!(key_index.refresh(request.view(), false), request.dedup_record());
@@ -43,7 +44,7 @@ pub async fn find(request: &S3Request) -> Result<ObjectLookup, S3Error> {
     let dedup_record = dedup_record.filter(|dedup_record| !key_index.images().was_deleted(dedup_record.place));
     let pick = |images: &IndexedImages| match &dedup_record {
         Some(dedup_record) => {
-            // An image that it has sent another way since has no dedup record.
+            // An image that the client has since sent through another API has no dedup record.
             let is_later = |image: &&WaitingImage| is_after(image, dedup_record) && image.details.etag().is_none();
             images
                 .sent_by(request.sender(), &request.key)
@@ -66,7 +67,7 @@ pub async fn find(request: &S3Request) -> Result<ObjectLookup, S3Error> {
     Ok(ObjectLookup { object, view, may_send })
 }
 
-/// An upload that a route has sent to other inboxes has no place in this one.
+/// Whether `image` is later than the recorded upload. That has no place in this inbox if a route sent it elsewhere.
 fn is_after(image: &WaitingImage, dedup_record: &DedupRecord) -> bool {
     if dedup_record.place.0 == 0 {
         image.accepted_ms > dedup_record.accepted_ms
@@ -110,7 +111,7 @@ impl ObjectInfo {
         ObjectInfo { image_proof: None, etag, fingerprint, accepted_at, details: Details::default() }
     }
 
-    /// In whole seconds, as `Last-Modified` has it.
+    /// The time of acceptance, rounded down to whole seconds as in `Last-Modified`.
     pub fn accepted_ns(&self) -> i64 {
         (self.accepted_at.as_millis() / 1000).cast_signed().saturating_mul(1_000_000_000)
     }

@@ -71,7 +71,7 @@ impl Operation {
         }))
     }
 
-    /// Any other operation is refused if it has one.
+    /// Whether the operation has a body. Any other is refused if it comes with one.
     pub fn takes_body(self) -> bool {
         use Operation::{CompleteMultipartUpload, CreateBucket, DeleteObjects, PutObject, UploadPart};
         matches!(self, CompleteMultipartUpload | CreateBucket | DeleteObjects | PutObject | UploadPart)

@@ -21,7 +21,7 @@ use crate::shared::budgets::DOCUMENTS;
 use crate::shared::checksums::RunningChecksum;
 use crate::shared::spool::{self, Spool, SpooledImage};
 
-/// A thousand keys of usual length, or the list of all parts.
+/// Enough for a thousand keys of usual length, or the list of all parts.
 const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
 
 /// Whether the headers `x-amz-checksum-` are about this body.
@@ -72,7 +72,7 @@ pub async fn spool(
     Ok((spool.finish().await?.pop().unwrap_or_else(empty), sums))
 }
 
-/// For a request that has no use for a body: success would confirm an image that was dropped.
+/// Refuses a body on a request that takes none: success would confirm an image that was dropped.
 pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), S3Error> {
     if body.is_end_stream() {
         return Ok(());
@@ -100,7 +100,7 @@ pub async fn document<T: DeserializeOwned>(
     optional_document(request, body, checksums).await?.ok_or_else(|| S3Error::bad("MalformedXML", "the body is empty"))
 }
 
-/// `None` for an empty body.
+/// Like `document`, but returns `None` for an empty body.
 pub async fn optional_document<T: DeserializeOwned>(
     request: &S3Request,
     body: Body,
@@ -206,7 +206,7 @@ impl S3Payload {
                     sum.update(&piece);
                 }
                 self.length += piece.len() as u64;
-                // Chunks of one byte must not keep the thread.
+                // Yield, so that chunks of one byte cannot monopolise the thread.
                 tokio::task::coop::consume_budget().await;
                 return if self.length > self.bytes_max {
                     Err(spool::too_large(self.bytes_max).into())

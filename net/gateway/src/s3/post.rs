@@ -22,13 +22,13 @@ use crate::shared::body::parts::{MultipartReader, with_controls};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool;
 
-/// Of the names and values of all fields. They are read before the sender is known.
+/// The limit for the names and values of all fields together. They are read before the sender is known.
 const TEXT_BYTES_MAX: usize = 20 << 10;
 const FIELDS_MAX: usize = 128;
 /// Bytes that a form may have beside its file.
 const WRAPPING_BYTES_MAX: u64 = 1 << 20;
 
-/// By their names in lower case.
+/// A form's fields, by their names in lower case.
 type FormFields = BTreeMap<String, String>;
 
 struct PostForm {
@@ -64,7 +64,7 @@ pub async fn post(s3: Arc<S3State>, mut head: request::Parts, body: Body) -> Res
     Ok((headers, answer(&request, &fields, &format!("\"{}\"", hex::encode(&sums["md5"])))).into_response())
 }
 
-/// The request's own headers are not signed, so only those of its URL stay.
+/// Turns the fields into headers. The request's own headers are not signed, so only those that form its URL are kept.
 fn headers_of(sent: &HeaderMap, fields: &FormFields) -> Result<HeaderMap, S3Error> {
     let kept = sent.iter().filter(|(name, _)| ["host", "x-forwarded-proto"].contains(&name.as_str()));
     let mut headers: HeaderMap = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
@@ -103,7 +103,7 @@ fn answer(request: &S3Request, fields: &FormFields, etag: &str) -> Response {
     }
 }
 
-/// `None` if the page is no URL of the web.
+/// The redirect target after an upload. `None` unless `page` is an HTTP or HTTPS URL.
 fn redirection(request: &S3Request, page: &str, etag: &str) -> Option<HeaderValue> {
     page.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
     let (page, fragment) = page.split_at(page.find('#').unwrap_or(page.len()));
@@ -167,7 +167,8 @@ impl PostForm {
         Ok((fields, None))
     }
 
-    /// The bytes of the file. They end without an error only if the form does, and has no second file.
+    /// Streams the file's bytes. The stream ends without an error only if the form ends properly, and has no second
+    /// file.
     fn into_file(self) -> Body {
         Body::from_stream(stream::try_unfold(self, |mut form| async move {
             let text_of = |problem: Problem| problem.detail().to_owned();

@@ -1,4 +1,4 @@
-//! PutObject, and what it shares with an upload in parts.
+//! PutObject, and what it shares with multipart uploads.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
@@ -143,7 +143,7 @@ fn sealed(request: &S3Request) -> S3Error {
     )
 }
 
-/// Of a text like 1798303722.25.
+/// Parses seconds like 1798303722.25 into nanoseconds.
 fn parse_mtime(text: &str) -> Option<i64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     if seconds.is_empty() {

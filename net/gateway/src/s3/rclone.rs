@@ -16,12 +16,13 @@ pub fn is_client(request: &S3Request) -> bool {
     request.head.headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"rclone/"))
 }
 
-/// Changes the answer to a HEAD so that rclone takes no file for delivered by its size and time alone.
+/// Changes the response to a HEAD, so that rclone never considers a file delivered by its size and time alone.
 pub fn force_comparison(object: &ObjectInfo, headers: &mut HeaderMap) {
-    // If the times differ, it compares the MD5. If that is equal, it sets the time by CopyObject.
+    // If the times differ, rclone compares the MD5. If that is equal, it sets the time by CopyObject.
     let time = format_mtime(object.details.modified_ns().unwrap_or(object.accepted_ns()).saturating_add(OFFSET_NS));
     headers.insert("x-amz-meta-mtime", HeaderValue::try_from(time).expect("it is a number"));
-    // An archived object cannot be copied, so it uploads the file again, and the cluster decides whether that is a repetition.
+    // A Glacier object cannot be copied, so rclone uploads the file again, and the cluster decides whether that is a
+    // repetition.
     if object.image_proof.is_none() {
         headers.insert("x-amz-storage-class", HeaderValue::from_static("GLACIER"));
     }

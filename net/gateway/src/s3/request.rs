@@ -27,9 +27,10 @@ use crate::shared::gateway::Gateway;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::problem::{Problem, quoted};
 
-/// Of a request without keys whose access key id is no name.
+/// The sender's name in a cluster without keys, if the access key id is not a valid name.
 const ANYBODY: &str = "s3";
-/// Of the address. A key of 1,024 bytes needs three times that, and a list names three.
+/// The limit for path and query. A key of 1,024 bytes needs three times that when encoded, and a listing names three
+/// keys.
 const ADDRESS_BYTES_MAX: usize = 12 << 10;
 /// Parameters that mean the same in every request, or nothing.
 const COMMON: [&str; 4] = ["x-id", "AWSAccessKeyId", "Signature", "Expires"];
@@ -37,7 +38,7 @@ const COMMON: [&str; 4] = ["x-id", "AWSAccessKeyId", "Signature", "Expires"];
 /// The state of one S3 endpoint.
 pub struct S3State {
     pub gateway: Arc<Gateway>,
-    /// If the cluster has keys.
+    /// Present if the cluster has keys.
     pub secret: Option<SecretFile>,
     pub domains: Domains,
     pub folders: FolderMarkers,
@@ -52,21 +53,21 @@ pub struct S3Request {
     pub s3: Arc<S3State>,
     pub head: Parts,
     pub caller: Arc<Caller>,
-    /// Tells it from all other clients.
+    /// The client that made the request.
     pub owner: S3Client,
     /// Empty if the request names none.
     pub bucket: String,
-    /// The same.
+    /// Empty if the request names none.
     pub key: String,
-    /// If the cluster has keys.
+    /// Verifies the signatures of the body's chunks, if the cluster has keys.
     pub chain: Option<SignatureChain>,
     query: BTreeMap<String, String>,
-    /// The secret that has decrypted its credentials.
+    /// The secret that decrypted the request's credentials.
     secret: Option<Arc<S3Secret>>,
 }
 
 impl S3State {
-    /// Each is empty if the request names none.
+    /// The bucket and key of a request. Each is empty if the request names none.
     pub fn bucket_and_key(&self, head: &Parts) -> Result<(String, String), S3Error> {
         let path = percent_decode_str(head.uri.path()).decode_utf8();
         let path = path.map_err(|_| S3Error::bad("InvalidURI", "the address is not UTF-8"))?;
@@ -112,7 +113,7 @@ impl S3Request {
         Ok(S3Request { s3, head, caller, owner: S3Client { token, sender }, bucket, key, chain, query, secret })
     }
 
-    /// The upload that a form stands for. `head` has the form's fields as headers. Checks the signature of its policy.
+    /// Authenticates a presigned POST by the signature of its policy. `head` has the form's fields as headers.
     pub fn authenticate_form(
         s3: Arc<S3State>,
         head: Parts,
@@ -139,7 +140,7 @@ impl S3Request {
         Ok(S3Request { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new(), secret })
     }
 
-    /// Fails if the secret was replaced since the request began. A client decides how long its body takes.
+    /// Fails if the secret was replaced since the request began. A client can make its body take arbitrarily long.
     pub fn check_secret(&self) -> Result<(), S3Error> {
         match (&self.secret, &self.s3.secret) {
             (Some(own), Some(file)) if !Arc::ptr_eq(own, &file.in_use()) => Err(unknown_access_key()),
@@ -147,12 +148,12 @@ impl S3Request {
         }
     }
 
-    /// Fails unless it may now send to the bucket. Unlike `dedup_record`, this costs no log record.
+    /// Fails unless the client may now send to the bucket. Unlike `dedup_record`, this costs no log record.
     pub async fn check_sending(&self) -> Result<(), S3Error> {
         Ok(self.caller.check_sending(self.sender(), std::slice::from_ref(&self.bucket)).await?)
     }
 
-    /// As the client wrote it.
+    /// The `Host` header, as the client wrote it.
     pub fn host(&self) -> &str {
         host_of(&self.head)
     }
@@ -181,7 +182,7 @@ impl S3Request {
         self.key.ends_with('/')
     }
 
-    /// The name under which it sends.
+    /// The name under which the client sends.
     pub fn sender(&self) -> &str {
         &self.owner.sender
     }
@@ -202,14 +203,14 @@ impl S3Request {
         text.transpose().map_err(|_| S3Error::invalid(format!("the header {name} is not UTF-8")))
     }
 
-    /// Those that begin with `x-amz-`. A presigned address may have them as parameters.
+    /// The headers that begin with `x-amz-`, and such parameters, as a presigned URL has them.
     pub fn amz_values(&self) -> impl Iterator<Item = (String, &[u8])> {
         let headers = self.head.headers.iter().map(|(name, value)| (name.as_str().to_owned(), value.as_bytes()));
         let parameters = self.query.iter().map(|(name, value)| (name.to_ascii_lowercase(), value.as_bytes()));
         headers.chain(parameters).filter(|(name, _)| name.starts_with("x-amz-"))
     }
 
-    /// Any other parameter makes it another request, such as `?tagging`.
+    /// Refuses parameters that are not `known`. One such as `?tagging` would make this another operation.
     pub fn check_parameters(&self, known: &[&str]) -> Result<(), S3Error> {
         let is_known = |name: &str| {
             known.contains(&name) || COMMON.contains(&name) || name.to_ascii_lowercase().starts_with("x-amz-")
@@ -229,7 +230,7 @@ impl S3Request {
         self.s3.key_indexes.get(self.owner.token.clone(), &self.bucket)
     }
 
-    /// Of its last image under its key. Fails unless it may send to the bucket.
+    /// The dedup record of the client's last image under this key. Fails unless the client may send to the bucket.
     pub async fn dedup_record(&self) -> Result<Option<DedupRecord>, S3Error> {
         self.dedup_record_under(&self.key).await
     }
@@ -238,13 +239,13 @@ impl S3Request {
         Ok(self.caller.client()?.dedup_record(self.sender(), &self.bucket, key).await?)
     }
 
-    /// What its history under a key is found by. `inbox` is as `ExpectedInbox` names it.
+    /// The id of this client's `KeyActivity` under a key. `inbox` is in the form of `ExpectedInbox`.
     pub fn activity_id(&self, inbox: &Option<String>, key: &str) -> u128 {
         session_key(&format!("{} {inbox:?}", self.owner.hash_text()), key)
     }
 
-    /// Whether the bucket may still take this client's uploads after reading it has failed so: its key may only send, or the bucket
-    /// is a route or in another cluster. `dedup_record` decides.
+    /// Whether the bucket may accept this client's uploads although reading it failed with `error`: the key may only
+    /// send, or the bucket is a route or in another cluster. `dedup_record` decides.
     pub fn may_be_write_only(&self, error: &S3Error) -> bool {
         error.is_denied() || error.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
     }
@@ -265,7 +266,7 @@ impl S3Request {
         client.route(&self.bucket).await.is_ok_and(|route| route.is_some())
     }
 
-    /// An image may leave while it is read.
+    /// Converts an error from reading an image, which may leave the inbox meanwhile.
     pub fn read_error(&self, problem: Problem) -> S3Error {
         if problem.status == StatusCode::NOT_FOUND { self.no_such_key() } else { problem.into() }
     }
@@ -289,7 +290,7 @@ fn unsigned() -> S3Error {
     S3Error::denied("AccessDenied", text)
 }
 
-/// As the header of an answer.
+/// An ETag as a response header.
 pub fn etag_header(etag: &str) -> [(HeaderName, HeaderValue); 1] {
     [(header::ETAG, format!("\"{etag}\"").try_into().expect("it has only hex digits and dashes"))]
 }

@@ -20,9 +20,9 @@ use ring::hmac;
 const FIELD_PREFIX: &str = "S3-Secret:";
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// What the S3 endpoints of a cluster share with its administrator.
+/// The secret that the S3 endpoints of a cluster share with its administrator.
 ///
-/// An endpoint reads its file again every second. Another secret in it ends all credentials of the former one.
+/// An endpoint rereads the file every second. A new secret invalidates all credentials made with the old one.
 pub struct S3Secret {
     key: LessSafeKey,
     bytes: Vec<u8>,
@@ -36,7 +36,7 @@ pub enum S3SecretError {
     /// The file cannot be read, or the system has no random numbers.
     #[error(transparent)]
     System(#[from] io::Error),
-    /// It is another file.
+    /// The file contains no valid secret.
     #[error("it is not the file s3.secret of `helio keys`")]
     Malformed,
 }
@@ -57,13 +57,13 @@ pub struct S3Credentials {
 }
 
 impl S3Secret {
-    /// The text of a new file.
+    /// The text of a new secret file.
     pub fn new_text() -> Result<String, S3SecretError> {
         let about = "Secret of the S3 doors of a Heliograph cluster. Whoever has it can act as any client whose access key id is known.";
         Ok(format!("{about}\n{FIELD_PREFIX} {}\n", URL_SAFE_NO_PAD.encode(random::<32>()?)))
     }
 
-    /// Reads such a file.
+    /// Reads a secret file.
     pub fn load(path: &Path) -> Result<S3Secret, S3SecretError> {
         let text = text_file::read_at_most(path, FILE_BYTES_MAX)?;
         warn_if_public(path);
@@ -83,7 +83,7 @@ impl S3Secret {
         Ok((format!("{sender}.{}", URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())), secret_key_of(token)))
     }
 
-    /// The secret that its file has now, if that is another one. May block.
+    /// Rereads the file, and returns its secret if that has changed. May block.
     pub(super) fn successor(&self) -> Result<Option<S3Secret>, ReloadError> {
         // A pipe can be read only once.
         if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {

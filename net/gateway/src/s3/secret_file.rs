@@ -17,12 +17,13 @@ impl SecretFile {
         SecretFile { in_use: RwLock::new(Arc::new(secret)) }
     }
 
-    /// It is the same allocation until the file has another secret.
+    /// The current secret. It is the same allocation until the file has another one.
     pub fn in_use(&self) -> Arc<S3Secret> {
         self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Never returns. The file may be half written or briefly absent, so every look tries again.
+    /// Reloads the secret periodically, and never returns. The file may be half written or briefly absent, so a failure
+    /// is retried.
     pub async fn watch_file(&self) {
         let mut reported = None;
         loop {

@@ -19,7 +19,7 @@ use ring::digest::{SHA256, digest};
 
 use super::error::S3Error;
 
-/// Bytes of a path that a signature has as %XX.
+/// The bytes of a path that are percent-encoded for signing.
 pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 pub const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -69,7 +69,7 @@ impl SignatureV4 {
                 (["Credential", "SignedHeaders", "Signature"].map(parameter), parameter("Date"), Some(expires))
             }
             None => {
-                // Of version 2. Without keys nothing is verified, but its time still counts.
+                // Signature Version 2. Without keys nothing is verified, but its expiry still counts.
                 let until = query.get("Expires").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
                 let is_over = until.is_some_and(|until| SystemTime::UNIX_EPOCH.elapsed().is_ok_and(|now| now > until));
                 return if is_over { Err(expired()) } else { Ok(None) };
@@ -104,7 +104,7 @@ impl SignatureV4 {
             .ok_or_else(|| S3Error::invalid("expected x-amz-credential for s3, x-amz-date and x-amz-signature"))
     }
 
-    /// Of a form, only the policy is signed.
+    /// Verifies a form's signature, which covers only the policy.
     pub fn verify_policy(&self, policy: &str, secret_key: &str) -> Result<(), S3Error> {
         let key = generate_signing_key(secret_key, self.time, &self.region, "s3");
         if !is_same(&calculate_signature(key, policy.as_bytes()), &self.signature) {
@@ -213,7 +213,7 @@ impl SignatureV4 {
 }
 
 impl SignatureChain {
-    /// `sum` is the SHA-256 of its bytes.
+    /// Verifies the next chunk's signature. `sum` is the SHA-256 of the chunk's bytes.
     pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), S3Error> {
         self.verify("PAYLOAD", &format!("{}\n{}", hex::encode(digest(&SHA256, b"")), hex::encode(sum)), signature)
     }
@@ -240,12 +240,12 @@ fn expired() -> S3Error {
     S3Error::denied("AccessDenied", "Request has expired")
 }
 
-/// The time that it takes says nothing about either text.
+/// Compares two texts by their hashes, so that the timing reveals nothing about either.
 fn is_same(one: &str, other: &str) -> bool {
     digest(&SHA256, one.as_bytes()).as_ref() == digest(&SHA256, other.as_bytes()).as_ref()
 }
 
-/// Of a text like 20130524T000000Z.
+/// Parses a time like 20130524T000000Z.
 fn parse_amz_date(text: &str) -> Option<SystemTime> {
     const FORM: &str = "%Y%m%dT%H%M%SZ";
     let time = DateTime::strptime(FORM, text).ok()?;

@@ -19,10 +19,10 @@ use super::xml::{Xml, now};
 use crate::shared::spool::SpooledImage;
 use crate::shared::uploads::{Expiring, UploadTable};
 
-/// Unfinished ones, in all and of one client.
+/// The most unfinished uploads, in total and for one client.
 const UPLOADS_MAX: usize = 1024;
 const UPLOADS_PER_CLIENT_MAX: usize = 256;
-/// Finished ones whose answer can be repeated.
+/// How many finished uploads are kept, so that their response can be repeated.
 const FINISHED_MAX: usize = 4096;
 
 /// Who has begun an upload, and for which bucket and key.
@@ -47,7 +47,7 @@ pub struct MultipartUpload {
     pub checksum: Option<UploadChecksum>,
     started_at: WallTime,
     pub parts: BTreeMap<u16, Arc<UploadedPart>>,
-    /// Once it is accepted.
+    /// Set once the cluster has accepted the image.
     pub finished: Option<CompletedUpload>,
     used: Instant,
     idle_max: Duration,
@@ -109,7 +109,7 @@ impl MultipartUploads {
         }
     }
 
-    /// Returns its id.
+    /// Begins an upload, and returns its id.
     pub fn begin(
         &self,
         subject: UploadTarget,
@@ -148,7 +148,7 @@ impl MultipartUploads {
         Ok(id)
     }
 
-    /// Those of one client in one bucket.
+    /// The unfinished uploads of one client in one bucket.
     pub fn unfinished(&self, owner: &S3Client, bucket: &str) -> Vec<ListedUpload> {
         let mut listed = Vec::new();
         for (id, upload) in self.table.lock().iter() {
@@ -192,12 +192,12 @@ impl Expiring for MultipartUpload {
 }
 
 impl MultipartUpload {
-    /// It does not expire while the result lives.
+    /// Keeps the upload from expiring while the returned value lives.
     pub fn hold(&self) -> Arc<()> {
         self.busy.clone()
     }
 
-    /// Of all parts but this one.
+    /// The total length of all parts but this one.
     pub fn bytes_without(&self, number: u16) -> u64 {
         self.parts.iter().filter(|(other, _)| **other != number).map(|(_, part)| part.bytes.fingerprint.length).sum()
     }

@@ -1,7 +1,7 @@
-//! Lets a camera that knows only a user and a password upload: its token is the password of Basic authentication.
+//! HTTP Basic authentication for cameras that know only a user and a password. The password is the token.
 //!
-//! A browser remembers such a password, and adds it to requests that any page makes. So it counts only for uploads, and
-//! only without the headers by which a browser shows itself. No other request is asked for it.
+//! A browser remembers such a password, and adds it to requests that any page makes. So it counts only for uploads that
+//! lack a browser's headers. No other request gets the challenge.
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -15,7 +15,7 @@ use crate::shared::query_check::FromCamera;
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Heliograph\"");
 
-/// Turns the password of an upload into a bearer token, and offers this way after a 401.
+/// Turns the password of an upload into a bearer token, and adds a Basic challenge to a 401.
 pub async fn admit(State(has_keys): State<bool>, mut request: Request, next: Next) -> Response {
     let headers = request.headers();
     let is_from_browser = headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site");

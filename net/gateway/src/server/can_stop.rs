@@ -67,7 +67,8 @@ async fn can_stop(
 }
 
 impl StopCheck {
-    /// An answer from before the request would not know that another node has just been stopped.
+    /// The nodes that can stop, by a survey that began after this call. An older one could miss that another node has
+    /// just stopped.
     async fn stoppable(self: Arc<StopCheck>) -> Value {
         let asked_at = Instant::now();
         // A task of its own, so that a probe which hangs up cannot start a second survey.

@@ -26,7 +26,7 @@ pub struct HttpConnection {
     stream: TcpStream,
     idle_timeout: Duration,
     waits: Mutex<ClientWaits>,
-    /// Whether the last answer is a stream of events.
+    /// Whether the last response is a stream of server-sent events.
     has_events: watch::Sender<bool>,
     evicted: Notify,
     pub hangup: Hangup,
@@ -82,12 +82,13 @@ impl HttpConnection {
         }
     }
 
-    /// For how long the client was silent, if a read or write failed for that.
+    /// The idle timeout, if a read or write has exceeded it.
     pub fn timed_out(&self) -> Option<Duration> {
         if self.waits().has_timed_out { Some(self.idle_timeout) } else { None }
     }
 
-    /// From when on a full gateway may evict it. `None` unless the gateway is waiting for this client.
+    /// The time from which a full gateway may evict this connection. `None` unless the gateway is waiting for the
+    /// client.
     pub fn evictable_at(&self) -> Option<Instant> {
         let waits = self.waits();
         match (waits.write, waits.request) {
@@ -101,7 +102,8 @@ impl HttpConnection {
         self.evicted.notify_one();
     }
 
-    /// Returns when it is evicted, or when a client that gets events has closed it. Other answers end by themselves.
+    /// Returns when the connection is evicted, or the client of an event stream has closed it. Other responses end by
+    /// themselves.
     pub async fn abandoned(&self) {
         let closed = async {
             // Unlike `READABLE`, this is not met by bytes that wait to be read, such as the last record of TLS.
@@ -222,7 +224,7 @@ impl AsyncWrite for TimedSocket {
     }
 }
 
-/// Makes a call that does not block whenever the socket seems ready for it.
+/// Runs a non-blocking call each time the socket reports readiness, until it no longer returns `WouldBlock`.
 fn attempt<T>(
     mut poll_ready: impl FnMut() -> Poll<io::Result<()>>,
     mut call: impl FnMut() -> io::Result<T>,

@@ -1,7 +1,8 @@
 //! Limits the number of open connections, and evicts idle or stalled ones.
 //!
-//! In a full gateway, a new connection replaces one that is idle or stalled. If all make progress, the new one is surplus: it may probe,
-//! and hears "busy" for anything else. So neither descriptors nor memory grow, and clients that stall keep nobody out.
+//! In a full gateway, a new connection replaces one that is idle or stalled. If all make progress, the new one is
+//! *surplus*: it may probe, and gets 503 for anything else. So neither descriptors nor memory grow, and clients that
+//! stall keep nobody out.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -15,13 +16,13 @@ use crate::shared::wait_budget::WaitBudget;
 
 /// Bounds the open connections, and evicts idle or stalled ones.
 pub struct ConnectionLimiter {
-    /// At most `served_max` and those that wait; some may have ended.
+    /// At most `served_max`, plus the clients in `waiting`. Some may have ended.
     served: Vec<Weak<HttpConnection>>,
     /// At most `SURPLUS_MAX`, the oldest first.
     surplus: VecDeque<Weak<HttpConnection>>,
     served_max: usize,
     waiting: Arc<WaitBudget>,
-    /// Also counts those that are evicted and not closed yet.
+    /// A permit for each open socket, including evicted ones that are not closed yet.
     sockets: Arc<Semaphore>,
 }
 
@@ -55,7 +56,7 @@ impl ConnectionLimiter {
         ConnectionSlot { is_surplus, _socket: socket }
     }
 
-    /// Whether one more can be served.
+    /// Evicts a connection if that is necessary and allowed. Returns whether one more can be served.
     fn evict_if_full(&mut self) -> bool {
         let served_max = self.served_max + self.waiting.clients();
         if self.served.len() >= served_max {

@@ -50,7 +50,7 @@ const EXPOSED_HEADERS: &[&str] = &[
 
 /// Knows which hosts and pages are allowed.
 pub struct OriginGuard {
-    /// As `host_name` returns them.
+    /// The allowed names, normalised by `host_name`.
     names: Vec<String>,
     certificates: Arc<Certificates>,
     domains: Domains,
@@ -58,7 +58,7 @@ pub struct OriginGuard {
     cors: CorsLayer,
 }
 
-/// Who may ask.
+/// The allowed origins of a request.
 #[derive(Debug, PartialEq, Eq)]
 enum RequestOrigin {
     /// A program, or a page that this gateway's address serves.
@@ -113,7 +113,8 @@ impl OriginGuard {
             _ => return Err(Problem::bad("expected exactly one Host header")),
         };
         let name = host_name(host);
-        // A proxy sends the name of its group of servers. Only the local network can lead a browser here under such a name.
+        // A proxy may send the name of its upstream group. Only the local network can lead a browser here under such a
+        // name.
         let is_upstream = !name.is_empty() && !name.contains('.') && (is_old || self.has_keys);
         if !is_upstream && !self.knows(&name) && !self.domains.contains(host) {
             let text = format!(
@@ -141,7 +142,7 @@ impl OriginGuard {
         Ok(RequestOrigin::SameOrigin)
     }
 
-    /// Whether no attacker can make this name lead here.
+    /// Whether the host name is trusted: no attacker can make it resolve to this machine.
     fn knows(&self, name: &str) -> bool {
         name == "localhost"
             || name.parse::<IpAddr>().is_ok()

@@ -24,7 +24,7 @@ use x509_parser::time::ASN1Time;
 use crate::shared::limits::RELOAD_INTERVAL;
 use crate::shared::offload::offload;
 
-/// What a gateway shows to clients of HTTPS. By default nothing: it speaks only plain HTTP.
+/// The certificates that a gateway presents for HTTPS. The default has none, so it speaks only plain HTTP.
 #[derive(Debug, Default)]
 pub struct Certificates {
     from_node_key: Option<ReloadingCertificate>,
@@ -45,7 +45,7 @@ enum CertificateSource {
     Files { chain: PathBuf, private: PathBuf },
 }
 
-/// A certificate that follows its files.
+/// A certificate that is reloaded when its files change.
 #[derive(Debug)]
 struct ReloadingCertificate {
     source: CertificateSource,
@@ -61,25 +61,26 @@ impl Certificates {
         Certificates { from_node_key, own: None }
     }
 
-    /// Adds the operator's own. `chain` is a PEM file that begins with it, and `private` one with its private key; it may be the same.
+    /// Adds the operator's own certificate. `chain` is a PEM file that begins with it, and `private` one with its
+    /// private key. They may be the same file.
     pub fn with_files(self, chain: &Path, private: &Path) -> Result<Certificates, CertificateError> {
         let source = CertificateSource::Files { chain: chain.to_owned(), private: private.to_owned() };
         let in_use = Mutex::new(Some(source.load()?));
         Ok(Certificates { own: Some(ReloadingCertificate { source, in_use }), ..self })
     }
 
-    /// Whether there is none.
+    /// Whether there is no certificate.
     pub fn is_empty(&self) -> bool {
         self.in_use().next().is_none()
     }
 
-    /// Why clients refuse the operator's certificate now. That keeps no node from starting.
+    /// Why clients would refuse the operator's certificate now. This does not keep a node from starting.
     pub fn warning(&self) -> Option<CertificateError> {
         let own = self.own.as_ref()?;
         own.source.check_time(&*own.get()?).err()
     }
 
-    /// Whether one of them is valid for this host.
+    /// Whether a certificate is valid for this host.
     pub(crate) fn has_name(&self, host: &str) -> bool {
         self.in_use().any(|certified| has_name(&certified.cert[0], host))
     }
@@ -94,7 +95,7 @@ impl Certificates {
         Some(Arc::new(config).into())
     }
 
-    /// Uses the files again whenever they change. Open connections stay open. Never returns.
+    /// Reloads the files whenever they change. Open connections stay open. Never returns.
     pub(crate) async fn watch_files(self: Arc<Certificates>) {
         let mut reported = None;
         loop {
@@ -134,7 +135,7 @@ impl ReloadingCertificate {
         self.lock().clone()
     }
 
-    /// Files may be half written, or become valid later, so every look tries again. May block.
+    /// Reloads the certificate. Files may be half written, or become valid later, so every call tries again. May block.
     fn reload(&self) -> Result<(), CertificateError> {
         if !self.source.can_be_read_again() {
             return self.get().map_or(Ok(()), |certified| self.source.check_time(&certified));

@@ -34,10 +34,10 @@ use crate::shared::problem::{Problem, Query};
 pub struct Readiness {
     options: Options,
     report: ReportSource,
-    /// Only in a gateway without a node: the addresses that it may ask beside those in `options`.
+    /// The voters' addresses, which a gateway without a node may ask besides those in `options`. `None` beside a node.
     voters: Option<Mutex<Vec<String>>>,
     cached: watch::Sender<CachedVerdict>,
-    /// A running node never changes it.
+    /// The cluster's id, which never changes for a running node.
     cluster: OnceLock<ClusterId>,
     has_caught_up: AtomicBool,
 }
@@ -46,9 +46,9 @@ pub struct Readiness {
 #[derive(Clone, Copy)]
 pub enum ServedCluster {
     CachedVerdict(ClusterId),
-    /// Its node is starting, or has no cluster yet.
+    /// The gateway's node is starting, or has no cluster yet.
     Pending,
-    /// It cannot say. Without a node, each of its connections uses the cluster that answers.
+    /// The cluster is not fixed: without a node, each connection uses the cluster that answers.
     Open,
 }
 
@@ -63,9 +63,9 @@ struct CachedVerdict {
 enum ReadyState {
     #[default]
     Leaderless,
-    /// It has not caught up since it started, so it may not know keys, names and sessions.
+    /// The node has not caught up since it started, so it may not know keys, names and sessions.
     Starting,
-    /// It accepts images, but clients do better elsewhere.
+    /// The node accepts images, but clients do better elsewhere.
     Unfit,
     Ready,
 }
@@ -80,18 +80,17 @@ struct ReadyParams {
     strict: bool,
 }
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Readiness>> {
     OpenApiRouter::new().routes(routes!(is_alive)).routes(routes!(is_ready))
 }
 
-/// Whether the request is answered whoever makes it.
+/// Whether the request is a probe, which is answered for anybody.
 pub fn is_probe(request: &Request) -> bool {
     matches!(*request.method(), Method::GET | Method::HEAD)
         && matches!(request.uri().path(), "/livez" | "/readyz" | "/v1/can-stop")
 }
 
-/// Balancers probe with `OPTIONS`, by default without a path. That becomes the `GET` that they mean.
+/// Turns a load balancer's `OPTIONS` probe, by default without a path, into the `GET` that it means.
 pub fn translate(request: &mut Request) {
     if request.method() != Method::OPTIONS || request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
         return;
@@ -158,7 +157,7 @@ impl Readiness {
         }
     }
 
-    /// Takes at most `PROBE_TIMEOUT`. A node that is slower counts with its last answer, for a while.
+    /// The current verdict. Takes at most `PROBE_TIMEOUT`; for a slower node, its last answer counts for a while.
     async fn get(self: &Arc<Readiness>) -> ReadyState {
         let is_due = self.cached.send_if_modified(|cached| {
             let is_due = !cached.is_asking && cached.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
@@ -184,7 +183,7 @@ impl Readiness {
         }
     }
 
-    /// Asks the nodes side by side. The first one that knows a leader decides.
+    /// Asks the nodes concurrently. The first one that knows a leader decides.
     async fn ask(&self) -> ReadyState {
         let mut answers = JoinSet::new();
         for address in self.addresses() {
@@ -199,7 +198,7 @@ impl Readiness {
             match answer {
                 Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);
-                    // A gateway without a node uses any of them.
+                    // A gateway without a node can use any node.
                     return if self.voters.is_some() { ReadyState::Ready } else { self.judge(&status, &condition) };
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,

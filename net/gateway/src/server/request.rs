@@ -23,14 +23,14 @@ use crate::shared::relay;
 
 const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
 
-/// How a connection came.
+/// How a connection arrived.
 #[derive(Clone, Copy)]
 pub struct ConnectionInfo {
     /// From another gateway, through the node's port for clients.
     pub is_relayed: bool,
-    /// When the gateway was full.
+    /// The gateway was full, so only probes are served.
     pub is_surplus: bool,
-    /// Without TLS, from somebody who must use it.
+    /// The client must use TLS, and does not.
     pub needs_tls: bool,
     /// With TLS.
     pub is_tls: bool,
@@ -53,7 +53,7 @@ struct TrackedBody {
     is_read: Arc<AtomicBool>,
 }
 
-/// The answer to a request.
+/// Serves one request.
 pub async fn handle(
     routers: Routers,
     connection: Arc<HttpConnection>,
@@ -94,7 +94,7 @@ pub async fn handle(
         response = (routers.as_s3)(response).await;
     }
     let headers = response.headers_mut();
-    // The rest of a body stands in the way of the next request.
+    // An unread rest of the body would block the next request.
     if info.is_surplus || info.needs_tls || !is_read.load(Ordering::Relaxed) {
         headers.typed_insert(Connection::close());
     }

@@ -25,14 +25,14 @@ const DRIVE_FREE_BYTES_MIN: u64 = 8 << 20;
 pub struct BodyFiles {
     first: BodyFolder,
     drives: Vec<BodyFolder>,
-    /// For images of the default size; 0 without a reserve file.
+    /// The reserve file's size for images of the default limit; 0 without a reserve file.
     reserve_file_bytes: u64,
     reserve: Mutex<ReserveFile>,
 }
 
 struct BodyFolder {
     folder: PathBuf,
-    /// Bodies leave so much free.
+    /// The free space that bodies must leave.
     free_bytes_min: u64,
 }
 
@@ -47,7 +47,7 @@ struct ReserveFile {
 pub struct BodyFile {
     file: File,
     free_bytes_min: u64,
-    /// If it is on the drive of the reserve file.
+    /// The owner of the reserve file, if this file is on the same drive.
     lender: Option<Arc<BodyFiles>>,
     borrowed: AtomicU64,
 }
@@ -81,7 +81,7 @@ impl BodyFiles {
         let wanted = self.reserve_file_bytes.max(raised.unwrap_or(0));
         let spare = free_bytes(&self.first.folder).saturating_sub(self.first.free_bytes_min / 3 * 2);
         let length = wanted.saturating_sub(reserve.lent).min(reserve.length + spare);
-        // The next call tries again.
+        // After an error, the next call tries again.
         _ = reserve.resize(&self.first.folder, length);
     }
 
@@ -136,12 +136,13 @@ impl ReserveFile {
 }
 
 impl BodyFile {
-    /// By how much it could grow now.
+    /// The number of bytes by which the file could grow now.
     pub fn available_bytes(&self) -> u64 {
         self.free_bytes() + self.lender.as_ref().map_or(0, |body_files| body_files.reserve().length)
     }
 
-    /// Writes bytes at its end. Unless they come out of the reserve file, they must leave `spare` more bytes free.
+    /// Writes at `offset`, the file's end. Unless the space comes out of the reserve file, `spare` more bytes must stay
+    /// free.
     pub fn write_at(&self, bytes: &[u8], offset: u64, spare: u64) -> io::Result<()> {
         let length = bytes.len() as u64;
         if self.free_bytes() < length + spare {
@@ -168,7 +169,7 @@ impl BodyFile {
 }
 
 impl Drop for BodyFile {
-    /// Returns what it has borrowed, before anybody else takes it.
+    /// Returns the borrowed space to the reserve file, before anybody else takes it.
     fn drop(&mut self) {
         let borrowed = *self.borrowed.get_mut();
         if let Some(body_files) = &self.lender

@@ -30,7 +30,7 @@ pub static DOCUMENTS: ProcessBudget = ProcessBudget::new(DOCUMENTS_BYTES);
 pub static LARGE_BUFFERS: ProcessBudget = ProcessBudget::new(LARGE_BUFFERS_MAX);
 static S3_INDEX_BYTES: AtomicUsize = AtomicUsize::new(INDEX_BYTES);
 
-/// Permits whose number never falls.
+/// A semaphore whose total number of permits only grows.
 pub struct ProcessBudget {
     pub permits: Semaphore,
     /// Permits, free or not.
@@ -42,7 +42,7 @@ impl ProcessBudget {
         ProcessBudget { permits: Semaphore::const_new(size), size: AtomicUsize::new(size) }
     }
 
-    /// So many permits, if half of all stay free.
+    /// Acquires `count` permits, but only if half of all permits stay free.
     pub fn try_acquire_spare(&self, count: u32) -> Option<SemaphorePermit<'_>> {
         let spare = self.permits.available_permits().saturating_sub(self.size.load(Ordering::Relaxed) / 2);
         if count as usize <= spare { self.permits.try_acquire_many(count).ok() } else { None }
@@ -68,7 +68,7 @@ pub fn grow_to(sizes: &GatewaySizes) {
     S3_INDEX_BYTES.fetch_max(sizes.s3_index_bytes(), Ordering::Relaxed);
 }
 
-/// Bytes of one body that are kept in memory also when that is not plentiful.
+/// The largest body that is kept in memory even when memory is not plentiful.
 pub fn body_bytes_max() -> usize {
     let bodies = BODY_MEMORY_BYTES / MEMORY_BYTES_MAX;
     (MEMORY.size.load(Ordering::Relaxed) / bodies).min(BODY_BYTES_MAX)

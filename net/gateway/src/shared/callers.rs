@@ -44,15 +44,15 @@ pub struct Callers {
     entries_max: usize,
 }
 
-/// A key, and when it was last used.
+/// A caller, and when it was last used.
 type CallerEntry = (Arc<Caller>, Instant);
 
 /// What all keys share.
 struct CallerContext {
-    /// With the gateway's own key.
+    /// The connection options, with the gateway's own key.
     options: Options,
     affinity: Option<Arc<ClusterAffinity>>,
-    /// The largest image, and when that was fetched.
+    /// The cluster's size limit for images, and when it was fetched.
     limit: Mutex<Option<(Instant, u64)>>,
     sizes: GatewaySizes,
     send_window: Arc<SharedWindow>,
@@ -103,7 +103,7 @@ pub struct PooledSender {
 }
 
 impl Callers {
-    /// The largest image, if the cluster has reported it.
+    /// The cluster's size limit for images, if it has been fetched.
     pub fn known_image_bytes_max(&self) -> Option<u64> {
         lock(&self.context.limit).map(|(_, bytes)| bytes)
     }
@@ -156,7 +156,7 @@ impl Callers {
                 Err(Problem::unauthorized(text))
             }
             (Some(key), Some(token)) => {
-                // That says nothing about the token: the file may be half written.
+                // 503, since this says nothing about the token: the file may be half written.
                 let unusable = |error| {
                     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
                 };
@@ -172,7 +172,7 @@ impl Callers {
 }
 
 impl CallerContext {
-    /// What the gateway's key file says. It is small, and read so seldom that this needs no other thread.
+    /// The text of the gateway's key file. It is small, and read so seldom that this needs no other thread.
     fn cached_key_text(&self, key: &KeySource) -> Result<KeySource, KeyError> {
         let KeySource::File(path) = key else { return Ok(key.clone()) };
         let mut cached = lock(&self.own_key);
@@ -229,7 +229,7 @@ impl Caller {
         Some(key.source.clone())
     }
 
-    /// Options for a connection of its own.
+    /// The options for opening a separate connection with this key.
     pub fn connect_options(&self) -> Options {
         self.options(&self.key())
     }
@@ -240,12 +240,12 @@ impl Caller {
         Options { key: key.clone(), cluster, ..options.clone() }
     }
 
-    /// Whose share a client uses that waits for this inbox.
+    /// The owner whose share of the `WaitBudget` a wait on this inbox uses: the token, or without keys the inbox.
     pub fn owner(&self, name: &str) -> String {
         self.key.as_ref().map_or_else(|| name.to_owned(), |key| lock(key).token.clone())
     }
 
-    /// For queries that are answered at once. It counts as busy until it is dropped.
+    /// A client for queries that are answered at once. Its connection counts as busy until it is dropped.
     pub fn client(&self) -> Result<AsyncClient, Problem> {
         let key = self.key();
         Ok(lock(&self.queries).client(key, |key| self.options(key))?)
@@ -272,7 +272,7 @@ impl Caller {
         Err(ClientError::Refused { refusal: Refusal::NotPermitted, text }.into())
     }
 
-    /// For requests that wait at a node.
+    /// A client for long polls, which wait at a node.
     pub fn waiting_client(&self) -> Result<AsyncClient, Problem> {
         let key = self.key();
         Ok(lock(&self.waits).client(key, |key| self.options(key))?)
@@ -308,11 +308,11 @@ impl Caller {
             if fetched_at.elapsed() < LIMIT_TTL {
                 return Ok(*bytes_max);
             }
-            // This key asks for all that are admitted.
+            // This key refreshes the limit on behalf of all admitted keys.
             *fetched_at = Instant::now();
         }
         let settings = self.status().await?.settings;
-        // A node that has applied nothing yet does not know it.
+        // A node that has applied nothing yet does not know the limit.
         let Some(bytes_max) = settings.image_bytes_max.filter(|bytes| *bytes > 0) else { return Ok(IMAGE_BYTES_MAX) };
         *lock(&self.context.limit) = Some((Instant::now(), bytes_max));
         Ok(bytes_max)
@@ -365,7 +365,7 @@ impl Caller {
             return Ok(best);
         }
         let Ok(_opening) = self.opening.try_acquire() else { return Ok(best) };
-        // The image does not need the new session.
+        // A failure is harmless: the image can use an existing session.
         let Ok(pooled) = self.connect(name, key).await else { return Ok(best) };
         let sender = pooled.sender.clone();
         lock(&self.overflow).keep(pooled);
@@ -377,7 +377,7 @@ impl Caller {
         &self.context.send_window
     }
 
-    /// This session has ended: the next image begins another one.
+    /// Drops a session that has ended, so that the next image begins another.
     pub fn forget(&self, sender: &Arc<AsyncSender>) {
         for senders in [&self.senders, &self.overflow] {
             lock(senders).take(|pooled| Arc::ptr_eq(&pooled.sender, sender));
@@ -402,7 +402,7 @@ impl Caller {
 
     async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<PooledSender, Problem> {
         let sender = Arc::new(match AsyncSender::connect(self.options(&key), name).await {
-            // The cluster was rebuilt, and a gateway follows that.
+            // The cluster was rebuilt. A gateway follows that, so connect again.
             Err(ClientError::Session(SessionFailure::WrongCluster { .. })) if self.context.affinity.is_some() => {
                 AsyncSender::connect(self.options(&key), name).await?
             }

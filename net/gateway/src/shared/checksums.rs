@@ -16,7 +16,7 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    /// As S3 and tus write it.
+    /// Parses an algorithm's name, as S3 and tus write it.
     pub fn from_name(name: &str) -> Option<Algorithm> {
         Some(match name {
             "crc32" => Algorithm::Crc32,

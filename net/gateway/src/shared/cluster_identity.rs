@@ -11,7 +11,7 @@ pub struct ClusterIdentity {
 }
 
 impl ClusterIdentity {
-    /// Of the cluster that has answered this client.
+    /// The identity of the cluster that has answered this client.
     pub fn from_client(client: &AsyncClient) -> ClusterIdentity {
         ClusterIdentity { id: client.cluster(), restored: client.restored() }
     }

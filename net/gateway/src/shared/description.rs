@@ -33,7 +33,7 @@ const GENERIC_CONTENT_TYPES: [&str; 4] =
 pub struct ExplicitDetails(Details);
 
 impl ExplicitDetails {
-    /// Those in the query.
+    /// Parses the details in a query.
     pub fn from_query(uri: &Uri, notes: &Notes) -> Result<ExplicitDetails, Problem> {
         let mut explicit = ExplicitDetails::default();
         for (key, value) in parameters(uri).filter(|(key, _)| PARAMETERS.contains(&&**key)) {
@@ -78,14 +78,15 @@ impl ExplicitDetails {
         self.0.path().map(base_name)
     }
 
-    /// The description of one file. What was asked for counts before what came with the file.
+    /// The description of one file. Explicit details take precedence over the file's hints.
     pub fn describe(&self, file: &FileHints, notes: &Notes) -> Result<ResolvedDescription, Problem> {
         let mut details = self.0.clone();
         let is_explicit = details.path().is_some() || details.labels().next().is_some();
         if let Some(path) = file.path.as_deref().filter(|path| details.path() != Some(path)) {
             match details.clone().with_path(path) {
                 Ok(_) if details.path().is_some() => ignore("path", path, "the request gives another one", notes),
-                // A name is never taken from here: a request that is repeated after an upgrade must mean the same image.
+                // The name is never taken from this path: a request that is repeated after an upgrade must mean the
+                // same image.
                 Ok(_) if base_name(path) != file.name => {
                     ignore("path", path, "it does not end with the file name", notes);
                 }
@@ -115,7 +116,7 @@ impl ExplicitDetails {
     }
 }
 
-/// What comes with one file. Path and type are not checked yet.
+/// The name, path, time and type that come with one file. Path and type are not checked yet.
 #[derive(Clone, Default)]
 pub struct FileHints {
     /// The file name that its receivers get.
@@ -183,7 +184,7 @@ pub struct ResolvedDescription {
 }
 
 impl ResolvedDescription {
-    /// Keeps only the name, and says why.
+    /// Drops all but the name, and adds a note with the reason.
     pub fn strip(&mut self, why: &str, notes: &Notes) {
         let details = self.description.details();
         let given = [
@@ -235,7 +236,7 @@ fn base_name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
-/// A camera with a wrong clock must still get its images through.
+/// Ignores a time that is out of range, with a note: a camera with a wrong clock must still get its images through.
 fn representable_time(ns: i128, text: &str, notes: &Notes) -> Option<i64> {
     i64::try_from(ns).map_err(|_| ignore("time", text, "an image keeps times from 1678 to 2261", notes)).ok()
 }

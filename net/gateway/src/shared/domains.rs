@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-/// They always lead to this machine.
+/// Domains that always resolve to this machine.
 const BUILT_IN: [&str; 2] = ["localhost", "s3.localhost"];
 
 /// The domains for virtual-hosted-style S3 requests. The default has none, not even the built-in ones.
@@ -28,12 +28,12 @@ impl Domains {
         self.domains.contains(&host_name(host)) || self.bucket_of(host).is_some()
     }
 
-    /// Whether the settings tell if this host has a bucket.
+    /// Whether the configuration says if this host name contains a bucket.
     pub fn knows(&self, host: &str) -> bool {
         self.contains(host) || self.servers.contains(&host_name(host))
     }
 
-    /// What precedes the longest domain that fits.
+    /// The bucket in a host name: what precedes the longest matching domain.
     pub fn bucket_of(&self, host: &str) -> Option<String> {
         let name = host_name(host);
         if self.domains.contains(&name) || self.servers.contains(&name) {
@@ -44,7 +44,7 @@ impl Domains {
     }
 }
 
-/// In lower case, without the port, a final dot, and the brackets of an IPv6 address.
+/// Normalises a host: lower case, without the port, a final dot, or the brackets of an IPv6 address.
 pub fn host_name(host: &str) -> String {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or("", |(address, _)| address),

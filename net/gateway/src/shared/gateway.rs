@@ -13,10 +13,10 @@ use crate::shared::callers::{self, Caller, Callers};
 use crate::shared::problem::Problem;
 use crate::shared::wait_budget::WaitBudget;
 
-/// Says how the cluster is, as JSON; it may block.
+/// Returns the cluster's status as JSON. It may block.
 pub type ReportSource = Arc<dyn Fn() -> Value + Send + Sync>;
 
-/// Says what a node has done, as Prometheus reads it; it may block.
+/// Returns a node's metrics in Prometheus's format. It may block.
 pub type MetricsSource = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
 
 /// The state of one gateway.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// An extension of every request.
+/// The flag, which every request carries as an extension.
 #[derive(Clone, Default)]
 pub struct Hangup(Arc<AtomicBool>);
 

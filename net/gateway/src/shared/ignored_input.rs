@@ -14,7 +14,7 @@ const EMPTY_BODIES: [&str; 5] = ["", "{}", "[]", "null", "\"\""];
 /// Refuses a body that says anything, and preconditions.
 pub struct NoIgnoredInput;
 
-/// The same refusal, for a route that deletes only with some of its parameters.
+/// The verdict of `NoIgnoredInput` as a value, for a route that deletes only with some of its parameters.
 pub struct IgnoredInput(pub Result<(), Problem>);
 
 impl<S: Send + Sync> FromRequest<S> for NoIgnoredInput {
@@ -46,7 +46,7 @@ fn check_body(text: &str) -> Result<(), Problem> {
 
 fn check_preconditions(parts: &Parts) -> Result<(), Problem> {
     for name in [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE] {
-        // Whatever gets deleted exists.
+        // `If-Match: *` is harmless, since whatever gets deleted exists.
         if parts.headers.get_all(&name).iter().any(|value| name != header::IF_MATCH || value != "*") {
             return Err(refusal(&format!("header {name}"), "/openapi.json lists the conditions that its query takes"));
         }

@@ -113,7 +113,7 @@ struct Work {
     is_suspect: bool,
 }
 
-/// A part of the images that wait.
+/// One page of the waiting images.
 pub struct ImagePage {
     pub inbox: InboxStatus,
     pub images: Vec<Image>,
@@ -126,7 +126,7 @@ pub struct ImagePage {
 pub struct InboxView {
     pub caller: Arc<Caller>,
     pub name: String,
-    /// After the first page, always its inbox.
+    /// The inbox that is meant. The first page pins it.
     pub expected: ExpectedInbox,
 }
 
@@ -143,7 +143,7 @@ impl InboxView {
         Ok(InboxView { caller, name, expected })
     }
 
-    /// The inbox, with everything that was committed before.
+    /// The inbox's status, including everything that was committed before this call.
     pub async fn status(&mut self) -> Result<InboxStatus, Problem> {
         Ok(self.page(InboxSeq(u64::MAX), true).await?.inbox)
     }
@@ -228,7 +228,7 @@ impl InboxView {
         Ok(page)
     }
 
-    /// The whole answer for one place. See `Query::seen`.
+    /// Queries a single place. For `seen`, see `Query::seen`.
     pub async fn query_at(&mut self, place: u64, seen: LogIndex) -> Result<Findings, Problem> {
         let mut query = Query::of(&self.name).at(place);
         query.seen = seen;
@@ -320,7 +320,8 @@ pub fn to_waiting_image(found: &FoundImage) -> WaitingImage {
     }
 }
 
-/// Whether only its place is left. The content type alone proves nothing: a sender can choose it.
+/// Whether the image was erased, so that only its place is left. The content type alone proves nothing: a sender can
+/// choose it.
 pub fn is_erased(image: &WaitingImage) -> bool {
     image.is_damaged && image.details.content_type() == Some(ERASED_TYPE)
 }

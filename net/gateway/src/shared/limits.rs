@@ -15,7 +15,7 @@ pub const CONNECTION_SCALE_MAX: usize = 4;
 pub const SCALE_BYTES: u64 = 512 << 20;
 /// Connections that are served at the same time. With full buffers and TLS, each takes about 70 KiB.
 pub const CONNECTIONS_MAX: usize = 2048;
-/// Further ones that may probe, or hear that the gateway is busy.
+/// Further connections that may only probe, or get 503.
 pub const SURPLUS_MAX: usize = 32;
 /// Connections of other gateways that the node has passed on, and that are not served yet.
 pub const HANDOVERS_MAX: usize = 64;
@@ -37,7 +37,7 @@ pub const EVICT_STALLED_AFTER: Duration = Duration::from_secs(5);
 pub const LINGER: Duration = Duration::from_secs(30);
 /// The linger time after a head that is malformed or too long.
 pub const LINGER_MALFORMED: Duration = Duration::from_millis(300);
-/// Bytes that it may send in that time.
+/// The most bytes that a client may send during the linger time.
 pub const LINGER_BYTES_MAX: u64 = 256 << 20;
 /// The pause after a connection could not be accepted, mostly for lack of descriptors.
 pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -47,15 +47,15 @@ pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
 /// How long a node may take to say what it knows itself.
 pub const LOCAL_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a probe waits for that. Kubernetes gives it one second.
+/// How long a probe waits for the node. Kubernetes gives a probe one second.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
-/// How long it may take to admit or refuse a key. It waits 2 s for a leader before it says that it has none.
+/// How long a node may take to admit or refuse a key. It waits 2 s for a leader before it says that it has none.
 pub const KEY_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 /// Probes within this time share one answer of the node.
 pub const READY_FRESH: Duration = Duration::from_millis(200);
-/// An answer that is older does not count while the node is slow.
+/// The oldest answer that a probe still uses while the node is slow.
 pub const READY_STALE: Duration = Duration::from_secs(5);
-/// Nodes that a gateway without one asks for a probe: so many that it was given, and so many voters.
+/// A gateway without a node probes at most this many configured nodes, and this many voters.
 pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more get 503.
 pub const UPLOADS_MAX: usize = 256;
@@ -73,27 +73,27 @@ pub const FETCHES_MAX: usize = 32;
 pub const BODY_MEMORY_BYTES: usize = 32 << 20;
 /// Bytes of an image that every gateway keeps in memory. A larger one may wait in a file.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;
-/// The same in the largest gateway.
+/// The counterpart of `MEMORY_BYTES_MAX` in the largest gateway.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
-/// Writes to such files that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
+/// Concurrent writes to body files. They share one disk, and each takes a thread, which keeps memory of its own.
 pub const WRITES_MAX: usize = 4;
 /// Bytes of the S3 documents that are being read.
 pub const DOCUMENTS_BYTES: usize = 32 << 20;
 /// Bytes of all indexes by which the S3 API finds images.
 pub const INDEX_BYTES: usize = 512 << 20;
-/// The same in the largest gateway.
+/// The counterpart of `INDEX_BYTES` in the largest gateway.
 pub const INDEX_BYTES_MAX: usize = 16 * INDEX_BYTES;
-/// Bytes that are written to such a file at once.
+/// Bytes that are written to a body file at once.
 pub const WRITE_BYTES: usize = 256 << 10;
 /// How often the reserve file for bodies is refilled.
 pub const RESERVE_REFILL_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes of the disk that they never take in a gateway without a node.
+/// The disk space that bodies leave free in a gateway without a node.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// Resumable uploads that are not finished.
 pub const RESUMABLE_MAX: usize = 1024;
-/// One that makes no progress for so long is dropped.
+/// A resumable upload that makes no progress for this long is dropped.
 pub const RESUMABLE_IDLE: Duration = Duration::from_secs(24 * 3600);
-/// How long another gateway may take to accept a connection.
+/// How often a relayed request checks whether the silent node at its other end is still up.
 pub const RELAY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
 /// one unused for the longest is forgotten first.
@@ -112,13 +112,13 @@ pub const CLIENTS_SPARE: usize = 1024;
 pub const QUERY_CONNECTIONS_MAX: usize = 16;
 /// Connections of one key for requests that wait at a node.
 pub const WAIT_CONNECTIONS_MAX: usize = 128;
-/// A further one is opened when each carries so many.
+/// A further wait connection is opened when each carries this many requests.
 pub const WAITS_PER_CONNECTION: usize = 128;
 /// Chunks that one key fetches at the same time. A node refuses more.
 pub const FETCHES_PER_KEY: usize = 16;
-/// Descriptors for receivers and workers that wait. A claim takes two, any other one.
+/// Descriptors for waiting receivers and workers. A claim takes two, any other wait takes one.
 pub const WAITING_MAX: usize = 32_768;
-/// For so long the text of the gateway's own key file is not read again.
+/// How long the text of the gateway's own key file is cached.
 pub const KEY_FILE_TTL: Duration = Duration::from_millis(20);
 /// An image gives up its admission permit once the cluster has taken this long for it.
 pub const ADMISSION_HOLD_SENDING: Duration = Duration::from_millis(250);
@@ -130,9 +130,9 @@ pub const ADMISSION_HOLD_READING: Duration = Duration::from_millis(100);
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for the cluster.
 pub const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the cluster's limit for images is remembered, and that it admits a key.
+/// How long the cluster's size limit for images is cached, and likewise that it admits a key.
 pub const LIMIT_TTL: Duration = Duration::from_secs(1);
-/// For so long, a stream of events tells of images that it has fetched without checking the key again.
+/// How long an event stream reports fetched images without checking the key again.
 pub const RIGHTS_TTL: Duration = Duration::from_millis(500);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;
@@ -142,11 +142,12 @@ pub const LIST_TEXT_BYTES_MAX: usize = 512 << 10;
 pub const LIST_PAGES_MAX: usize = 16;
 /// How long a node waits for a new image of an inbox that somebody watches.
 pub const WATCH_WAIT: Duration = Duration::from_secs(4);
-/// The pause after the cluster could not be asked for that.
+/// The pause before a failed long poll is retried.
 pub const WATCH_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The least time between two polls of the cluster for a stream of events.
 pub const EVENTS_GAP: Duration = Duration::from_millis(1);
-/// The same for a claim. Its receiver lists and acknowledges after each piece of news, and a key may make 100 changes a second.
+/// The least time between two polls for a claim. Its receiver lists and acknowledges after each event, and a key may
+/// make 100 changes a second.
 pub const CLAIM_GAP: Duration = Duration::from_millis(25);
 /// Bytes of a JSON document in a request.
 pub const JSON_BYTES_MAX: usize = 4096;
@@ -162,7 +163,7 @@ pub const SEARCH_STEPS_MAX: usize = 16;
 pub const ERASURE_MATCHES_MAX: usize = 100_000;
 /// A request of a replay begins no further work after this long.
 pub const REPLAY_STEP: Duration = Duration::from_secs(1);
-/// Bytes of its body. By default, nginx passes as many.
+/// Bytes of a replay request's body. By default, nginx passes as many.
 pub const REPLAY_BODY_BYTES_MAX: usize = 1 << 20;
 /// Runs of neighbouring places in a replay. They must fit into that body.
 pub const REPLAY_RUNS_MAX: usize = 100_000;
@@ -170,21 +171,22 @@ pub const REPLAY_RUNS_MAX: usize = 100_000;
 pub const REPLAY_PLACES_MAX: usize = 32_768;
 /// Processes that decode images at the same time.
 pub const DECODERS_MAX: usize = 2;
-/// Memory for each further one.
+/// The memory needed for each further decoder.
 pub const DECODER_BYTES: u64 = 2 << 30;
 /// A decoder is killed after this long, even if it got no processor time.
 pub const DECODE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of one thumbnail. Noise of the largest size has less.
+/// Bytes of one thumbnail. Even pure noise at the largest size has fewer.
 pub const THUMBNAIL_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of the thumbnails that are kept.
 pub const THUMBNAILS_BYTES_MAX: usize = 32 << 20;
 /// Bytes of a key file with which somebody signs in.
 pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
-/// Such files that are tried at the same time.
+/// Sign-ins with a key file that are tried at the same time.
 pub const SIGN_INS_MAX: usize = 4;
 /// Bytes of a request with several images.
 pub const BUNDLE_BYTES_MAX: u64 = 16 << 20;
-/// Bytes of its list.
+/// Bytes of the list in such a request.
 pub const BUNDLE_LIST_BYTES_MAX: usize = 1 << 20;
-/// How long one of its images may take. This ends before the sender gives it up, and would let the next ones overtake it.
+/// How long one image of a bundle may take. This ends before the sender gives the image up, which would let the next
+/// ones overtake it.
 pub const BUNDLE_IMAGE_TIMEOUT: Duration = Duration::from_secs(CLUSTER_TIMEOUT.as_secs() * 2 / 3);

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 
 use crate::shared::problem::Problem;
 
-/// Runs what may block on a thread for that.
+/// Runs `work` on the blocking pool. A panic becomes a 500.
 pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let failed =
         |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; the log of the node says why");

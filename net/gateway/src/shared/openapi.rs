@@ -52,7 +52,7 @@ schemas! {
         "description": "Names, separated by commas. `gallery@east` is a client of a linked cluster.",
         "pattern": "^[A-Za-z0-9._-]{1,128}(@[A-Za-z0-9._-]{1,30})?(,[A-Za-z0-9._-]{1,128}(@[A-Za-z0-9._-]{1,30})?)*$",
     };
-    /// The header of that name. HTTP drops blanks at its end.
+    /// The header `Idempotency-Key`. HTTP drops blanks at its end.
     IdempotencyKey = { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~][\\t -~]*$" };
     /// The bytes of an image.
     Binary = { "type": "string", "format": "binary", "minLength": 1 };
@@ -64,7 +64,7 @@ schemas! {
         "additionalProperties": false,
         "properties": { "file": { "type": "string", "format": "binary", "minLength": 1 } },
     };
-    /// What `problem::Problem` answers.
+    /// The JSON of a `problem::Problem`.
     Problem = {
         "type": "object",
         "required": ["title", "status", "detail"],
@@ -227,7 +227,7 @@ async fn check_query_and_write_notes(
     response
 }
 
-/// Those of the route that serves a path. As in the router, a word comes before a placeholder.
+/// The operations of the route that serves a path. As in the router, a literal segment wins over a placeholder.
 fn operations_of<'a>(document: &'a Value, path: &str) -> &'a Value {
     let fits = |route: &str| {
         let mut pairs = route.split('/').zip(path.split('/'));

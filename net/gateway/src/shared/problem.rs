@@ -18,7 +18,7 @@ pub use self::notes::{Notes, quoted};
 pub use self::reason::ProblemReason;
 use crate::shared::refusals::{RefusalCause, RefusalCounting};
 
-/// An answer that says what is wrong.
+/// An error response.
 #[derive(Clone, Debug)]
 pub struct Problem {
     pub status: StatusCode,
@@ -42,7 +42,7 @@ impl Problem {
         }
     }
 
-    /// The request makes no sense.
+    /// 400 Bad Request.
     pub fn bad(detail: impl ToString) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, detail)
     }
@@ -72,7 +72,7 @@ impl Problem {
         RefusalCause { status: self.status, counting: self.counting }
     }
 
-    /// Says first what the problem is a part of.
+    /// Prefixes the detail with `context`.
     pub fn context(mut self, context: &str) -> Problem {
         self.detail = format!("{context}: {}", self.detail);
         self
@@ -96,12 +96,12 @@ impl Problem {
     }
 }
 
-/// What axum takes from the address, with our answer if that fails.
+/// axum's `Path` extractor, with a `Problem` as its rejection.
 #[derive(FromRequestParts)]
 #[from_request(via(axum::extract::Path), rejection(Problem))]
 pub struct Path<T>(pub T);
 
-/// The same for the query.
+/// axum's `Query` extractor, with a `Problem` as its rejection.
 #[derive(FromRequestParts)]
 #[from_request(via(axum::extract::Query), rejection(Problem))]
 pub struct Query<T>(pub T);
@@ -175,7 +175,7 @@ impl From<SendError> for Problem {
                 let counting = if is_local { RefusalCounting::IfSending } else { RefusalCounting::Done };
                 Problem { reason, counting, ..Problem::new(status_of(refusal), error) }
             }
-            // It may still become accepted.
+            // The image may still be accepted.
             SendError::Unconfirmed { begun: true, .. } => Problem::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 format!("{error}. Send it again with the same Idempotency-Key: it cannot arrive twice then"),
@@ -192,7 +192,7 @@ impl From<SendError> for Problem {
     }
 }
 
-/// No answer came in time; the last refusal says more.
+/// The status after a timeout: that of the last refusal if it was the client's fault, and 503 otherwise.
 fn status_after_timeout(failures: &AddressErrors) -> StatusCode {
     match failures.cause().map(status_of) {
         Some(status) if status.is_client_error() => status,

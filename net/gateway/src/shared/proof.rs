@@ -17,9 +17,9 @@ use utoipa::IntoParams;
 
 use crate::shared::problem::Problem;
 
-/// A place further past an inbox's last one was never handed out. It is a client's way to say "all".
+/// A place further than this past an inbox's last one was never handed out. It is a client's way to say "all".
 const LOST_PLACES_MAX: u64 = 100_000_000;
-/// In place of a digest, which is never 0.
+/// Marks a place that was left out. A real digest is never 0.
 const LEFT_OUT: u64 = 0;
 
 /// A client's proof of which image it saw at a place.
@@ -32,7 +32,7 @@ pub struct ProofParams {
     proof: Option<String>,
 }
 
-// An annotation can only have the number itself.
+// The attribute above repeats this limit, since utoipa takes only a literal.
 const _: () = assert!(PLACES_MAX == 256);
 
 impl ProofParams {
@@ -56,12 +56,12 @@ impl ProofParams {
         all.filter(|all| all.len() <= PLACES_MAX).ok_or_else(expected)
     }
 
-    /// The one for this place, if there is one.
+    /// The proof for this place, if there is one.
     pub fn at(&self, place: u64) -> Result<Option<ImageProof>, Problem> {
         Ok(self.image_proofs()?.into_iter().find(|image_proof| image_proof.place.0 == place))
     }
 
-    /// For a request that deletes at this place, or up to it: proofs of other places alone would go unchecked.
+    /// Fails if there are proofs, but none for the place at or up to which a request deletes. They would go unchecked.
     pub fn check_covers(&self, place: u64) -> Result<(), Problem> {
         if self.proof.is_some() && self.at(place)?.is_none() {
             return Err(Problem::bad(format!(
@@ -111,19 +111,19 @@ impl AckCoverage {
     }
 }
 
-/// Of this image alone.
+/// The proof of one image, as text.
 pub fn proof_text(image: &WaitingImage) -> String {
     format!("{}.{:016x}", image.seq.0, ImageProof::from_image(image).digest)
 }
 
-/// For a client that names the id of an ordered inbox, and so has the place from a list: the inbox must have come so
-/// far.
+/// Fails if an ordered inbox has not reached `place`, which means a restore. Only for a client that names the inbox's
+/// id, and so has the place from a list.
 pub fn check_reached(inbox: &InboxStatus, place: u64) -> Result<(), Problem> {
     let beyond = place.saturating_sub(inbox.acked.0 + inbox.images);
     if inbox.pool.is_none() && (1..=LOST_PLACES_MAX).contains(&beyond) { Err(restored(&inbox.name)) } else { Ok(()) }
 }
 
-/// The answer to a place from a past that the cluster no longer has.
+/// The error for a place that the cluster lost in a restore.
 pub fn restored(name: &str) -> Problem {
     let text = format!(
         "'{name}' does not have the image that was read at that place: the cluster was restored from an older copy. \

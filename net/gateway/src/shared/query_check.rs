@@ -6,7 +6,7 @@ use axum::http::Method;
 
 use crate::shared::problem::{Notes, Problem, quoted};
 
-/// Clients add it against caches.
+/// A parameter that clients add to bypass caches.
 const CACHE_BUSTER: &str = "_";
 /// A shorter name is one typo away from too many others, as `to` is from `ts`.
 const GUESSED_BYTES_MIN: usize = 4;

@@ -56,7 +56,7 @@ pub struct ImageReader {
 #[error("the image cannot be read any more")]
 pub struct StreamEnd;
 
-/// The image at a place with its first chunk, by one query. `None` if `InboxView::find` must tell what is there.
+/// The image at a place with its first chunk, by one query. On `None`, use `InboxView::find` to learn what is there.
 pub async fn open(
     view: &mut InboxView,
     place: u64,
@@ -72,9 +72,10 @@ pub async fn open(
     }
 }
 
-/// Each image after its length, which is 0 unless it is one chunk, can be read, and fits into memory.
+/// Streams each image after its length in 4 bytes. The length is 0 unless the image is one chunk, can be read, and fits
+/// into memory.
 pub fn small_images(view: InboxView, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, StreamEnd>> {
-    // As tasks, they return their permits even if the client stalls.
+    // The fetches run as tasks, so that they return their permits even if the client stalls.
     let fetch = move |place: InboxSeq| {
         let mut view = view.clone();
         tokio::spawn(async move {
@@ -134,7 +135,7 @@ impl ImageReader {
         ImageReader::new(view, image, 0..length)
     }
 
-    /// The image may be a retained one.
+    /// Allows the image to be a retained one.
     pub fn with_history(self) -> ImageReader {
         ImageReader { scope: ReadScope::History, ..self }
     }
@@ -205,7 +206,7 @@ impl ImageReader {
 /// The bytes that a `Range` header asks for; an empty range if the image has none of them. `None` means the whole
 /// image, which is also the answer to several ranges.
 pub fn requested_range(headers: &HeaderMap, tag: &ETag, length: u64) -> Option<ops::Range<u64>> {
-    // A range of another image would not fit. Neither may one under a condition that cannot be read.
+    // `If-Range`: a range of another image would not fit. An unreadable condition counts as failed.
     if headers.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
         return None;
     }

@@ -12,11 +12,11 @@ pub enum RefusalCounting {
     Done,
     /// If the request was to send an image.
     IfSending,
-    /// S3 tools look before they upload, so with wrong credentials they never come to send.
+    /// Always. S3 tools look before they upload, so with wrong credentials they never get as far as sending.
     Always,
 }
 
-/// Comes with each answer that is an error, unless another gateway made it.
+/// An extension of each error response, unless another gateway made it.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusalCause {
     /// As the HTTP API would answer. S3 has other statuses.
@@ -58,7 +58,7 @@ impl RequestPurpose {
         }
     }
 
-    /// The same for an error inside an answer.
+    /// Like `on_response`, for one image's error inside a response.
     pub fn on_error(self, RefusalCause { status, counting }: RefusalCause) {
         if counting == RefusalCounting::Done || counting == RefusalCounting::IfSending && self == RequestPurpose::Other
         {

@@ -7,7 +7,7 @@
 //! The caller names only a node. Its address comes from the ring, so nothing but members is ever dialled, and it does not matter where
 //! they serve HTTP. With keys, the caller's token is sent only once that very node has shown its certificate.
 //!
-//! Bounds: one connection for each request. A silent client is ended by its own connection, a silent node by `until_silent`.
+//! Bounds: one connection for each request. The idle timeout ends a silent client, and `until_silent` a silent node.
 
 use std::io;
 use std::pin::Pin;
@@ -53,10 +53,10 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// The longest answer is a list of all multipart uploads of one client.
 pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 
-/// Marks a request that was passed once. Gateways that dial the port for HTTP say so only by this header.
+/// Marks a request that was relayed once. Gateways that dial the HTTP port say so only by this header.
 const RELAYED_HEADER: HeaderName = HeaderName::from_static("heliograph-passed");
 
-/// Has the host and the address of a request to the S3 endpoint, which are signed.
+/// These headers carry the original host and path of an S3 request, which are signed.
 const S3_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("heliograph-s3-host"), HeaderName::from_static("heliograph-s3-address")];
 
@@ -78,7 +78,7 @@ pub async fn forward_s3(caller: Arc<Caller>, node: NodeId, mut request: Request)
     forward(caller, node, request).await
 }
 
-/// Makes a request that `forward_s3` sent what it was. Returns whether it is one.
+/// Restores the host and path of a request that `forward_s3` sent. Returns whether it is such a request.
 pub fn restore_s3(request: &mut Request) -> bool {
     let [Some(host), Some(address)] = S3_HEADERS.map(|name| request.headers_mut().remove(name)) else { return false };
     let uri = Uri::try_from(address.as_bytes())
@@ -88,7 +88,8 @@ pub fn restore_s3(request: &mut Request) -> bool {
     uri.map(|uri| *request.uri_mut() = uri).is_some()
 }
 
-/// Passes the request to the gateway of `node`. 409 if that is not possible: the client begins again, at a gateway that lives.
+/// Relays the request to the gateway of `node`. 409 if that is not possible: the client begins again, at a live
+/// gateway.
 pub async fn forward(caller: Arc<Caller>, node: NodeId, request: Request) -> Result<Response, Problem> {
     if request.extensions().get::<Relayed>().is_some() || request.headers().contains_key(RELAYED_HEADER) {
         return Err(unreachable(node, "another node answers at its address"));
@@ -184,14 +185,15 @@ async fn exchange(stream: Box<dyn RelayStream>, request: Request<MonitoredBody>)
         Ok(Response::from_parts(head, Body::from(body)))
     };
     let carried = async {
-        // If it fails, so does the request.
+        // If the connection fails, so does the request.
         let _ = connection.await;
         future::pending().await
     };
     or(answered, carried).await
 }
 
-/// Ends when the node is waited for in vain. A machine that loses power closes no connection, so the ring is asked.
+/// Returns once waiting for the node is pointless. A machine that loses power closes no connection, so the ring is
+/// asked.
 async fn until_silent(caller: Arc<Caller>, node: NodeId, progress: &Mutex<BodyProgress>) -> Problem {
     loop {
         sleep(RELAY_CHECK_INTERVAL).await;
@@ -215,7 +217,7 @@ struct BodyProgress {
     fault: Option<Problem>,
 }
 
-/// A body that notes its flow.
+/// A body that records its progress.
 struct MonitoredBody {
     body: Body,
     progress: Arc<Mutex<BodyProgress>>,

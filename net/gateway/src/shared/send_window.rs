@@ -16,13 +16,13 @@ use crate::shared::limits::{WINDOW_INITIAL, WINDOW_MIN, WINDOW_SLOT_TIMEOUT};
 
 /// A window that limits the images in flight from all requests of a gateway.
 pub struct SharedWindow {
-    /// It is fair, so images begin in the order in which they came.
+    /// A fair mutex, so that images begin in the order in which they came.
     queue: tokio::sync::Mutex<()>,
     in_flight: Mutex<InFlightImages>,
     ended: Notify,
 }
 
-/// An image is under way.
+/// The slot of one image in flight. Dropping it frees the slot.
 pub struct WindowSlot {
     send_window: Arc<SharedWindow>,
     flight: InFlightId,

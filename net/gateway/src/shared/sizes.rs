@@ -66,7 +66,7 @@ impl GatewaySizes {
         self.times(DECODER_BYTES).max(DECODERS_MAX)
     }
 
-    /// Bytes in which the S3 API finds images by their keys.
+    /// The memory for the S3 API's key indexes.
     pub fn s3_index_bytes(&self) -> usize {
         usize::try_from(self.memory_bytes / 4).unwrap_or(usize::MAX).clamp(INDEX_BYTES, INDEX_BYTES_MAX)
     }
@@ -79,7 +79,7 @@ impl GatewaySizes {
         THUMBNAILS_BYTES_MAX * self.scale()
     }
 
-    /// They are started on demand.
+    /// The limit for blocking threads, which are started on demand.
     pub(crate) fn blocking_threads(&self) -> usize {
         BLOCKING_THREADS * self.connection_scale()
     }
@@ -89,12 +89,13 @@ impl GatewaySizes {
         self.times(SCALE_BYTES).max(1)
     }
 
-    /// The same for whatever needs connections to nodes. It keeps pace with `connections_max` of a node on the same machine.
+    /// The scale for whatever needs connections to nodes. It keeps pace with `connections_max` of a node on the same
+    /// machine.
     pub(crate) fn connection_scale(&self) -> usize {
         (self.scale() / 4).clamp(1, CONNECTION_SCALE_MAX)
     }
 
-    /// How often there are both two threads and so many bytes.
+    /// How many units of two threads and `bytes` of memory this gateway has.
     fn times(&self, bytes: u64) -> usize {
         let by_memory = usize::try_from(self.memory_bytes / bytes).unwrap_or(usize::MAX);
         (self.threads / THREADS).min(by_memory).min(SCALE_MAX)

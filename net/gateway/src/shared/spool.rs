@@ -22,15 +22,15 @@ use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 
-/// A buffer grows to so many times the bytes that it has.
+/// A full buffer grows to this multiple of its content.
 const GROWTH: usize = 4;
 
 const EMPTY: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
 
-/// Bytes in all `OnDisk`.
+/// The bytes in all `OnDisk` files together.
 static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// An image that waits.
+/// A buffered image that is ready to be sent.
 #[derive(Clone)]
 pub struct SpooledImage {
     /// Its length and checksum.
@@ -57,7 +57,7 @@ impl SpooledImage {
     }
 }
 
-/// Takes the images of one request, one after the other.
+/// Buffers the images of one request, one after the other.
 pub struct Spool {
     body_files: Arc<BodyFiles>,
     /// Bytes that are probably coming; 0 if that is not known.
@@ -163,7 +163,7 @@ impl InMemory {
         }
     }
 
-    /// Saves the copies of a growing buffer, or the file, if memory is plentiful.
+    /// Allocates the whole buffer in advance if memory is plentiful. That avoids copies while it grows, or a file.
     fn reserve(&mut self, bytes: u64) {
         if let Some(permit) = u32::try_from(bytes).ok().and_then(|bytes| MEMORY.try_acquire_spare(bytes)) {
             self.bytes.reserve_exact(permit.num_permits());
@@ -204,7 +204,8 @@ struct OnDisk {
 }
 
 impl OnDisk {
-    /// The other spools may never take more than is left free: the node beside this gateway needs as much again to store them.
+    /// Appends to the file. The other spools may never take more than is left free: the node beside this gateway needs
+    /// as much again to store them.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let offset = self.length;
         let others = DISK_BYTES.fetch_add(bytes.len() as u64, Ordering::Relaxed) - offset;
@@ -257,12 +258,12 @@ impl ImageSource for SpoolSlice {
     }
 }
 
-/// There is no space for the image now.
+/// The error for a gateway that has no space for the image now.
 pub fn no_space(error: io::Error) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("this gateway has no room for the image now: {error}"))
 }
 
-/// The image is larger than the cluster accepts.
+/// The error for an image that is larger than the cluster accepts.
 pub fn too_large(bytes_max: u64) -> Problem {
     let text = format!("the image has more than {bytes_max} bytes, the most that this cluster accepts");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)

@@ -95,7 +95,7 @@ impl Submission {
         Submission { input: Some(input), key: None, ..self }
     }
 
-    /// Refuses now a path or labels that would be refused once the bytes are here.
+    /// Refuses early a path or labels that would be refused once the bytes are here.
     pub async fn check_details(&self) -> Result<(), Problem> {
         if !self.described.is_explicit {
             return Ok(());
@@ -103,7 +103,8 @@ impl Submission {
         self.check_not_sealed().await
     }
 
-    /// Ensures that no details lie open beside bytes that their sender has sealed. A gateway never seals, so it cannot put them inside.
+    /// Ensures that no details travel unencrypted beside sealed bytes. A gateway never seals, so it cannot put them
+    /// inside.
     pub async fn hide_details(&mut self, image: &SpooledImage, notes: &Notes) -> Result<(), Problem> {
         if self.described.description.details().is_empty() || !image.begins_with(seal::MAGIC).await? {
             return Ok(());
@@ -127,7 +128,7 @@ impl Submission {
         ))
     }
 
-    /// Whether the cluster accepts an image of that length.
+    /// Fails unless the cluster accepts an image of that length.
     pub fn check_length(&self, length: u64) -> Result<(), Problem> {
         if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
     }
@@ -213,8 +214,8 @@ impl Submission {
 
     async fn send_pooled(mut self, image: SpooledImage) -> Result<Result<Receipt, SendError>, Problem> {
         let outcome = if self.key.is_some() {
-            // It has the connection for itself, so it waits for no other image, and a repetition of the request may be under way
-            // beside it.
+            // An image with a key gets its own connection, so it waits for no other image, and a retry of the request
+            // may run beside it.
             let is_sealed = image.begins_with(seal::MAGIC).await?;
             let pooled = self.caller.check_out(&self.from).await?;
             let outcome = self.send_on(&pooled.sender, image).await;
@@ -266,7 +267,8 @@ impl Submission {
     }
 }
 
-/// An image that follows another has one id, and the cluster refuses an id for good. So only a new key can help then.
+/// Converts the error of a chained image. It has a fixed id, which the cluster refuses for good, so only a new key can
+/// help.
 fn problem_of_chained(error: SendError) -> Problem {
     match error {
         SendError::Refused { refusal: Refusal::AlreadyFinished, .. } => Problem::new(
@@ -280,7 +282,7 @@ fn problem_of_chained(error: SendError) -> Problem {
     }
 }
 
-/// Whether that may be an idempotency key.
+/// Validates an idempotency key.
 pub fn check_key(key: &str) -> Result<(), Problem> {
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
         return Err(Problem::bad(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} printable characters")));
@@ -288,12 +290,12 @@ pub fn check_key(key: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Whether that may be the name of a sender.
+/// Validates a sender's name.
 pub fn check_from(from: &str) -> Result<(), Problem> {
     check_name(from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(from))))
 }
 
-/// Names of receivers that are separated by commas, each once.
+/// Parses receivers' names that are separated by commas, and drops duplicates.
 pub fn parse_receivers(text: &str) -> Result<Vec<String>, Problem> {
     let mut names: Vec<String> = Vec::new();
     for name in text.split(',').map(str::trim) {

@@ -1,6 +1,7 @@
 //! The table of unfinished uploads that tus and S3 both use. An upload lives at one gateway, and ends with its process.
 //!
-//! Each API says what an upload is, and who gives way when there are too many: a client of tus begins again, and one of S3 does not.
+//! Each API defines its uploads, and which is evicted when there are too many: a tus client begins again, and an S3
+//! client does not.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,7 +19,7 @@ pub trait Expiring {
 
 /// The unfinished uploads of one API, tus or S3, by name.
 pub struct UploadTable<T> {
-    /// 0 for a gateway without one.
+    /// This gateway's node, or 0 if it has none.
     pub node: u64,
     by_id: Mutex<BTreeMap<String, T>>,
 }
@@ -39,13 +40,13 @@ impl<T: Expiring> UploadTable<T> {
         id.split_once(['-', '.'])?.0.parse().ok().filter(|node| ![0, self.node].contains(node)).map(NodeId)
     }
 
-    /// Its files are closed outside the lock.
+    /// Removes an upload. Its files are closed outside the lock.
     pub fn remove(&self, id: &str) {
         let removed = self.lock().remove(id);
         drop(removed);
     }
 
-    /// The same for all that have expired.
+    /// Removes all expired uploads. Their files are closed outside the lock.
     pub fn sweep(&self) {
         let expired: Vec<_> = self.lock().extract_if(.., |_, upload| upload.has_expired()).collect();
         drop(expired);

@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 
 use crate::shared::problem::Problem;
 
-/// A key gets no more once it has so many times what is free. So the first takes three quarters at most, and the next
-/// still gets some.
+/// A key gets no more descriptors once it holds this multiple of the free ones. So the first takes three quarters at
+/// most, and the next still gets some.
 const SHARE: usize = 3;
 
 /// Bounds the long polls and streams of receivers and workers. It counts descriptors.
@@ -51,7 +51,7 @@ impl WaitBudget {
         Ok(WaitPermit { waiting: self.clone(), owner, descriptors })
     }
 
-    /// How many wait.
+    /// How many clients are waiting.
     pub fn clients(&self) -> usize {
         self.counts().clients
     }

@@ -20,7 +20,7 @@ pub struct PatchChecksum {
 }
 
 impl PatchChecksum {
-    /// Takes it out of the headers, if there is one.
+    /// Removes the checksum from the headers and returns it, if there is one.
     pub fn take(headers: &mut HeaderMap) -> Result<Option<PatchChecksum>, Problem> {
         let Some(text) = single(headers, HEADER)? else { return Ok(None) };
         let malformed =
@@ -38,7 +38,7 @@ impl PatchChecksum {
         self.found.update(bytes);
     }
 
-    /// Whether the body was the one that the client meant.
+    /// Fails with status 460 unless the body has the announced checksum.
     pub fn check(self) -> Result<(), Problem> {
         if self.found.finish() == self.expected {
             return Ok(());

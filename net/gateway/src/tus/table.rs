@@ -1,8 +1,9 @@
 //! The table of this gateway's tus uploads, with fair eviction when it is full.
 //!
 //! Each upload takes an entry, and an unfinished one its length in disk space. While there is enough, one client may
-//! have all of it. Then a finished upload is forgotten first. Failing that, the client that holds the most loses its
-//! longest idle upload, and may begin it again. A client is a key, or a sender's name in a cluster without keys.
+//! have all of it. When either runs out, a finished upload is evicted first. Failing that, the client that holds the
+//! most loses its longest idle upload, and may begin it again. A client is a key, or a sender's name in a cluster
+//! without keys.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard};
@@ -57,7 +58,7 @@ impl TusUploads {
         self.table.new_id(&format!(".{}.", self.port))
     }
 
-    /// `None` if no gateway makes such names.
+    /// Finds the gateway that has this upload. `None` if no gateway makes such names.
     pub(super) fn locate(&self, name: &str) -> Option<UploadLocation> {
         let mut parts = name.splitn(3, '.');
         let node = parts.next()?.parse::<u64>().ok()?;
@@ -92,7 +93,7 @@ impl TusUploads {
         let bytes = |entry: &OwnedUpload| if entry.upload.is_accepted() { 0 } else { entry.upload.spec.length };
         while open.values().chain([&new]).map(bytes).sum::<u64>() > bytes_max {
             if !evict(&mut open, &new, bytes) {
-                // Everybody may have one, if the disk has space for it.
+                // Every client may have one upload, if the disk has space for it.
                 if unfinished(&open).all(|entry| entry.client != new.client) {
                     break;
                 }
@@ -117,7 +118,8 @@ fn unfinished(open: &UploadMap) -> impl Iterator<Item = &OwnedUpload> {
     open.values().filter(|entry| !entry.upload.is_accepted())
 }
 
-/// Evicts one upload for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
+/// Evicts one upload for `new`, if that is fair. `cost` is an upload's use of the scarce resource: disk space or
+/// entries.
 fn evict(open: &mut UploadMap, new: &OwnedUpload, cost: impl Fn(&OwnedUpload) -> u64) -> bool {
     let mut held: HashMap<&str, u64> = HashMap::new();
     for entry in open.values() {

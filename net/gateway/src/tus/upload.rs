@@ -44,7 +44,7 @@ pub struct TusUpload {
 struct UploadProgress {
     /// `None` once the image is accepted.
     file: Option<Arc<BodyFile>>,
-    /// `kept.length < length`.
+    /// Length and checksum of the bytes kept so far. `kept.length < spec.length`.
     kept: Fingerprint,
     receipt: Option<Receipt>,
 }
@@ -195,7 +195,7 @@ impl UploadGuard {
     }
 }
 
-/// A body would end past the end of its upload.
+/// The error for a body that goes past the end of its upload.
 pub fn too_long(length: u64) -> Problem {
     Problem::bad(format!("the upload has {length} bytes, and more came: nothing of this request was kept"))
 }

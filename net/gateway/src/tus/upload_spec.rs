@@ -11,10 +11,11 @@ use serde::Deserialize;
 use crate::shared::description::{ExplicitDetails, FileHints, LABEL_PREFIX, ResolvedDescription};
 use crate::shared::problem::{Notes, Problem, quoted};
 
-/// The metadata that nobody has taken yet.
+/// The metadata entries that are not parsed yet.
 type Metadata = BTreeMap<String, Vec<u8>>;
 
-/// The query of a creation. Clients that remember uploads by their endpoint say it here.
+/// The query of the request that creates an upload. Clients that remember uploads by their endpoint put `from` and `to`
+/// here.
 #[derive(Deserialize)]
 pub struct CreationQuery {
     pub from: Option<String>,
@@ -59,7 +60,7 @@ impl UploadSpec {
         let mut pairs = pairs(&metadata, notes)?;
         let is_from_uppy = ["name", "type", "filename", "filetype"].iter().all(|key| pairs.contains_key(*key));
         let is_reported_once = is_from_uppy && query.to.is_none();
-        // Before the notes on other metadata, which may crowd it out.
+        // This comes before the notes on other metadata, which could crowd out its notes.
         let described = describe(&mut pairs, explicit, notes)?;
         let from = either("from", take(&mut pairs, "from")?, query.from)?;
         let to = either("to", take(&mut pairs, "to")?, query.to)?;
@@ -152,7 +153,7 @@ fn describe(
     notes: &Notes,
 ) -> Result<ResolvedDescription, Problem> {
     let mut file = FileHints::from_name(&take_any(pairs, &["filename", "name"]).unwrap_or_default(), notes);
-    // Uppy writes out that a file has no path or type.
+    // Uppy sends the text `null` or `undefined` for a missing path or type.
     let mut given = |keys| take_any(pairs, keys).filter(|text| !matches!(&**text, "" | "null" | "undefined"));
     if let Some(path) = given(&["relativePath"]) {
         // For a folder that was dropped, browsers begin it with a slash.
@@ -174,7 +175,7 @@ fn describe(
     explicit.describe(&file, notes)
 }
 
-/// Many programs send a checksum of another kind under this name.
+/// Parses the metadata `checksum`. Many programs send another kind under this name, which only gets a note.
 fn checksum(text: &str, notes: &Notes) -> Option<u64> {
     let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_hex {
@@ -184,7 +185,7 @@ fn checksum(text: &str, notes: &Notes) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// What stands in the metadata, in the query, or in both.
+/// A value from the metadata or the query. If both have it, they must agree.
 fn either(key: &str, in_metadata: Option<String>, in_query: Option<String>) -> Result<String, Problem> {
     match (in_metadata, in_query) {
         (Some(one), Some(other)) if one != other => {

@@ -1,4 +1,4 @@
-//! Decodes pictures, and makes small copies of them.
+//! Decodes images, and makes thumbnails of them.
 
 #[cfg(test)]
 mod previews_test;
@@ -16,27 +16,27 @@ use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Li
 use self::samples::flatten;
 use self::tiffs::Tiff;
 
-/// Bytes of a file that is decoded.
+/// The largest file that is decoded.
 pub const FILE_BYTES_MAX: u64 = 256 << 20;
-/// Its pixels.
+/// The most pixels of an image that is decoded.
 const PIXELS_MAX: u64 = 128_000_000;
-/// Their bytes.
+/// The most bytes of its decoded pixels.
 const DECODED_BYTES_MAX: u64 = 512 << 20;
 const QUALITY: u8 = 80;
 
-/// Why a file gives no picture.
+/// Why a file cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// It is encrypted.
+    /// The file is encrypted.
     #[error("it is sealed, so only its receiver can see it")]
     Sealed,
-    /// Its format is none that is decoded.
+    /// The format is not supported.
     #[error("it is no JPEG, PNG, GIF, WebP, BMP, TIFF, PGM or PPM")]
     Unknown,
     /// The file is too large.
     #[error("it has more than {} MiB", FILE_BYTES_MAX >> 20)]
     Long,
-    /// Its width and height are too large.
+    /// The image has too many pixels. The values are its width and height.
     #[error("it has {0} by {1} pixels, which is too many to show")]
     Large(u32, u32),
     /// The file is truncated.
@@ -45,7 +45,7 @@ pub enum DecodeError {
     /// The decoder gave up.
     #[error("it cannot be decoded: {0}")]
     Damaged(#[from] ImageError),
-    /// The same for a TIFF.
+    /// The TIFF decoder gave up.
     #[error("it cannot be decoded: {0}")]
     DamagedTiff(#[from] tiff::TiffError),
 }
@@ -62,7 +62,7 @@ pub fn format_of(head: &[u8]) -> Result<ImageFormat, DecodeError> {
     image::guess_format(head).ok().filter(ImageFormat::reading_enabled).ok_or(DecodeError::Unknown)
 }
 
-/// The picture in a file, upright, and at most `side` pixels wide and high.
+/// Decodes a file into an upright image that is at most `side` pixels wide and high.
 pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, DecodeError> {
     let (mut picture, orientation) = whole(file)?;
     if picture.width().max(picture.height()) > side {
@@ -74,7 +74,7 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, DecodeError> {
     Ok(picture.into_rgb8())
 }
 
-/// The opaque picture in 8 bits. All sizes are made from it, so they agree.
+/// Decodes the whole image, opaque and in 8 bits. All sizes are made from it, so they agree.
 fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError> {
     let format = format_of(file)?;
     if file.len() as u64 > FILE_BYTES_MAX {
@@ -99,7 +99,7 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError
         return Err(DecodeError::Cut);
     }
     let exif = decoder.exif_metadata().ok().flatten().unwrap_or_default();
-    // Some programs keep the prefix that it has in a JPEG.
+    // Some programs keep the prefix that Exif data has in a JPEG.
     let orientation = Orientation::from_exif_chunk(exif.strip_prefix(b"Exif\0\0").unwrap_or(&exif));
     Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
@@ -109,7 +109,7 @@ fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), DecodeError> {
     if fits { Ok(()) } else { Err(DecodeError::Large(width, height)) }
 }
 
-/// The picture as a file. It is shrunk until that has at most `bytes_max`.
+/// Encodes an image as JPEG, and shrinks it until the file has at most `bytes_max`.
 pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, DecodeError> {
     loop {
         let mut file = Vec::new();

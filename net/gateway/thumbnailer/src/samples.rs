@@ -1,4 +1,4 @@
-//! Turns samples of any type and colour model into a picture of 8 bits.
+//! Converts samples of any type and colour model into an 8-bit image.
 
 use image::{DynamicImage, GrayImage, RgbImage};
 
@@ -15,7 +15,7 @@ pub enum ColourModel {
     Grey,
     /// Zero is white.
     InvertedGrey,
-    /// The number of one of these colours.
+    /// An index into these colours.
     Palette(Vec<[u8; 3]>),
     Rgb,
     YCbCr,
@@ -23,7 +23,7 @@ pub enum ColourModel {
 }
 
 impl ColourModel {
-    /// How many those are.
+    /// The number of colour channels.
     pub fn channels(&self) -> usize {
         match self {
             ColourModel::Grey | ColourModel::InvertedGrey | ColourModel::Palette(_) => 1,
@@ -50,20 +50,20 @@ impl ColourModel {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Alpha {
     Plain,
-    /// They are stored multiplied by it.
+    /// The colours are stored multiplied by the opacity.
     Premultiplied,
 }
 
-/// How the samples of a picture are to be read.
+/// How the samples of an image are to be read.
 pub struct SampleLayout {
     pub width: u32,
     pub height: u32,
     pub model: ColourModel,
-    /// Opacity follows the channels of the model.
+    /// Set if an opacity channel follows the colour channels.
     pub alpha: Option<Alpha>,
-    /// The range of their type.
+    /// The range of the samples' type.
     pub nominal: ToneRange,
-    /// The range that they use must be found.
+    /// Whether the range that the samples actually use must be measured.
     pub is_measured: bool,
 }
 
@@ -73,7 +73,7 @@ impl SampleLayout {
         self.model.channels() + usize::from(self.alpha.is_some())
     }
 
-    /// The opaque picture. `read_row` fills in the samples of the row with that number, pixel by pixel.
+    /// Renders the opaque image. `read_row` fills in the samples of the row with that number, pixel by pixel.
     pub fn render(&self, read_row: &dyn Fn(usize, &mut [f64])) -> DynamicImage {
         let read_row = &|y: usize, row: &mut [f64]| {
             read_row(y, row);
@@ -120,7 +120,7 @@ impl SampleLayout {
         }
     }
 
-    /// The ranges of the colours and of the opacity, which may have as few bits as they have.
+    /// Measures the ranges of the colours and of the opacity. Both may use fewer bits than their type has.
     fn measure(&self, row: &mut [f64], read_row: &dyn Fn(usize, &mut [f64])) -> (ToneRange, ToneRange) {
         let mut survey = ToneSurvey::new(self.width as usize * self.height as usize * self.model.channels());
         let mut opaque = 0.0;
@@ -133,7 +133,7 @@ impl SampleLayout {
                 if let [alpha] = alpha {
                     opaque = alpha.max(opaque);
                 }
-                // What nobody sees does not count.
+                // Fully transparent pixels do not count.
                 if alpha != [0.0] {
                     for (value, left) in colours.iter().zip(left) {
                         survey.add(*value, *left);
@@ -146,8 +146,8 @@ impl SampleLayout {
     }
 }
 
-/// The picture in 8 bits, on the background. Only then may it be shrunk, or the colours of transparent pixels would
-/// show in small copies.
+/// Converts to 8 bits, and blends onto the background. This must come before shrinking, or the colours of transparent
+/// pixels would show in thumbnails.
 pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
     let Some(deep) = picture.as_flat_samples_u16() else {
         match &mut picture {
@@ -173,7 +173,7 @@ pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
     })
 }
 
-/// It works in place, since a large picture does not fit into memory twice.
+/// Blends onto the background in place, since a large image does not fit into memory twice.
 fn make_opaque<const CHANNELS: usize>(samples: &mut [u8]) {
     for pixel in samples.as_chunks_mut::<CHANNELS>().0 {
         let alpha = std::mem::replace(&mut pixel[CHANNELS - 1], u8::MAX);
@@ -188,7 +188,7 @@ fn blend(front: u8, back: u8, alpha: u8) -> u8 {
     ((u32::from(front) * u32::from(alpha) + u32::from(back) * u32::from(255 - alpha)) / 255) as u8
 }
 
-/// As in JPEG, whose factors are also the default of TIFF.
+/// Converts YCbCr to RGB with the factors of JPEG, which are also the default of TIFF.
 fn from_ycbcr(pixel: [u8; 3]) -> [u8; 3] {
     let luma = f32::from(pixel[0]);
     let blue = f32::from(pixel[1]) - 128.0;

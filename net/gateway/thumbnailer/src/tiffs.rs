@@ -16,14 +16,14 @@ use super::samples::{Alpha, ColourModel, SampleLayout};
 use super::tiff_tags;
 use super::tones::ToneRange;
 
-/// It owns the copy.
+/// A decoder that owns the copy of the file.
 type TiffHead = Decoder<Cursor<Vec<u8>>>;
 
 const PLAIN_GREYS: (Tag, usize) = (Tag::PhotometricInterpretation, 1);
 /// The value of `Tag::ExtraSamples` for premultiplied alpha. Zero is a band, and any other value plain alpha.
 const ASSOCIATED_ALPHA: u16 = 1;
 
-/// A file of which only the head is read.
+/// A TIFF whose header is parsed, and whose pixels are not decoded yet.
 pub struct Tiff {
     head: TiffHead,
     layout: SampleLayout,
@@ -118,7 +118,7 @@ impl Tiff {
             if first(&mut self.head, Tag::Predictor, 1)? != 1 || is_jpeg(&mut self.head)? {
                 return Err(TiffUnsupportedError::UnsupportedSampleDepth(self.bits as u8).into());
             }
-            // It passes single bits on as they are.
+            // The decoder passes 1-bit samples through unchanged.
             tags.extend([(Tag::BitsPerSample, 1), (Tag::SampleFormat, 1)]);
             chunk_width *= self.bits;
         }
@@ -192,7 +192,7 @@ impl Tiff {
         self.head.get_chunk_type() == ChunkType::Tile
     }
 
-    /// Of one row of a chunk.
+    /// The bytes in one row of a chunk.
     fn row_bytes(&self) -> usize {
         (self.chunk_width * self.interleaved * self.bits).div_ceil(8)
     }
@@ -205,7 +205,7 @@ impl Tiff {
         (self.layout.height as usize).div_ceil(self.chunk_height)
     }
 
-    /// Those that are shown.
+    /// The planes that are shown.
     fn planes(&self) -> Vec<usize> {
         if self.interleaved == 1 { self.shown.clone() } else { vec![0] }
     }
@@ -256,7 +256,7 @@ fn model_of(head: &mut TiffHead) -> TiffResult<ColourModel> {
                 (0..count).map(|at| [0, 1, 2].map(|part| (map[part * count + at] >> shift) as u8)).collect(),
             )
         }
-        // Of several bands that is the first, and of Lab the lightness.
+        // Show the first channel: the first of several bands, or the lightness of Lab.
         _ => ColourModel::Grey,
     })
 }

@@ -1,13 +1,14 @@
-//! Chooses black and white for samples of more than 8 bits.
+//! Chooses the black and white points for samples of more than 8 bits: a contrast stretch that ignores outliers.
 //!
-//! They are measurements, and their type says little about their range: a sensor of 12 bits fills a sixteenth of its 16, and a
-//! thermal camera a narrow band in the middle. The choice depends only on the whole picture, so all its sizes look the same.
+//! Such samples are measurements, and their type says little about their range: a sensor of 12 bits fills a sixteenth
+//! of its 16, and a thermal camera a narrow band in the middle. The choice depends only on the whole image, so all its
+//! sizes look the same.
 
-/// At least so many samples are sorted, if the picture has them, and at most seven times as many.
+/// At least this many samples are sorted, if the image has them, and at most seven times as many.
 const SORTED: usize = 30_000;
-/// One in so many, at each end, does not belong to the bulk.
+/// One sample in this many, at each end, does not belong to the bulk.
 const TAIL: usize = 100;
-/// The same if the bulk would be only noise: then the subject is small, such as a laser line or a few cells.
+/// Replaces `TAIL` if the bulk would be only noise: then the subject is small, such as a laser line or a few cells.
 const SPARSE_TAIL: usize = 5000;
 /// In noise, neighbours differ by a quarter of the bulk's width on average. In a scene, they differ far less.
 const NOISE_STEP_MIN: f64 = 0.2;
@@ -45,7 +46,7 @@ pub struct ToneSurvey {
 }
 
 impl ToneSurvey {
-    /// For so many samples.
+    /// Begins a survey of an image with this many samples.
     pub fn new(samples: usize) -> ToneSurvey {
         // A step that neither 2 nor 3 divides meets every colour, also in a Bayer pattern.
         let gap = samples / SORTED / 7 * 6;
@@ -67,7 +68,8 @@ impl ToneSurvey {
         self.skip -= 1;
     }
 
-    /// `nominal` is the range of the samples' type. A picture that uses most of it keeps it, as a developed photograph should.
+    /// Chooses the range. `nominal` is that of the samples' type; an image that uses most of it keeps it, as a
+    /// developed photograph should.
     pub fn range(self, nominal: ToneRange) -> ToneRange {
         let ToneRange { black, white } = self.without_outliers();
         let is_inside = nominal.black <= black && white <= nominal.white;
@@ -82,7 +84,7 @@ impl ToneSurvey {
         }
     }
 
-    /// An outlier, such as a hot pixel, is further from the bulk than that is wide.
+    /// The range without outliers. An outlier, such as a hot pixel, is further from the bulk than the bulk is wide.
     fn without_outliers(self) -> ToneRange {
         let ToneSurvey { least, greatest, mut picked, steps, .. } = self;
         // The extremes may stand for "saturated" or "no data", and cover any part of the picture.

@@ -27,21 +27,22 @@ pub type Decoded = Result<Bytes, String>;
 /// a JPEG and succeeds, or writes a reason and ends with `ThumbnailDecoder::REFUSAL`. It must bound its own memory and processor time.
 #[derive(Clone, Debug)]
 pub struct ThumbnailDecoder {
-    /// Its file.
+    /// The path of the executable.
     pub program: PathBuf,
-    /// Its first arguments.
+    /// The arguments before the size.
     pub arguments: Vec<String>,
-    /// All of its environment.
+    /// The process's whole environment.
     pub environment: Vec<(String, String)>,
 }
 
 impl ThumbnailDecoder {
     /// The exit code for an image that can have no thumbnail.
     pub const REFUSAL: i32 = 65;
-    /// Bytes that it may write.
+    /// The most bytes that the program may write.
     pub const OUTPUT_BYTES_MAX: u64 = THUMBNAIL_BYTES_MAX;
 
-    /// An error may pass, so it must not be kept. Dropping the future ends the process.
+    /// Decodes one image. The outer error may be temporary, so it must not be cached. Dropping the future kills the
+    /// process.
     pub(super) async fn run(&self, reader: ImageReader, side: u32) -> Result<Decoded, Problem> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).arg(side.to_string()).env_clear().envs(self.environment.iter().cloned());
@@ -64,7 +65,7 @@ impl ThumbnailDecoder {
 
 async fn feed(mut reader: ImageReader, mut input: ChildStdin) -> Result<(), Problem> {
     while let Some(piece) = reader.next().await? {
-        // It has seen enough.
+        // The decoder has closed its input, and needs no more.
         if input.write_all(&piece).await.is_err() {
             break;
         }

@@ -22,7 +22,7 @@ pub struct Thumbnails {
 }
 
 impl Thumbnails {
-    /// Without a decoder, there are none.
+    /// Without a decoder, every request for a thumbnail gets 404.
     pub fn new(decoder: Option<ThumbnailDecoder>, sizes: &GatewaySizes) -> Thumbnails {
         Thumbnails {
             decoder,
@@ -41,7 +41,7 @@ impl Thumbnails {
         let Some(decoder) = &self.decoder else {
             return Err(Problem::new(StatusCode::NOT_FOUND, "this gateway makes no thumbnails: read the image itself"));
         };
-        // Not by the checksum alone: a sender can choose that.
+        // The key includes the id, since a sender can choose the checksum.
         let key = (image.image, image.fingerprint.checksum, side);
 
         if let Some(known) = self.cache.get(&key) {

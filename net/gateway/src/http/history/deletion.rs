@@ -23,7 +23,6 @@ use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(delete_waiting))
@@ -158,7 +157,8 @@ async fn erase_in_inbox(
     Ok(Json(Deleted::new(was_there.into(), &notes)))
 }
 
-/// Returns whether it was there. A key that may not erase still deletes a waiting image, as with `helio drop`.
+/// Deletes an image, and returns whether it was there. A key that may not erase still deletes a waiting image, as with
+/// `helio drop`.
 async fn delete_one(view: &mut InboxView, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, Problem> {
     let mut client = view.caller.client()?;
     let place = image.place();

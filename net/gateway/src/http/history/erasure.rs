@@ -1,4 +1,4 @@
-//! Erases the images that fit a filter. Each request takes one answer of the search, and may be repeated.
+//! Erases the images that match a filter. Each request handles one page of the search, and may be repeated.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
@@ -24,7 +24,6 @@ use crate::shared::limits::{ERASURE_MATCHES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Problem, Query, quoted};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(erase_all))
 }
@@ -158,7 +157,7 @@ async fn erase_all(
     Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..step }))
 }
 
-/// The first answer of the search that has images, unless that takes long.
+/// The first page of the search that has images, or an empty one after `SEARCH_STEPS_MAX` steps.
 async fn first_matches(client: &mut AsyncClient, mut query: heliograph::Query) -> Result<Findings, Problem> {
     let mut steps = 0;
     loop {
@@ -171,7 +170,7 @@ async fn first_matches(client: &mut AsyncClient, mut query: heliograph::Query) -
     }
 }
 
-/// Adds the further answers, without their descriptions, until there are more than `ERASURE_MATCHES_MAX` images.
+/// Appends further pages, without their descriptions, until there are more than `ERASURE_MATCHES_MAX` images.
 async fn all_matches(
     client: &mut AsyncClient,
     query: &heliograph::Query,

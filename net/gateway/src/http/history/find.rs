@@ -24,7 +24,6 @@ use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::proof::AckCoverage;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(find))
 }

@@ -22,7 +22,6 @@ use crate::shared::limits::SEARCH_STEPS_MAX;
 use crate::shared::openapi::LabelParams;
 use crate::shared::problem::{Notes, Problem, Query};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(find_everywhere))
 }

@@ -23,7 +23,6 @@ use crate::shared::inbox_view::{ExpectedInbox, Facts, InboxView, history_href, t
 use crate::shared::limits::SEARCH_STEPS_MAX;
 use crate::shared::problem::{Notes, Problem, Query};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(locate))
 }

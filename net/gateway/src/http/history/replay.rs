@@ -1,7 +1,8 @@
 //! Sends images of an inbox again, in steps that may be repeated at any gateway.
 //!
-//! The cluster remembers only the last place that was forwarded. Two rules keep a lost answer from hiding a gap: a request forwards only
-//! places that it has brought along itself, and it ends when it finds one missing. Its repetition then finds the same.
+//! The cluster remembers only the last place that was forwarded. Two rules keep a lost response from hiding a gap: a
+//! request forwards only the places in its own body or cursor, and it ends when it finds one missing. A retry then
+//! finds the same gap.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
@@ -42,7 +43,6 @@ use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::InMemory;
 use crate::shared::submission::{check_from, parse_receivers};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(replay))
 }
@@ -142,7 +142,7 @@ async fn replay(
         }
     };
     let source = view.status().await?;
-    // It stays charged until the answer, which bounds the memory of all plans.
+    // The body counts against the memory budget until the response, which bounds the memory of all plans.
     let text = read_body(&headers, body, &notes).await?;
     let ReplayRequest { places, next } = ReplayRequest::parse(text.as_ref())?;
     if places.is_some() && (!names_inbox || target.dry_run || query != heliograph::Query::of(&view.name)) {
@@ -196,7 +196,7 @@ async fn search(view: &mut InboxView, plan: &mut ReplayPlan, is_dry: bool) -> Re
     while may_go_on(plan, started)
         && let Some(query) = &mut plan.search
     {
-        query.inbox = InboxId(0); // The viewer compares the inbox, and answers 409.
+        query.inbox = InboxId(0); // `view` compares the inbox, and answers 409.
         let mut page = view.query(query).await?;
         view.caller.client()?.leave_out_repeats(query, InboxSeq(1), &mut page).await?;
         // Damaged images are reported now: a later run could not tell them from those that were forwarded.
@@ -216,7 +216,7 @@ async fn send(view: &InboxView, plan: &mut ReplayPlan, forward: &Forward) -> Res
     while plan.left.count() > 0 && may_go_on(plan, started) {
         match client.forward(forward, &plan.batch()).await {
             Ok(forwarded) => plan.on_forwarded(&forwarded),
-            // The client hears of the progress first. Its next request gets the error, if that lasts.
+            // Report the progress first. The client's next request gets the error, if that lasts.
             Err(_) if plan.passed > passed => break,
             Err(error) => return Err(Problem::from(error)),
         }
@@ -237,7 +237,7 @@ fn may_go_on(plan: &ReplayPlan, started: Instant) -> bool {
 }
 
 impl ReplayParams {
-    /// Checks both ends.
+    /// Validates `from` and `to`, and returns the receivers.
     fn receivers(&self) -> Result<Vec<String>, Problem> {
         check_from(&self.from)?;
         let receivers = parse_receivers(&self.to)?;
@@ -260,7 +260,8 @@ impl ReplayRequest {
     }
 }
 
-/// Each selection has its own progress: under a shared one, its places below the other's last one would be skipped.
+/// The idempotency key of one selection. Each needs its own progress: with a shared one, places below another
+/// selection's last place would be skipped.
 ///
 /// A replay continues across upgrades only while this text stays the same.
 fn key_of_selection(key: &str, query: &heliograph::Query, places: Option<&BTreeSet<u64>>) -> String {
@@ -284,7 +285,8 @@ async fn missed_by(
     Ok(query.missed_by(&view.caller.client()?.route(route).await?.ok_or_else(unknown)?, receiver))
 }
 
-/// Those of the receivers, as far as the key may know: one that is registered anew has got nothing yet. It also checks a dry run.
+/// The receivers' inbox ids, as far as the key may see them. They are part of the replay's key, since a name that is
+/// registered anew has received nothing yet. Also validates the receivers, which a dry run relies on.
 async fn inboxes_of(view: &InboxView, source: &InboxStatus, receivers: &[String]) -> Result<BTreeSet<u64>, Problem> {
     let mut client = view.caller.client()?;
     let mut inboxes = BTreeSet::new();

@@ -21,7 +21,6 @@ use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(cluster_retention, retain_by_default)).routes(routes!(
         inbox_retention,
@@ -94,7 +93,7 @@ struct ClusterRetention {
 }
 
 impl Retained {
-    /// `inbox` is its id, as answers show it.
+    /// `inbox` is the inbox's id as responses show it.
     pub fn new(history: InboxHistory, inbox: String) -> Retained {
         Retained {
             name: history.name,

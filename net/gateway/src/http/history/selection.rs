@@ -13,7 +13,7 @@ use utoipa::IntoParams;
 use crate::shared::description::label_filter;
 use crate::shared::problem::{Problem, quoted};
 
-/// Those of an image that is in an inbox.
+/// The states that an image in an inbox can have.
 const STATES: [Fate; 4] = [Fate::Waiting, Fate::Leased, Fate::Failed, Fate::Received];
 
 /// The parameters beside `label`. An empty one is refused: an unset variable must not select everything.
@@ -51,7 +51,7 @@ pub struct SelectionParams {
 }
 
 impl SelectionParams {
-    /// With the labels in `uri`.
+    /// Builds the query for the inbox `name`, with the label filters in `uri`.
     pub fn into_query(self, name: &str, uri: &Uri) -> Result<Query, Problem> {
         let mut query = Query::of(name);
         query.since_ms = parse_time_ms("since", self.since)?;

@@ -23,7 +23,6 @@ use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem, Query};
 use crate::shared::proof::ProofParams;
 
-/// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(undo))
 }

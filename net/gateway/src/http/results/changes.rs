@@ -51,7 +51,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestedChanges {
 }
 
 impl RequestedChanges {
-    /// With the type of the body, unless the query has one.
+    /// Fills in the body's content type, unless the query gives one.
     pub fn with_body_type(self, headers: &HeaderMap, notes: &Notes) -> ResultChanges {
         let RequestedChanges(mut changes) = self;
         let offered = FileHints::default().with_headers(headers, notes).content_type;
@@ -61,7 +61,7 @@ impl RequestedChanges {
     }
 }
 
-/// What a query says.
+/// Parses the changes in a URI's query.
 pub fn parse_changes(uri: &Uri) -> Result<ResultChanges, Problem> {
     let Query(naming) = Query::<NameParams>::try_from_uri(uri)?;
     let mut changes = ResultChanges::default();

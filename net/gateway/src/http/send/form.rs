@@ -13,9 +13,9 @@ use crate::shared::description::{ExplicitDetails, FileHints, LABEL_PREFIX};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool::Spool;
 
-/// Files of one form.
+/// The most files in one form.
 const FILES_MAX: usize = 256;
-/// Parts of one form, files included.
+/// The most parts in one form, files included.
 const PARTS_MAX: usize = 1024;
 /// Bytes of a field that is not a file.
 const TEXT_BYTES_MAX: u64 = 64 << 10;
@@ -31,7 +31,7 @@ pub fn bytes_max(headers: &HeaderMap, image_bytes_max: u64) -> u64 {
     WRAPPING_BYTES_MAX + if head::content_codings(headers).is_empty() { IMAGE_BYTES_MAX } else { image_bytes_max }
 }
 
-/// The form as a whole is too large.
+/// The error for a form that is too large as a whole.
 pub fn too_large(bytes_max: u64) -> Problem {
     let text = format!("the form has more than {bytes_max} bytes: send fewer or smaller files");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
@@ -59,7 +59,7 @@ pub struct ImageForm<'a> {
 }
 
 impl ImageForm<'_> {
-    /// Puts all files into the spool, and returns what came with each.
+    /// Puts all files into the spool, and returns each one's name, type and time.
     pub async fn read(mut self) -> Result<Vec<FileHints>, Problem> {
         if !self.read_text(&HeaderMap::new(), "the start of the form", false).await?.is_empty() {
             self.notes.add("the text before the first boundary of the form was ignored");
@@ -79,7 +79,7 @@ impl ImageForm<'_> {
         Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
     }
 
-    /// Returns what came with the image, if the part is one.
+    /// Reads one part. Returns its hints if it is an image.
     async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<FileHints>, Problem> {
         head::check_transfer_encoding(headers)?;
         head::check_not_encoded(headers)?;
@@ -122,7 +122,7 @@ impl ImageForm<'_> {
         if !name.is_empty() {
             return Err(Problem::bad(format!("the file {} is empty: an image has at least one byte", quoted(name))));
         }
-        // So a browser sends a field in which no file was chosen.
+        // Browsers send an empty, unnamed file for a field in which none was chosen.
         self.notes.add(format!("the field {} was ignored: it has no file", quoted(field)));
         Ok(None)
     }
@@ -132,7 +132,7 @@ impl ImageForm<'_> {
         let is_kept = is_count || matches!(field, "from" | "to") || ExplicitDetails::knows(field);
         let text = self.read_text(headers, &format!("the field {}", quoted(field)), is_kept).await?;
         if ExplicitDetails::knows(field) {
-            // So a browser sends a field that was not filled in. Only a label's value may be empty.
+            // Browsers send an empty text for a field that was not filled in. Only a label's value may be empty.
             let is_blank = text.is_empty() && !field.starts_with(LABEL_PREFIX);
             return if is_blank { Ok(()) } else { self.explicit.add(field, &text, self.notes) };
         }
@@ -154,8 +154,8 @@ impl ImageForm<'_> {
         Ok(())
     }
 
-    /// Refuses what may be an image: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the
-    /// first byte that is not blank.
+    /// Reads a text part, and refuses one that may be an image, which must not be dropped silently. Unless `is_kept`,
+    /// returns only the first byte that is not blank.
     async fn read_text(&mut self, headers: &HeaderMap, what: &str, is_kept: bool) -> Result<Vec<u8>, Problem> {
         let mut checks = BodyChecks::from_headers(headers, self.notes)?;
         let mut text = Vec::new();

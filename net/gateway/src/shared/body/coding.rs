@@ -8,7 +8,7 @@ use flate2::{Decompress, FlushDecompress, Status};
 use crate::shared::body::head;
 use crate::shared::problem::{Problem, quoted};
 
-/// Bytes that are decompressed at once.
+/// The most bytes that are decompressed at once.
 const PIECE_BYTES: usize = 16 << 10;
 /// The largest window of the format.
 const WINDOW_BITS: u8 = 15;
@@ -24,7 +24,7 @@ pub struct Decompressor {
 }
 
 impl Decompressor {
-    /// The one that the headers ask for, if any.
+    /// The decompressor that the headers ask for, if any.
     pub fn from_headers(headers: &HeaderMap) -> Result<Option<Decompressor>, Problem> {
         let is_gzip = match head::content_codings(headers).join(", ").as_str() {
             "" => return Ok(None),
@@ -75,7 +75,7 @@ impl Decompressor {
         if self.input.is_empty() { Ok(None) } else { Err(self.malformed("it cannot be read")) }
     }
 
-    /// Whether the body may end here.
+    /// Fails if the compressed stream is incomplete.
     pub fn finish(&self) -> Result<(), Problem> {
         if self.has_ended && self.stream.is_none() { Ok(()) } else { Err(self.malformed("it is cut off")) }
     }

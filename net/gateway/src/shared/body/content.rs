@@ -52,7 +52,7 @@ impl RequestBody {
     pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
         let piece = loop {
             if let Some(piece) = self.decompressor.as_mut().map(Decompressor::next).transpose()?.flatten() {
-                // Bytes that expand a thousandfold must not keep the thread.
+                // Yield, so that bytes which expand a thousandfold cannot monopolise the thread.
                 tokio::task::coop::consume_budget().await;
                 break piece;
             }

@@ -37,12 +37,12 @@ pub fn is_digest(field: &str) -> bool {
     digest_syntax(field).is_some()
 }
 
-/// What was said about a body, and what its bytes have been so far.
+/// The digests and lengths announced for a body, and the running checksums of its bytes.
 #[derive(Default)]
 pub struct BodyChecks {
-    /// Each with the name of its field.
+    /// The announced digests, each with the name of its field.
     digests: Vec<(String, Algorithm, Vec<u8>)>,
-    /// Each with the name of its field.
+    /// The announced lengths, each with the name of its field.
     lengths: Vec<(&'static str, u64)>,
     /// Fields with digests that are announced as trailers.
     awaited: Vec<String>,
@@ -51,7 +51,7 @@ pub struct BodyChecks {
 }
 
 impl BodyChecks {
-    /// Those of the headers. Refuses what cannot be checked, and a body that is only a part of something.
+    /// Collects the checks in the headers. Refuses what cannot be checked, and a partial body.
     pub fn from_headers(headers: &HeaderMap, notes: &Notes) -> Result<BodyChecks, Problem> {
         let mut checks = BodyChecks::default();
         for (field, value) in headers {
@@ -62,7 +62,7 @@ impl BodyChecks {
             let malformed = |_| Problem::bad(format!("{field} {} is not a number", quoted(&text)));
             checks.lengths.push((field, text.parse().map_err(malformed)?));
         }
-        // Those of resumable uploads, each with the value that it has for a whole body.
+        // The headers of resumable uploads, each with the value that it has for a whole body.
         for (field, whole) in [("Upload-Offset", "0"), ("Upload-Complete", "?1"), ("Upload-Incomplete", "?0")] {
             if let Some(text) = head::single(headers, field)?.filter(|text| text != whole) {
                 return Err(partial_body(field, &text));
@@ -123,7 +123,7 @@ impl BodyChecks {
         }
     }
 
-    /// Whether all of it is true of the bytes, now that they have ended.
+    /// Verifies all announced lengths and digests. Call it after the last byte.
     pub fn verify(&self) -> Result<(), Problem> {
         if let Some((field, length)) = self.lengths.iter().find(|(_, length)| *length != self.length) {
             return Err(Problem::bad(format!("{field} announces {length} bytes, and {} came", self.length)));
@@ -176,7 +176,7 @@ impl BodyChecks {
     }
 }
 
-/// With the bytes of its digests.
+/// The algorithm of that name, and the length of its digests in bytes.
 fn parse_algorithm(name: &str) -> Option<(Algorithm, usize)> {
     match name.to_lowercase().as_str() {
         "crc64nvme" => Some((Algorithm::Crc64, 8)),
@@ -205,7 +205,7 @@ fn whole_length(headers: &HeaderMap) -> Option<u64> {
     if is_whole { Some(length) } else { None }
 }
 
-/// A field with that value says that the bytes are a part of something.
+/// The error for a field which says that the body is only a part of an image.
 pub fn partial_body(field: &str, value: &str) -> Problem {
     let value = quoted(value);
     Problem::bad(format!("{field} {value} is not the whole: send all bytes at once, or in parts by tus at /v1/uploads"))

@@ -20,8 +20,8 @@ const HEADERS_MAX: usize = 32;
 /// RFC 2046 allows 70, and some clients take more.
 const BOUNDARY_BYTES_MAX: usize = 256;
 
-/// No header can have a control character, but a file name can, and clients write it as it is. So the headers of a part get the
-/// noncharacters from this one on in their place, which Unicode keeps for such inner uses.
+/// A header cannot contain control characters, but a file name can, and clients send it unescaped. So in a part's
+/// headers they are mapped to the noncharacters from this one on, which Unicode reserves for internal use.
 const STAND_INS: u32 = 0xfdd0;
 
 /// A multipart body that is being read. It begins in the preamble: call `next_piece` until it returns `None`, then `next_head`, and so on.
@@ -57,7 +57,7 @@ impl MultipartReader {
         }
     }
 
-    /// The headers of the next part; `None` if the body has ended well.
+    /// The headers of the next part; `None` if the body has ended properly.
     pub async fn next_head(&mut self) -> Result<Option<HeaderMap>, Problem> {
         self.need(2).await?;
         if self.buffer.starts_with(b"--") {
@@ -144,7 +144,7 @@ fn without_controls(lines: &[u8]) -> Vec<u8> {
     changed
 }
 
-/// A text from the headers of a part, as it was sent.
+/// Restores the control characters in a text from a part's headers.
 pub fn with_controls(text: &str) -> String {
     let original = |character: char| match u32::from(character).checked_sub(STAND_INS) {
         Some(0) => '\x7f',
@@ -154,7 +154,7 @@ pub fn with_controls(text: &str) -> String {
     text.chars().map(original).collect()
 }
 
-/// The parts of a form cannot be found.
+/// The error for a form without a usable boundary.
 pub fn no_boundary() -> Problem {
     Problem::bad(format!(
         "the Content-Type of a form needs a boundary of 1 to {BOUNDARY_BYTES_MAX} characters: let your HTTP library set this header"

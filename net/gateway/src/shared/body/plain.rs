@@ -6,7 +6,7 @@ use crate::shared::body::digests;
 use crate::shared::body::head::{check_not_encoded, check_request, check_unconditional, list};
 use crate::shared::problem::Problem;
 
-/// Refuses all that wraps, cuts or describes a body.
+/// Refuses headers that encode a body, make it partial, or give its digest.
 pub fn check_plain(headers: &HeaderMap) -> Result<(), Problem> {
     check_request(headers)?;
     check_unconditional(headers)?;
@@ -19,7 +19,7 @@ pub fn check_plain(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// The same for the fields after a chunked body.
+/// Like `check_plain`, for the trailers of a chunked body.
 pub fn check_plain_trailers(trailers: &HeaderMap) -> Result<(), Problem> {
     match trailers.keys().map(HeaderName::as_str).find(|name| digests::is_digest(name) || name.starts_with("content-"))
     {

@@ -36,7 +36,7 @@ impl<T> IdlePool<T> {
         &self.items
     }
 
-    /// The newest one that fits. It stays, and counts as just kept.
+    /// The newest item that fits. It stays in the pool, and becomes the most recently used.
     pub fn touch(&mut self, fits: impl Fn(&T) -> bool) -> Option<&mut T> {
         let place = self.items.iter().rposition(fits)?;
         self.items[place..].rotate_left(1);

@@ -6,14 +6,14 @@ use std::time::Instant;
 use heliograph::{AsyncClient, ClientError, KeySource, Options, SharedConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Each key may have one. Further ones need a permit, and all keys share those.
+/// One key's query connections. Each key may have one; further ones need a permit, and all keys share those.
 pub struct QueryConnections {
     connections: Vec<(SharedConnection, Option<OwnedSemaphorePermit>)>,
     /// The key with which they connect.
     key: Option<KeySource>,
     spare: Arc<Semaphore>,
     connections_max: usize,
-    /// A further one is opened when each has so many clients.
+    /// A further connection is opened when each has this many clients.
     load: usize,
 }
 

@@ -19,7 +19,7 @@ type OpenWatches = BTreeMap<(String, InboxSeq), Weak<OnceCell<WatchResult>>>;
 #[derive(Default)]
 pub struct SharedWatches(Mutex<OpenWatches>);
 
-/// One who waits.
+/// One client's part in a shared long poll. The last guard removes the entry.
 struct WatchGuard<'a> {
     watches: &'a SharedWatches,
     key: (String, InboxSeq),
@@ -27,7 +27,7 @@ struct WatchGuard<'a> {
 }
 
 impl SharedWatches {
-    /// Calls `ask` unless somebody does so already. If that one leaves, the next takes over.
+    /// Calls `ask`, unless an identical call is running. If its caller leaves, the next one takes over.
     pub async fn join<F: Future<Output = WatchResult>>(
         &self,
         name: &str,

@@ -15,7 +15,7 @@ use crate::shared::problem::Notes;
 
 /// Bytes of details in the head of an answer. By default, nginx fails on heads of more than 4 KiB, and the image could not be read.
 const HEAD_BYTES_MAX: usize = 2048;
-/// Bytes of a path or a label that a header has as %XX.
+/// The bytes of a path or label that are percent-encoded in a header.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-').remove(b'/');
 
 /// What the sender said about an image. A sealed image has it inside, and nothing here.

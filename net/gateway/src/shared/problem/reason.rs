@@ -7,7 +7,7 @@ use heliograph::connecting::actions::SessionFailure;
 use proto::refusal::Refusal;
 use serde::Serialize;
 
-/// How a node says that. It has no other code for it than `Refusal::NotPermitted`.
+/// How a node says that a key is unknown. Its only code for that is `Refusal::NotPermitted`.
 const TEXT_OF_UNKNOWN_KEY: &str = "this cluster does not know the key";
 
 /// A code for some problems.

@@ -22,7 +22,7 @@ pub struct ReplayCursor {
     pub plan: ReplayPlan,
     /// Images from this record on came after the replay began.
     before: u64,
-    /// `plan.missing` has only those of this request.
+    /// The images missed by earlier requests. `plan.missing` has only those of this one.
     missed_earlier: u64,
 }
 
