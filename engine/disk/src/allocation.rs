@@ -1,8 +1,8 @@
-//! Gives files all of their blocks, so that overwriting them cannot fail on a full disk. Blocking.
+//! Preallocates all blocks of files, so that overwriting them cannot fail on a full disk. Blocking.
 //!
 //! | fact | consequence |
 //! |---|---|
-//! | XFS wants free space for the whole range of an `fallocate`, even where that is allocated | only gaps are asked for |
+//! | XFS wants free space for the whole range of an `fallocate`, even if allocated | only gaps are asked for |
 //! | ext4 keeps what a failed `fallocate` got, XFS gives nothing | a failed range is repeated in pieces |
 //! | `rsync -S`, `tar -S` and `cp` turn zeros into holes | a start looks for holes |
 //! | `cp` on XFS shares the blocks of both files, and a write then needs new ones | shared blocks are gaps, too |
@@ -31,7 +31,7 @@ struct UnallocatedRange {
     is_shared: bool,
 }
 
-/// `struct fiemap` of Linux, with room for its answer.
+/// `struct fiemap` of Linux, followed by the array that the kernel fills.
 #[repr(C)]
 struct Fiemap {
     start: u64,
@@ -72,7 +72,7 @@ pub fn allocate_log(dir: &DataDirView) {
     }
 }
 
-/// For reading, too: opening a pipe only for writing would wait for ever.
+/// Opens for writing and also for reading, because opening a pipe only for writing would wait for ever.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).open(path)
 }
@@ -90,7 +90,7 @@ pub(crate) fn allocate_above_reserve(path: &Path, bytes: u64, reserve_bytes: u64
     if gaps.is_empty() {
         return Ok(true);
     }
-    // Cores would each count on the same free space.
+    // Serialised, or several cores would count on the same free space.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _alone = ONE_AT_A_TIME.lock();
     let needed: u64 = gaps.iter().map(|gap| gap.range.end - gap.range.start).sum();
@@ -103,7 +103,7 @@ pub(crate) fn allocate_above_reserve(path: &Path, bytes: u64, reserve_bytes: u64
     }
 }
 
-/// How much of a file has blocks. Those of its bookkeeping can hide a small hole.
+/// The allocated bytes of a file. Its metadata blocks count too, and can hide a small hole.
 pub(crate) fn allocated_bytes(file: &std::fs::Metadata) -> u64 {
     file.len().min(file.blocks() * 512)
 }
@@ -148,7 +148,7 @@ fn fill(file: &File, gap: &UnallocatedRange) -> io::Result<()> {
             .try_for_each(|start| fallocate(file, mode, start..gap.range.end.min(start + PIECE_BYTES))),
         filled => filled,
     };
-    // Unsharing goes through the page cache, and the next writes pass that by.
+    // Sync, since unsharing goes through the page cache, which the next writes bypass.
     if gap.is_shared { filled.and(file.sync_data()) } else { filled }
 }
 
@@ -163,7 +163,7 @@ fn extents(file: &File, range: Range<u64>) -> io::Result<Vec<FiemapExtent>> {
         reserved: 0,
         extents: [FiemapExtent::default(); EXTENTS_AT_ONCE],
     };
-    // SAFETY: `file` keeps the descriptor open, and `map` has room for as many extents as it says.
+    // SAFETY: `file` keeps the descriptor open, and `map` has space for as many extents as it says.
     if unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as libc::Ioctl, &raw mut map) } != 0 {
         return Err(io::Error::last_os_error());
     }

@@ -35,7 +35,7 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// At least one sample.
+    /// Panics if `samples` is empty.
     #[must_use]
     pub fn new(mut samples: Vec<Duration>) -> Samples {
         assert!(!samples.is_empty(), "nothing was measured");
@@ -53,7 +53,7 @@ impl Samples {
         self.ascending[rank.clamp(1, count) - 1]
     }
 
-    /// All of them, ascending.
+    /// All samples, ascending.
     #[must_use]
     pub fn ascending(&self) -> &[Duration] {
         &self.ascending
@@ -72,7 +72,7 @@ pub struct Bandwidth {
 /// One flush method of the log, measured with one flush in flight.
 #[derive(Clone, Debug)]
 pub struct FlushRun {
-    /// Which method.
+    /// The method that was measured.
     pub method: FlushMethod,
     /// Records that one flush made durable.
     pub batch: usize,
@@ -121,12 +121,12 @@ impl BaselineFile {
         Ok(BaselineFile { file, block, offset: 0, _scratch: scratch })
     }
 
-    /// Writes the next place durably.
+    /// Writes durably at the next offset, wrapping around at the end of the file.
     pub fn write(&mut self) -> io::Result<()> {
         self.write_only(self.block.bytes().len())
     }
 
-    /// The same with fewer bytes than the file was made for, rounded up to whole blocks.
+    /// Like `write`, with fewer bytes than the file was made for, rounded up to whole blocks.
     pub fn write_only(&mut self, bytes: usize) -> io::Result<()> {
         let blocks = &self.block.bytes()[..bytes.next_multiple_of(BLOCK_BYTES)];
         let offset = if self.offset + blocks.len() as u64 > BASELINE_FILE_BYTES { 0 } else { self.offset };

@@ -71,7 +71,7 @@ impl BufferPool {
         buffer.permit = Some(self.inner.capacity.acquire(u64::from(buffer.blocks())).await);
     }
 
-    /// The buffer that another core has lent. Waits like `take`.
+    /// Admits a buffer that another core has lent. Waits like `take`.
     pub async fn borrow(&self, lent: LentBuffer) -> ChunkBuffer {
         let permit = self.inner.capacity.acquire((lent.bytes() / BLOCK_BYTES) as u64).await;
         ChunkBuffer::new(BufferMemory::Borrowed(lent.admit()), Some(permit))
@@ -135,7 +135,7 @@ enum BufferMemory {
     Taken(Rc<DmaBuffer>),
     /// From a read, and counted by its pool; glommio makes it read-only.
     Read(DmaBuffer, Rc<BufferPoolInner>),
-    /// Of another core.
+    /// Lent by another core.
     Borrowed(BorrowedBuffer),
 }
 
@@ -151,12 +151,13 @@ impl ChunkBuffer {
         Rc::get_mut(dma).expect("filled before it is shared").as_bytes_mut()
     }
 
-    /// Its permit from the pool. Once that is dropped, another bound must cover the buffer.
+    /// Takes the buffer's permit from the pool out of it. Once the permit is dropped, another limit must cover the
+    /// buffer.
     pub fn take_permit(&mut self) -> Option<Permit> {
         self.permit.take()
     }
 
-    /// The payload of that length.
+    /// The first `payload_bytes` of the payload.
     #[must_use]
     pub fn payload(&self, payload_bytes: usize) -> &[u8] {
         &self.after_header()[..payload_bytes]
@@ -188,7 +189,7 @@ impl ChunkBuffer {
         Some(Rc::clone(dma))
     }
 
-    /// The right to write the header. There is one at most, for all cores.
+    /// Takes the right to write the header. It is given out at most once, across all cores.
     pub(crate) fn take_header(&self) -> Option<&Rc<DmaBuffer>> {
         let writable = match &self.memory {
             BufferMemory::Taken(dma) => Some(dma),

@@ -23,13 +23,14 @@ pub struct ChunkFileHeader {
     pub node: NodeId,
     /// The core.
     pub core: CoreId,
-    /// Its number.
+    /// The file's id.
     pub file: FileId,
-    /// Of its slots.
+    /// A random number that ties the slots to this file.
     pub signature: u64,
-    /// It gets new chunks, which only the slots in front of them tell. The table is complete once it is closed.
+    /// Whether the file takes new chunks. If so, only the slot in front of each chunk records it: the table is complete
+    /// only once the file is closed.
     pub is_open: bool,
-    /// If it has a list in the place of the table: the number of its slots, and their checksum.
+    /// If a compact list replaces the slot table: the number of its slots, and their checksum.
     pub list: Option<(u32, u32)>,
 }
 

@@ -67,7 +67,7 @@ pub enum ChunkOpenError {
     /// The system refused something.
     #[error("{path}: cannot {action}: {error}")]
     System {
-        /// Which file.
+        /// The file or folder.
         path: PathBuf,
         /// What was tried.
         action: &'static str,
@@ -81,7 +81,7 @@ pub enum ChunkOpenError {
         .found.file.0, .found.core.0, .found.node.0
     )]
     NotOurs {
-        /// Which file.
+        /// The misplaced file.
         path: PathBuf,
         /// Its header.
         found: ChunkFileHeader,
@@ -89,7 +89,7 @@ pub enum ChunkOpenError {
     /// Made by another version.
     #[error("{path}: has format version {found}: start the program that made it")]
     Version {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// Its format version.
         found: u32,
@@ -124,7 +124,7 @@ pub struct FoundChunkFile {
     pub start: ChunkFileIndex,
     /// The repairs it needs.
     pub repairs: Vec<FileRepair>,
-    /// Slots of its table that can be neither read nor believed.
+    /// The number of corrupt or unreadable slots in its table.
     pub damaged_slots: usize,
     /// Its slot table on disk is not complete: `repair` writes it.
     pub is_open: bool,
@@ -201,7 +201,7 @@ impl ChunkFiles {
         })
     }
 
-    /// The files that a start would miss. Blocking.
+    /// The files that the inventory lists, but that are missing from their drive. Blocking.
     #[must_use]
     pub fn absent(dir: &DataDirView, core: CoreId) -> Vec<PathBuf> {
         let mut files = inventory::Inventory::read(dir, core).files;
@@ -215,7 +215,7 @@ impl ChunkFiles {
         files.into_iter().map(|file| dir.chunk_path(core, file)).collect()
     }
 
-    /// Without any open file.
+    /// Starts with no file known or open.
     #[must_use]
     pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
         let dir = dir.view().clone();
@@ -239,7 +239,7 @@ impl ChunkFiles {
         ChunkFiles { inner: Rc::new(inner) }
     }
 
-    /// A file was found. `missing` checks it from now on.
+    /// Registers an existing file, which `missing` checks from now on.
     pub fn add(&self, file: FileId) {
         self.inner.known.borrow_mut().insert(file);
     }
@@ -314,20 +314,20 @@ impl ChunkFiles {
         direct_io::write(&file, joined, offset_of(extent)).await
     }
 
-    /// Allocates what a copy has left out of a file, unless that takes from the reserve. Returns whether it may be
-    /// opened.
+    /// Allocates the holes and shared blocks that copying left in a file, unless that takes from the reserve. Returns
+    /// whether the file may be opened for writing.
     pub async fn allocate(&self, file: FileId, reserve_bytes: u64) -> io::Result<bool> {
         let path = self.path(file);
         new_file::blocking(move || allocation::allocate_above_reserve(&path, FILE_BYTES, reserve_bytes)).await
     }
 
-    /// Notes durably that a file gets new chunks.
+    /// Opens a file for new chunks, and durably marks it as open in its header.
     pub async fn open(&self, file: FileId, signature: u64) -> io::Result<()> {
         self.open_to_write(file).await?;
         self.write_header(self.inner.header(file, signature)).await
     }
 
-    /// Writes the slot table of a file, which gets no new chunks, and then notes that it is complete.
+    /// Closes a file for new chunks: writes its slot table, and then marks it as closed in its header.
     pub async fn close_file(&self, file: FileId, signature: u64, table: &[u8], is_list: bool) -> io::Result<()> {
         assert!(table.len() == TABLE_BYTES || is_list && table.len() < TABLE_BYTES, "a table of {} bytes", table.len());
         let opened = self.inner.file(file)?;
@@ -405,8 +405,8 @@ impl ChunkFiles {
         self.inner.dir.chunk_path(self.inner.core, file)
     }
 
-    /// A folder or file of this core on a drive that has lost its name. Writes to it still succeed, and end with the
-    /// process. Each call checks a few files from `next` on, and advances that.
+    /// Finds a folder or file of this core that was deleted or moved. Writes to such a file still succeed, but are lost
+    /// when the process ends. Each call checks a few files from `next` on, and advances `next`.
     pub async fn missing(&self, drive: DriveId, next: &mut FileId) -> Option<PathBuf> {
         let dir = &self.inner.dir;
         let from = first_file(drive).max(*next);
@@ -446,7 +446,7 @@ impl ChunkFiles {
         found.map(|(space, _)| space)
     }
 
-    /// As `free_space` last found them.
+    /// The drives that had no free inodes at their last `free_space`.
     #[must_use]
     pub fn drives_without_inodes(&self) -> BTreeSet<DriveId> {
         self.inner.without_inodes.borrow().clone()
@@ -493,7 +493,7 @@ impl ChunkFilesInner {
         close(evicted).await.map(|()| opened)
     }
 
-    /// That of an open file.
+    /// The header of a file that is open for new chunks.
     fn header(&self, file: FileId, signature: u64) -> ChunkFileHeader {
         ChunkFileHeader { node: self.dir.node(), core: self.core, file, signature, is_open: true, list: None }
     }
@@ -593,7 +593,7 @@ pub(crate) fn load_file(
     read_ahead(&opened, true);
     let front = read_inline_slots(&opened, length, &mut skips).map_err(system_error(&path, "read it"))?;
     let signature = header.map_or_else(|| most_frequent_signature(file, &table, &front), |header| header.signature);
-    // The table of an open file is of an earlier time.
+    // The table of an open file is stale, so its bad slots do not count.
     let damaged_slots = header.filter(|header| !header.is_open).map_or(0, |header| damaged_in(&header));
     let in_front = front
         .chunks_exact(SLOT_BYTES)
@@ -606,7 +606,7 @@ pub(crate) fn load_file(
     Ok(FoundChunkFile { start, repairs, damaged_slots, is_open: true })
 }
 
-/// What lies where the slot of a chunk would be, for every block of the data region.
+/// Reads the bytes at the start of every block of the data region, where a chunk's inline slot would be.
 fn read_inline_slots(file: &File, length: u64, skips: &mut u32) -> io::Result<Vec<u8>> {
     let mut fronts = Vec::with_capacity(TABLE_BYTES);
     let mut piece = vec![0; SCAN_PIECE_BYTES];
@@ -665,7 +665,8 @@ fn repair(path: &Path, header: &[u8; SECTOR_BYTES], table: &[u8]) -> io::Result<
     file.sync_all()
 }
 
-/// The kernel would read far more than a header and a list. It is only a hint, so a failure does not matter.
+/// Turns the kernel's readahead on or off: it would read far more than a header and a list. This is only a hint, so a
+/// failure does not matter.
 #[allow(unsafe_code)]
 fn read_ahead(file: &File, is_wanted: bool) {
     let advice = if is_wanted { libc::POSIX_FADV_NORMAL } else { libc::POSIX_FADV_RANDOM };

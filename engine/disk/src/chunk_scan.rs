@@ -40,7 +40,7 @@ pub struct ChunkScan {
 }
 
 impl ChunkScan {
-    /// Nothing is read yet.
+    /// Creates a scan without reading anything.
     #[must_use]
     pub fn new(dir: Arc<DataDir>, core: CoreId, drive: DriveId, reserve_bytes: u64) -> ChunkScan {
         ChunkScan {
@@ -58,7 +58,7 @@ impl ChunkScan {
         }
     }
 
-    /// How far it has come.
+    /// The scan's progress, as logic gets it.
     #[must_use]
     pub fn scanned(&self) -> DriveScanResult {
         match self.unread.as_ref().map(BTreeSet::last) {
@@ -86,7 +86,7 @@ impl ChunkScan {
                 self.compare(files.into_iter().collect());
             }
         } else {
-            // A shorter one is still being copied.
+            // A file shorter than `FILE_BYTES` is still being copied back.
             let view = self.dir.view();
             let is_back = |file: &FileId| {
                 fs::metadata(view.chunk_path(self.core, *file)).is_ok_and(|found| found.len() >= FILE_BYTES)
@@ -102,7 +102,8 @@ impl ChunkScan {
         self.absent.first().map(|file| self.dir.view().chunk_path(self.core, *file))
     }
 
-    /// Brings the inventory up to date with the files that were listed. With `forgets`, nothing is absent afterwards.
+    /// Brings the inventory up to date with the files that were listed. With `forgets`, it also drops the entries of
+    /// absent files and drives.
     pub fn update_inventory(&mut self, forgets: bool) {
         let entry = |file| inventory::entry_of_file(self.dir.view(), self.core, file);
         for file in self.not_in_inventory.drain(..) {
@@ -116,7 +117,8 @@ impl ChunkScan {
         }
     }
 
-    /// Finds what is absent. The data directory also answers for drives that the node no longer has.
+    /// Compares the listed files with the inventory. The scan of the data directory also covers drives that the node no
+    /// longer has.
     fn compare(&mut self, listed: BTreeSet<FileId>) {
         let view = self.dir.view();
         let Inventory { files, absent_drives } = Inventory::read(view, self.core);
@@ -132,8 +134,8 @@ impl ChunkScan {
         self.unread = Some(listed);
     }
 
-    /// Reads and syncs one of them; `None` if the device fails, or the file is forbidden. With `skips_errors`, the
-    /// chunks that begin in unreadable blocks are lost.
+    /// Reads and syncs one of the `unread` files; `None` if the device fails, or the file is forbidden. With
+    /// `skips_errors`, the chunks that begin in unreadable blocks are lost.
     pub fn read(&mut self, file: FileId, skips_errors: bool) -> Result<Option<FoundChunkFile>, ChunkOpenError> {
         let view = self.dir.view();
         let loaded = chunk_files::load_file(view, self.core, file, if skips_errors { SKIPS_MAX } else { 0 });

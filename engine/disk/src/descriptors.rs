@@ -1,15 +1,16 @@
 //! File descriptors: how many a node may open, and how files and connections share them.
 //!
 //! A process without free descriptors cannot make its vote or its log durable, and ends (promise P6). So connections
-//! must never take the last one. Files get half of the limit, clients at most a quarter; links from peers and links to
-//! peers share the rest equally. Chunk files are opened when they are needed, so their number does not matter.
+//! must never take the last one. Files get half of the limit, clients at most a quarter; connections from peers and
+//! connections to peers share the rest equally. Chunk files are opened when they are needed, so their number does not
+//! matter.
 
 use std::io;
 
 use crate::machine_issue::MachineIssue;
 
-/// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one
-/// more.
+/// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each chunk file or
+/// connection takes one more.
 const BASE: u64 = 16;
 const PER_CORE: u64 = 6;
 /// For files that are open only for a moment: votes, snapshots, directories.
@@ -78,7 +79,7 @@ pub fn connections(limit: u64, cores: u16, wanted: u32) -> ConnectionLimits {
     ConnectionLimits { clients, peers: (rest.saturating_sub(clients) / 2).max(1) }
 }
 
-/// Judges whether a node can start under the limit, and serve so many clients.
+/// Judges whether a node can start under the limit, and serve `clients` clients.
 pub(crate) fn check_limit(limit: u64, cores: u16, clients: u32) -> Option<MachineIssue> {
     let needed = needed(cores);
     if limit < needed {

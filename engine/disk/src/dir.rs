@@ -14,7 +14,7 @@
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! core-<n>/scrub            how far its scrub has come
 //! inventory/                what the node has had: see `inventory`, `generations`, `stamp` and `last_start`
-//! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); only `helio salvage` reads it
+//! before-rejoin-<n>/        old contents, moved there by a rejoin (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
 //! - The marker is written last, durably: a directory with a marker has all its parts; one without is empty or not
@@ -55,7 +55,8 @@ const BALLAST: &str = "ballast";
 pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 /// Version of the marker and of the directory's layout. The files in it have versions of their own.
 const FORMAT: u32 = 1;
-/// That of a directory with further drives. A program that would see only a part of its images refuses it.
+/// The format of a directory with further drives, so that an older program, which would see only some images, refuses
+/// it.
 const FORMAT_WITH_DRIVES: u32 = 2;
 /// A marker is smaller than this: a path has at most 4,096 bytes.
 const MARKER_BYTES_MAX: u64 = DRIVES_MAX as u64 * 8192;
@@ -108,7 +109,7 @@ pub enum DirError {
         path: PathBuf,
         /// Its format.
         found: u32,
-        /// Ours.
+        /// The newest format that this program knows.
         known: u32,
     },
     /// Its files have the first format, which only `helio migrate` reads.
@@ -154,7 +155,7 @@ pub enum DirError {
     /// The system refused something.
     #[error("{path}: cannot {action}: {error}")]
     System {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
         /// What was tried.
         action: &'static str,
@@ -242,9 +243,8 @@ impl DataDir {
         self.view.marker.write(&self.view.path)
     }
 
-    /// Adds folders for further cores on all drives, then raises the number in the marker, durably. Until then they
-    /// mean nothing.
-    /// Blocking; call it after `attach`.
+    /// Adds folders for further cores on all drives, then raises the number of cores in the marker, durably. The
+    /// folders have no effect before that. Blocking; call it after `attach`.
     pub fn grow(&mut self, cores: u16) -> Result<(), DirError> {
         assert!(cores > self.view.cores(), "from {} cores to {cores}", self.view.cores());
         for (_, drive) in self.view.drives() {
@@ -281,7 +281,7 @@ impl DataDir {
         }
     }
 
-    /// Paths and contents.
+    /// Read-only access to the directory's paths and contents.
     #[must_use]
     pub fn view(&self) -> &DataDirView {
         &self.view
@@ -439,7 +439,7 @@ impl DataDirView {
         core_dir_in(&self.path, core)
     }
 
-    /// Those on all drives.
+    /// The directories of a core's chunk files on all drives.
     pub(crate) fn core_dirs(&self, core: CoreId) -> impl Iterator<Item = (DriveId, PathBuf)> {
         self.drives().map(move |(drive, path)| (drive, core_dir_in(path, core)))
     }
@@ -543,7 +543,7 @@ impl DirMarker {
         text
     }
 
-    /// `None` if it is damaged. An error is a format whose other lines cannot be read.
+    /// `None` if the text is damaged. `Err` holds the number of an unknown format.
     fn decode(text: &str) -> Option<Result<DirMarker, u32>> {
         let mut lines = text.lines();
         if lines.next() != Some("heliograph data directory") {
@@ -640,8 +640,8 @@ fn classify(path: &Path) -> Result<DirContent, DirError> {
     Ok(DirContent::Nothing)
 }
 
-/// The marker is the same in both formats, so the version of the identity tells, or that of a segment if the identity
-/// is damaged.
+/// Whether the directory has format 1. The marker is the same in both formats, so this checks the version of the
+/// identity, or of a segment if the identity is damaged.
 fn has_first_format(dir: &Path) -> bool {
     // Both have a magic, then their version, and end with a CRC-32.
     let version = |path: &Path, bytes_max: u64| {
@@ -716,7 +716,7 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
 
 /// Takes all rights from users who are neither the owner nor in the group. Kubernetes' `fsGroup` needs the group's.
 ///
-/// Only folders change: `stamp` takes a changed file for a sign of a copy.
+/// Only folders are changed, since `stamp` would take a changed file as a sign of a copy.
 fn close_to_others(path: &Path) -> io::Result<()> {
     let close = |folder: &Path| match fs::metadata(folder)?.mode() {
         mode if mode & 0o007 == 0 => Ok(()),

@@ -20,7 +20,7 @@ use proto::limits::BLOCK_BYTES;
 
 use crate::error::{from_glommio, is_no_descriptor};
 
-/// It lies on a tmpfs, also in containers and under systemd's `PrivateDevices`.
+/// A file that glommio never polls. It lies on a tmpfs, also in containers and under systemd's `PrivateDevices`.
 const NEVER_POLLED: &str = "/dev/null";
 
 /// A zeroed buffer of whole blocks, from io_uring's registered memory while that lasts. For small and medium I/O.
@@ -48,8 +48,8 @@ pub(crate) async fn open_to_read(path: &Path) -> io::Result<DmaFile> {
     open_existing(OpenOptions::new().read(true), path, 0).await
 }
 
-/// The kernel updates a file's access time on the thread that submits the read, and may wait for the filesystem's
-/// journal there. A drive that hangs would stop the whole core.
+/// Opens with O_NOATIME if permitted. The kernel updates a file's access time on the thread that submits the read, and
+/// may wait for the filesystem's journal there. A drive that hangs would stop the whole core.
 async fn open_existing(options: &mut OpenOptions, path: &Path, flags: i32) -> io::Result<DmaFile> {
     match open_unpolled(options.custom_flags(flags | libc::O_NOATIME), path).await {
         // Only the file's owner may use that flag.
@@ -65,8 +65,9 @@ pub(crate) async fn create(path: &Path) -> io::Result<DmaFile> {
     open_unpolled(OpenOptions::new().read(true).write(true).create_new(true), path).await
 }
 
-/// glommio decides by a file's device, once, whether to poll it. So this opens `NEVER_POLLED`, too, and moves the real
-/// file under that descriptor. The result's `path` and `inode` mean nothing.
+/// Opens a file so that glommio never polls it. glommio decides by a file's device, once, whether to poll it. So this
+/// opens `NEVER_POLLED`, too, and moves the real file under that descriptor. The result's `path` and `inode` mean
+/// nothing.
 #[allow(unsafe_code)]
 async fn open_unpolled(options: &OpenOptions, path: &Path) -> io::Result<DmaFile> {
     // First, so that no file is created if descriptors run out.
@@ -112,7 +113,7 @@ pub(crate) async fn read(file: &DmaFile, offset: u64, bytes: usize) -> io::Resul
     Ok(result)
 }
 
-/// A disk with small sectors accepts less, and would hide the mistake.
+/// A disk with small sectors would accept a finer alignment, and hide the mistake.
 fn assert_aligned(offset: u64, bytes: usize) {
     assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "transfer at {offset}");
     assert!(bytes.is_multiple_of(BLOCK_BYTES), "transfer of {bytes} bytes");

@@ -113,9 +113,9 @@ pub enum DriveError {
         "{path}: is the same as {other}, a copy of it, or nested with it: name each drive once, apart from the others and from `data`"
     )]
     Twice {
-        /// The later one.
+        /// The path that was named later.
         path: PathBuf,
-        /// The earlier one.
+        /// The path that was named earlier.
         other: PathBuf,
     },
     /// It belongs to another node.
@@ -155,7 +155,7 @@ pub enum DriveError {
         /// The missing part.
         part: PathBuf,
     },
-    /// What can be wrong with any directory.
+    /// An error that any directory can have.
     #[error(transparent)]
     Dir(#[from] DirError),
 }
@@ -233,7 +233,7 @@ pub(crate) fn check_marker(path: &Path, id: &str) -> io::Result<()> {
     }
 }
 
-/// `None` after a fault of the device, with which a node starts all the same.
+/// Turns a device fault into `None`, since a node starts despite a failing drive.
 fn unless_failing<T>(result: Result<T, DirError>) -> Result<Option<T>, DirError> {
     match result {
         Err(error) if error.is_device_fault() => Ok(None),
@@ -301,9 +301,9 @@ impl DataDir {
     }
 }
 
-/// The wanted drives, sorted out.
+/// The configured drives, split into known and new ones.
 struct DrivePlan {
-    kept: Vec<ListedDrive>, // with their paths of today
+    kept: Vec<ListedDrive>, // with their current paths
     new: Vec<PathBuf>,
 }
 

@@ -1,11 +1,11 @@
-//! Notices that a further drive and its data directory come from different times.
+//! Generation counters, which detect that a further drive and its data directory are from different points in time.
 //!
 //! ```text
 //! GENERATION               on the drive: a number that rises while the drive is written
 //! inventory/drive-<id>     in the data directory: the lowest and the highest number that the drive may have
 //! ```
 //! Each file has two numbers of 20 digits and the CRC-32 of both. It is overwritten in place, which needs no space. All
-//! of this blocks.
+//! functions here are blocking.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -27,7 +27,7 @@ pub(crate) enum Outdated {
     DataDirectory,
 }
 
-/// `None` if they fit each other, or if that cannot be told.
+/// Which of the drive and the data directory is outdated. `None` if they match, or if that cannot be determined.
 pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outdated> {
     // No version that counts generations has used this directory, so none may have used its drive.
     if dir.identity_path().exists() && matches!(dir.path().join(INVENTORY).try_exists(), Ok(false)) {
@@ -42,7 +42,8 @@ pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outda
     }
 }
 
-/// Those of the two files that cannot be compared. Older versions wrote neither.
+/// The generation files of this drive that are missing or corrupt. Empty if neither exists, since older versions wrote
+/// none.
 pub(crate) fn unusable(dir: &DataDirView, id: &str, drive: &Path) -> Vec<PathBuf> {
     let mut paths = vec![drive.join(GENERATION), expectation(dir, id)];
     let has_any = paths.iter().any(|path| path.exists());
@@ -50,8 +51,8 @@ pub(crate) fn unusable(dir: &DataDirView, id: &str, drive: &Path) -> Vec<PathBuf
     paths
 }
 
-/// Makes all earlier copies of the drive, and of the data directory, outdated. After a crash at any point the two fit.
-/// The data directory itself has a `stamp` in place of a generation.
+/// Makes all earlier copies of the drive, and of the data directory, outdated. After a crash at any point the two still
+/// match. The data directory itself has a `stamp` in place of a generation.
 pub fn advance(dir: &DataDirView, drive: DriveId) -> io::Result<()> {
     let Some(id) = dir.drive_id(drive) else { return stamp::renew(dir) };
     let own = dir.drive_path(drive).join(GENERATION);

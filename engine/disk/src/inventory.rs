@@ -5,7 +5,7 @@
 //! inventory/core-<n>/drive-<number>-<id>    empty; that drive was forgotten or outdated, and may have had chunks
 //! ```
 //! An entry is made after its file, and removed before it. Neither is synced: a missing entry only goes unnoticed, and
-//! one too many is dropped when the core turns out to lack nothing. All of this blocks.
+//! one too many is dropped when the core turns out to lack nothing. All functions here are blocking.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,11 +16,11 @@ use proto::ids::CoreId;
 
 use crate::dir::{DataDirView, INVENTORY, core_dir_in, sync_dir};
 
-/// What a core has had.
+/// The chunk files and absent drives that are recorded for one core.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) files: Vec<FileId>,
-    /// With their ids.
+    /// Forgotten or outdated drives that may have had chunks, with their random ids.
     pub(crate) absent_drives: Vec<(DriveId, String)>,
 }
 

@@ -1,8 +1,8 @@
 //! Records each start, to detect a copied data directory, and a `--rejoin` that was only left in a command.
 //!
 //! `inventory/last-start` has the word `plain`, or `rejoin` and the fingerprint of that time. `inventory/original` has
-//! the fingerprint with which the node last had a leader, or a random number if `stamp` has shown a copy since. All of
-//! this blocks.
+//! the fingerprint with which the node last had a leader, or a random number if `stamp` has shown a copy since. All
+//! functions here are blocking.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -15,7 +15,8 @@ use proto::checksum::crc64;
 use crate::dir::{DataDirView, INVENTORY, LOCK};
 use crate::stamp::{self, Provenance};
 
-/// Changes when `LOCK` is copied, or deleted by an operator who has restored a snapshot. 0 if it cannot be read.
+/// Identifies this copy of the directory. Changes when `LOCK` is copied, or deleted by an operator who has restored a
+/// snapshot. 0 if it cannot be read.
 fn fingerprint(dir: &DataDirView) -> u64 {
     let Ok(lock) = fs::metadata(dir.path().join(LOCK)) else { return 0 };
     // Some filesystems number their inodes anew with each mount, and others keep no time of birth.
@@ -23,7 +24,7 @@ fn fingerprint(dir: &DataDirView) -> u64 {
     crc64(&born.map_or(lock.ino().into(), |born| born.as_nanos()).to_le_bytes()).max(1)
 }
 
-/// Whether the last start, of these very files, had `--rejoin`. So it has if that is not known.
+/// Whether the last start with these very files had `--rejoin`. True if that is unknown.
 #[must_use]
 pub fn had_rejoin(dir: &DataDirView) -> bool {
     let text = fs::read_to_string(path(dir)).unwrap_or_default();
@@ -31,7 +32,7 @@ pub fn had_rejoin(dir: &DataDirView) -> bool {
     !text.ends_with('\n') || text == encode(dir, true) && stamp::provenance(dir) != Provenance::Copy
 }
 
-/// Notes this start. A failure only leaves the flag without effect.
+/// Records this start. If that fails, a later `--rejoin` may merely have no effect.
 pub fn record(dir: &DataDirView, has_rejoin: bool) {
     write(dir, &path(dir), &encode(dir, has_rejoin));
 }
@@ -53,7 +54,7 @@ pub fn detect_copy(dir: &DataDirView) -> u64 {
     original.map_or(0, |original| original ^ fingerprint(dir))
 }
 
-/// These files count as the original from now on.
+/// Records these files as the original.
 pub fn record_original(dir: &DataDirView) {
     write(dir, &path_of_original(dir), &format!("{:016x}\n", fingerprint(dir)));
 }

@@ -6,8 +6,8 @@
 //!
 //! Invariants:
 //! - An `Err(io::Error)` of a write or sync is final: nothing of that file is confirmed any more, the caller ends the
-//!   process or retires the drive, and nothing here retries (promise P6). Expected errors (no space, an unreadable sector) are the inner
-//!   result of an [`Outcome`].
+//!   process or retires the drive, and nothing here retries (promise P6). Expected errors (no space, an unreadable
+//!   sector) are the inner result of a [`DiskOutcome`].
 //! - A file appears under its own name only when it is complete and durable: it is made as `*.new`, synced, renamed,
 //!   and its directory synced.
 //! - No file is written by O_DIRECT and through a writable map at the same time.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lender's core                       borrower's core
-//! Lender::lend ------- Lent --------> BufferPool::borrow: a ChunkBuffer on the same memory
+//! Lender::lend ---- LentBuffer -----> BufferPool::borrow: a ChunkBuffer on the same memory
 //! drops the guard <--- Admitted ----- it counts in the borrower's pool
 //! drops the buffer <-- Returned ----- it is dropped
 //! ```
@@ -10,7 +10,7 @@
 //! nobody: the lender polls for them with `collect`.
 //!
 //! Invariants:
-//! - Lent memory stays allocated until its receipt is dropped, also if the lender ends first.
+//! - Lent memory stays allocated until its `LoanToken` is dropped, also if the lender ends first.
 //! - Nobody writes a lent payload. At most one core may write or read the header.
 
 use std::mem::{self, ManuallyDrop};
@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use glommio::io::DmaBuffer;
 
-/// What became of the loans of one lender.
+/// The events that borrowers report to one lender.
 #[derive(Default)]
 pub(crate) struct LoanEvents(Mutex<Vec<LoanEvent>>);
 
@@ -35,7 +35,7 @@ pub struct LentBuffer {
     token: LoanToken,
 }
 
-// SAFETY: the lender keeps the memory until the receipt is dropped, and nobody writes the payload. An alias is of a
+// SAFETY: the lender keeps the memory until the token is dropped, and nobody writes the payload. An alias is of a
 // buffer from the global allocator, which is a pointer and a length without any state of its thread. It is never
 // dropped.
 #[allow(unsafe_code)]
@@ -67,12 +67,12 @@ impl LentBuffer {
         LentBuffer { span, alias, token: LoanToken { loan, events } }
     }
 
-    /// Header, payload and padding.
+    /// The size in bytes of header, payload and padding.
     pub(crate) fn bytes(&self) -> usize {
         self.span.len()
     }
 
-    /// The borrower's pool has admitted it.
+    /// Tells the lender that the borrower's pool has admitted the buffer.
     pub(crate) fn admit(self) -> BorrowedBuffer {
         let LentBuffer { span, alias, token } = self;
         token.events.lock().push(LoanEvent::Admitted(token.loan));

@@ -32,7 +32,7 @@ const _: () = assert!(ROUNDS_BYTES.is_multiple_of(SECTOR_BYTES));
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: cannot {action}: {error}")]
 pub struct LogOpenError {
-    /// Which file.
+    /// The file or directory.
     pub path: PathBuf,
     /// What was tried.
     pub action: &'static str,
@@ -175,7 +175,7 @@ impl SegmentMap {
         }
     }
 
-    /// The first bytes, and zeros in place of the rest, in memory that nobody else changes.
+    /// A private copy of the first `bytes`, with zeros in place of the rest.
     fn copy(&self, bytes: usize) -> io::Result<SegmentMap> {
         let bytes = bytes.min(self.len());
         let mut copy = MmapOptions::new().len(self.len()).map_anon()?;
@@ -222,7 +222,8 @@ impl LogFiles {
         LogFiles::load(dir, false)
     }
 
-    /// Copies the log of a running node as it was after one round. Its flush gets `settle` to finish. Blocking.
+    /// Copies the log of a running node as it was after one flush round. Waits `settle` for that flush to finish.
+    /// Blocking.
     pub fn capture(dir: &DataDirView, settle: Duration) -> Result<LogFiles, LogOpenError> {
         let rounds = read_rounds(dir, false)?;
         std::thread::sleep(settle);

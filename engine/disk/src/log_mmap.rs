@@ -164,7 +164,7 @@ fn submit(
     stored: Option<Sender<()>>,
 ) -> io::Result<SharedReceiver<io::Result<()>>> {
     let (done, receiver) = shared();
-    // Never waits: the queue has room for the one flush that is under way.
+    // Never waits: the queue has space for the one flush that is under way.
     jobs.try_send(FlushJob { files, after, stored, done }).map_err(|_| thread_is_gone())?;
     Ok(receiver)
 }

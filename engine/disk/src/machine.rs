@@ -35,7 +35,8 @@ pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Ve
     findings
 }
 
-/// A seccomp filter may allow rings, and deny their use. An executor would start then, and panic.
+/// Checks that `io_uring_enter` is allowed. A seccomp filter may allow rings, and deny their use. An executor would
+/// start then, and panic.
 #[allow(unsafe_code)]
 fn probe_submitting() -> Result<(), ExecutorError> {
     // SAFETY: the call names no ring and no memory, so it can only fail.
@@ -73,7 +74,7 @@ fn check_descriptors(cores: u16, clients: u32) -> Option<MachineIssue> {
     }
 }
 
-/// Warns if the limit of locked memory may be too low for so many cores.
+/// Warns if the limit of locked memory may be too low for `cores` cores.
 #[must_use]
 pub fn check_memlock(cores: u16) -> Option<MachineIssue> {
     let limit = match memlock_limit() {
@@ -264,8 +265,8 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     statvfs(path).map(|stat| u64::from(stat.f_bavail) * u64::from(stat.f_frsize))
 }
 
-/// Whether a filesystem can make no more files. One that counts none makes them as needed. XFS makes them of free
-/// blocks, so a full one lacks only those.
+/// Whether a filesystem has run out of inodes. One that reports a total of 0 allocates them on demand. XFS allocates
+/// them from free blocks, so a full XFS counts only as full.
 pub fn lacks_inodes(path: &Path) -> io::Result<bool> {
     statvfs(path).map(|stat| stat.f_files > 0 && stat.f_favail == 0 && stat.f_bavail > 0)
 }
@@ -293,7 +294,7 @@ fn is_overwritten_in_place(directory: &Path) -> bool {
     result == 0 && flags & FS_NOCOW_FL != 0
 }
 
-/// The filesystems that need a word to the operator.
+/// The kinds of filesystem that the operator may be warned about.
 #[derive(Clone, Copy)]
 enum FilesystemKind {
     Memory,

@@ -14,7 +14,7 @@ pub enum Severity {
 /// A problem of the machine, with its remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MachineIssue {
-    /// How bad.
+    /// Whether the node can still run.
     pub severity: Severity,
     /// What it is and what to do.
     pub text: String,

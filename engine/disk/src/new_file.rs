@@ -37,7 +37,7 @@ pub(crate) struct FileSpec<'a> {
     pub(crate) header: &'a [u8; SECTOR_BYTES],
     /// A file of the same length to reuse, if it exists. Its contents are overwritten.
     pub(crate) spare: Option<&'a Path>,
-    /// Whether it may be zeroed slowly, with so many bytes done.
+    /// Whether the file may still be zeroed slowly, given the bytes zeroed so far.
     pub(crate) has_time: &'a dyn Fn(u64) -> bool,
 }
 
@@ -111,7 +111,7 @@ async fn fill_open(file: &DmaFile, wanted: FileSpec<'_>, is_allocated: bool) -> 
         direct_io::write_shared(file, piece.clone(), offset).await?;
         offset += length;
         if offset < zeroed_bytes {
-            // Even in a hurry it leaves half of the disk's time to flushes.
+            // Even at full speed, leave half of the disk's time to flushes.
             sleep(if is_slow { SLOW_PAUSE } else { started.elapsed().min(PAUSE_MAX) }).await;
         }
     }

@@ -10,7 +10,8 @@ use crate::descriptors;
 use crate::machine::{self, MEMLOCK_PER_CORE_BYTES};
 use crate::machine_issue::MachineIssue;
 
-/// So many cores fit into the usual limits. Lower limits get a warning with their remedy instead of fewer cores.
+/// This many cores fit into the usual limits. Under lower limits, the node gets a warning with a remedy instead of
+/// fewer cores.
 const CORES_USUAL: u64 = 4;
 /// Descriptors for each pair of cores: three lanes from each of three nodes, in the eighth of the limit that peers get.
 const DESCRIPTORS_PER_CORE_PAIR: u64 = 3 * 3 * 8;
@@ -20,7 +21,7 @@ const PEERS_PER_CORE_PAIR: u64 = 3 * 2;
 const DISK_PER_CORE_BYTES: u64 = 16 * FILE_BYTES;
 /// Client connections of a small node.
 const CLIENTS_MIN: u64 = 4096;
-/// Those of a larger one, for each core.
+/// Client connections of a larger node, for each core.
 const CLIENTS_PER_CORE: u64 = 512;
 
 /// Memory that does not depend on the backlog: the log's tail, descriptions on their way to and from disk, the program.
@@ -37,11 +38,11 @@ pub struct MachineResources {
 }
 
 impl MachineResources {
-    /// That of this process, with a data directory that need not exist yet. Blocking.
+    /// Detects the resources of this process. `data_dir` need not exist yet. Blocking.
     #[must_use]
     pub fn detect(data_dir: &Path) -> MachineResources {
         MachineResources {
-            // It heeds the affinity and the cgroup's quota.
+            // This respects the CPU affinity and the cgroup's quota.
             cpus: std::thread::available_parallelism().map_or(1, |count| count.get() as u64),
             memory_bytes: memory_bytes(|path| fs::read_to_string(path).ok()),
             memlock_bytes: machine::memlock_hard_limit().unwrap_or(u64::MAX),
@@ -50,7 +51,7 @@ impl MachineResources {
         }
     }
 
-    /// As on a machine with so many CPUs and so much memory. 0 keeps what was found.
+    /// Overrides the detected CPUs and memory. 0 keeps the detected value.
     #[must_use]
     pub fn with_overrides(self, cpus: u64, memory_bytes: u64) -> MachineResources {
         let or_found = |stated: u64, found: u64| if stated > 0 { stated } else { found };
@@ -73,17 +74,17 @@ impl MachineResources {
         self.memory_bytes
     }
 
-    /// The budget for the replicated state and the index of chunks, beside cores and a gateway that take so much. It is
-    /// half of the rest, since a node has the state twice while it receives a snapshot. The buffers of a very small
-    /// machine are seldom all in use.
+    /// The memory budget for the replicated state and the chunk index, if cores and gateway use `taken_bytes`. It is
+    /// half of the rest, since a node holds the state twice while it receives a snapshot. A very small machine still
+    /// gets a sixteenth of its memory, since its buffers are seldom all in use.
     #[must_use]
     pub fn state_bytes(&self, taken_bytes: u64) -> u64 {
         (self.memory_bytes.saturating_sub(taken_bytes + FIXED_BYTES) / 2).max(self.memory_bytes / 16)
     }
 
-    /// Cores that take up to `core_bytes` of memory each. They get half of the CPUs, because the kernel's work for
-    /// network and disk takes about as long as ours. They get half of the memory, too: the replicated state needs the
-    /// rest.
+    /// The default number of cores, if each takes up to `core_bytes` of memory. They get half of the CPUs, because the
+    /// kernel's work for network and disk takes about as long as ours. They get half of the memory, too: the replicated
+    /// state needs the rest.
     #[must_use]
     pub fn cores(&self, core_bytes: u64) -> u16 {
         let by_limits = (self.memlock_bytes / 2 / MEMLOCK_PER_CORE_BYTES)
@@ -131,7 +132,7 @@ impl MachineResources {
         Some(MachineIssue::warning(what, "give it more memory, or lower `cache_bytes`, or `cores` of a new node"))
     }
 
-    /// Warns if a node with so many cores and `clients` cannot accept all connections of two equal nodes.
+    /// Warns if a node with `cores` and `clients` cannot accept all connections of two equal nodes.
     #[must_use]
     pub fn check_peers(&self, cores: u16, clients: u32) -> Option<MachineIssue> {
         let pairs = u64::from(cores).pow(2);
@@ -146,7 +147,8 @@ impl MachineResources {
         Some(MachineIssue::warning(what, format!("raise it with `ulimit -n {needed}` or `LimitNOFILE={needed}`")))
     }
 
-    /// Client connections of a node with so many cores. They grow only into descriptors that peers do not need.
+    /// The default limit of client connections for `cores` cores. It grows only into descriptors that peers do not
+    /// need.
     #[must_use]
     pub fn clients(&self, cores: u16) -> u32 {
         (u64::from(cores) * CLIENTS_PER_CORE).min(self.descriptors / 8).max(CLIENTS_MIN) as u32
@@ -180,7 +182,8 @@ fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
     least
 }
 
-/// A file has only its limit, except `memory.stat`. That one also knows the groups that a container cannot see.
+/// Parses a cgroup file. Each holds only its limit, except `memory.stat`, whose hierarchical limit also covers the
+/// groups that a container cannot see.
 fn limit_in(text: &str) -> Option<u64> {
     let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     inherited.unwrap_or(text).trim().parse().ok()

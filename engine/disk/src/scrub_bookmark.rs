@@ -11,7 +11,7 @@ use crate::file_reads;
 
 const NAME: &str = "scrub";
 
-/// Its content; `None` if there is no file. One that cannot be read is returned empty, which counts as damaged.
+/// Reads the bookmark; `None` if there is no file. An unreadable one is returned empty, which counts as damaged.
 /// Blocking.
 #[must_use]
 pub fn read(dir: &DataDirView, core: CoreId) -> Option<Vec<u8>> {
@@ -25,7 +25,7 @@ pub fn read(dir: &DataDirView, core: CoreId) -> Option<Vec<u8>> {
     }
 }
 
-/// Overwrites it in place, which needs no space on a full disk. Blocking.
+/// Overwrites the bookmark in place, which needs no space on a full disk. Blocking.
 pub fn write(dir: &DataDirView, core: CoreId, bytes: &[u8]) -> io::Result<()> {
     let mut file =
         File::options().read(true).write(true).create(true).truncate(false).open(dir.core_dir(core).join(NAME))?;

@@ -36,7 +36,7 @@ impl SemaphoreState {
 }
 
 impl FairSemaphore {
-    /// With that many units, all free.
+    /// A semaphore with `total` units, all free.
     pub fn new(total: u64) -> FairSemaphore {
         FairSemaphore {
             state: Rc::new(RefCell::new(SemaphoreState { total, free: total, next_waiter: 0, queue: VecDeque::new() })),
@@ -65,7 +65,7 @@ impl FairSemaphore {
     }
 }
 
-/// Units taken from a budget; given back on drop.
+/// Units taken from a semaphore, which are released on drop.
 #[derive(Debug)]
 pub struct Permit {
     semaphore: FairSemaphore,

@@ -27,7 +27,7 @@ impl DataDir {
                 tracing::warn!(folder = %folder.display(), "set aside the images on a drive");
             }
         }
-        // It has no images, and the new directory must not miss those of the old one.
+        // The inventory holds no images, and would make the new directory report the old chunk files as missing.
         let inventory = view.path().join(INVENTORY);
         if inventory.exists() {
             fs::remove_dir_all(&inventory).map_err(system_error(&inventory, "remove it"))?;

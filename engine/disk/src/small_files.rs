@@ -25,7 +25,7 @@ use crate::new_file::blocking;
 /// Where the copies lie: in different blocks of any disk of today.
 const COPY_OFFSETS: [u64; 2] = [0, 4096];
 const VOTE_FILE_BYTES: u64 = 8192;
-/// An identity is far smaller.
+/// A limit for reading; a real identity file is far smaller.
 const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 
 /// One copy of term and vote, as logic encodes it.

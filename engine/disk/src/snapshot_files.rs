@@ -35,9 +35,9 @@ const PART_BYTES: usize = 256 << 10;
 /// The snapshots as found at start, mapped.
 #[derive(Debug)]
 pub struct SnapshotMaps {
-    // None: the device fails to read it.
+    // `None`: the device fails to read that snapshot.
     maps: Vec<(LogIndex, Option<SegmentMap>)>,
-    /// Their pages.
+    /// The page files of these snapshots.
     pub pages: PageFolder,
 }
 
@@ -70,7 +70,7 @@ impl SnapshotMaps {
         Ok(SnapshotMaps { maps, pages: PageFolder::list(&dir.snapshots_dir())? })
     }
 
-    /// The newest one that the device failed to read. It may be intact.
+    /// The newest snapshot that the device failed to read. It may be intact.
     #[must_use]
     pub fn unreadable(&self) -> Option<LogIndex> {
         self.maps.iter().rfind(|(_, map)| map.is_none()).map(|(index, _)| *index)
@@ -243,7 +243,7 @@ fn not_begun() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the snapshot was not begun")
 }
 
-/// Reserves space for the next snapshots, as far as the disk has it. None is given back until `wanted` is known.
+/// Reserves space for the next snapshots, as far as the disk has it. No space is released until `wanted` is known.
 fn size_ballast(dir: &DataDirView, wanted: Option<u64>) {
     let newest = dir.snapshots().ok().and_then(|indexes| fs::metadata(dir.snapshot_path(*indexes.last()?)).ok());
     let least = newest.map_or(0, |newest| 2 * newest.len()).max(BALLAST_BYTES_MIN);

@@ -1,11 +1,10 @@
-//! Notices a backup that was written over a data directory. See `docs/design/restores.md#telling-a-copy`.
+//! Detects a backup that was restored over a data directory. See `docs/design/restores.md#telling-a-copy`.
 //!
 //! ```text
-//! inventory/stamp    IDENTITY CREATED VOTES: which file this is, its Unix time in seconds, the counter of the vote
-//! file
+//! inventory/stamp    IDENTITY CREATED VOTES: which file this is, its Unix time in seconds, the vote counter
 //! ```
 //! The node keeps replacing the stamp by a new file that names itself. So the text in a backup names a file that is
-//! gone, whether a restore overwrites the stamp or replaces it. All of this blocks.
+//! gone, whether a restore overwrites the stamp or replaces it. All functions here are blocking.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
@@ -18,10 +17,10 @@ use crate::dir::{DataDirView, INVENTORY, LOCK, make_part, publish};
 use crate::{file_reads, small_files};
 
 const TEXT_BYTES_MAX: u64 = 128;
-/// From creating a stamp to renaming it, which is its last change.
+/// Longest time from creating a stamp to renaming it, which is its last change.
 const WRITING_SECONDS_MAX: i64 = 2;
 
-/// What the files of a data directory are.
+/// Whether the files of a data directory are the originals or a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Provenance {
     /// Those that the node wrote last.
@@ -31,7 +30,7 @@ pub(crate) enum Provenance {
     Copy,
 }
 
-/// Call it before the node writes to its log.
+/// Determines whether the directory is the original. Call it before the node writes to its log.
 pub(crate) fn provenance(dir: &DataDirView) -> Provenance {
     match file_reads::open(&path(dir)) {
         Ok(stamp) => provenance_of_stamp(dir, &stamp).unwrap_or(Provenance::Doubtful),
@@ -56,7 +55,7 @@ pub(crate) fn renew(dir: &DataDirView) -> io::Result<()> {
     publish(&new, &target)
 }
 
-/// `None` if it is damaged.
+/// `None` if the stamp is damaged.
 fn provenance_of_stamp(dir: &DataDirView, stamp: &File) -> Option<Provenance> {
     let mut text = String::new();
     stamp.take(TEXT_BYTES_MAX).read_to_string(&mut text).ok()?;
@@ -91,7 +90,7 @@ fn is_log_touched(dir: &DataDirView) -> bool {
         || is_changed && !is_explained
 }
 
-/// What no later file has, and neither `chown` nor a new mount changes.
+/// An identity that no later file shares, and that neither `chown` nor a new mount changes.
 fn unique_identity(file: &File, metadata: &Metadata) -> Option<String> {
     match birth(metadata) {
         Some(born) => Some(format!("born-{}", born.duration_since(UNIX_EPOCH).ok()?.as_nanos())),
@@ -99,7 +98,7 @@ fn unique_identity(file: &File, metadata: &Metadata) -> Option<String> {
     }
 }
 
-/// Some filesystems report 0 in place of none.
+/// The file's creation time. Some filesystems report 0 if they keep none.
 fn birth(metadata: &Metadata) -> Option<SystemTime> {
     metadata.created().ok().filter(|born| *born > UNIX_EPOCH)
 }

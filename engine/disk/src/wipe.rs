@@ -25,7 +25,7 @@ pub struct DirtyBlocks {
 }
 
 impl DirtyBlocks {
-    /// Reads extents of the chunk file at `path`. Changes nothing. What cannot be read counts as remains.
+    /// Reads extents of the chunk file at `path`. Changes nothing. An unreadable extent counts as dirty.
     pub async fn find(path: &Path, extents: &[Extent]) -> io::Result<DirtyBlocks> {
         let file = direct_io::open(path, libc::O_DSYNC).await?;
         let found = RefCell::new(Vec::new());
@@ -40,13 +40,13 @@ impl DirtyBlocks {
         Ok(DirtyBlocks { file, extents: found.into_inner() })
     }
 
-    /// Whether all is zeros already.
+    /// Whether all blocks are zero already.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.extents.is_empty()
     }
 
-    /// The zeros are durable when it returns.
+    /// Overwrites the blocks with zeros, which are durable when it returns.
     pub async fn overwrite(self) -> io::Result<()> {
         let write = async |&extent: &Extent| {
             let mut zeros = allocate_dma_buffer_global(extent.blocks as usize * BLOCK_BYTES);

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use crate::semaphore::{FairSemaphore, Permit};
 
-/// Enough for a hard disk to sort its queue, and half of the silence after which a node counts as down.
+/// The target latency of a write: enough for a hard disk to sort its queue, and half of the silence after which a node
+/// counts as down.
 const WRITE_TIME_MAX: Duration = Duration::from_millis(300);
-/// Until the drive has shown its speed.
+/// The initial depth, until the drive has shown its speed.
 const DEPTH_FIRST: u64 = 4;
 
 /// An adaptive limit on concurrent chunk writes to the log's drive.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use logic::io::events::SegmentId;
 
-/// Without a flush for so long, there is nobody to disturb. The log may even wait for the segment.
+/// After this long without a flush, zeroing runs at full speed: there is no flush to disturb, and the log may even be
+/// waiting for the segment.
 const QUIET: Duration = Duration::from_secs(1);
 
 /// Decides whether the next log segment may be zeroed at a reduced rate.
@@ -26,14 +27,14 @@ struct LastFlush {
 }
 
 impl ZeroingPace {
-    /// A flush writes up to that byte of a segment.
+    /// Notes that a flush writes a segment up to the offset `end`.
     pub(crate) fn on_write(&self, segment: SegmentId, end: u64, now: Instant) {
         self.first.set(self.first.get().or(Some(segment)));
         self.last.set(Some(LastFlush { segment, end, at: now }));
     }
 
-    /// Zeroing stays twice as far as the active segment is filled, so it is done when that is half full. After a start
-    /// it does not pause.
+    /// Whether zeroing `next` may be slow. It must stay twice as far as the active segment is filled, so that it is
+    /// done when that is half full. It is never slow during the first segment after a start.
     pub(crate) fn has_time(&self, next: SegmentId, zeroed_bytes: u64, now: Instant) -> bool {
         self.last.get().is_some_and(|last| {
             last.segment.0 + 1 == next.0

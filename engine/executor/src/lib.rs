@@ -34,8 +34,8 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const BLOCKING_THREADS: usize = 3;
 /// An unoptimised build copies a task's future a dozen times when it spawns it, and nested tasks add up.
 const STACK_BYTES: usize = 16 << 20;
-/// The kernel frees the rings of a node that has just stopped in the background. A start waits so long for their
-/// memory.
+/// The kernel frees the rings of a node that has just stopped in the background. A start waits up to this long for
+/// their locked memory.
 const MEMLOCK_WAIT: Duration = Duration::from_secs(3);
 const MEMLOCK_PAUSE: Duration = Duration::from_millis(200);
 /// Where the hard limit of locked memory is set.

@@ -5,7 +5,7 @@
 //! the core: ClientOpened --> reader: frames -> Input::Client, bodies into buffers    send queue <- Effect::ClientSend
 //!           ClientClosed when either direction has ended
 //! ```
-//! A receiver that opens its inbox at another node than its home is passed on (`proxy`).
+//! A receiver that opens its inbox at a node other than its home is proxied there (`proxy`).
 //!
 //! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory
 //! of the core), frames and bytes queued for a client (send queue). A client that breaks the protocol gets `Failure`
@@ -57,7 +57,7 @@ pub(crate) async fn accept_gateway(core: Rc<Core>, listener: Rc<Listener>, addre
     }
 }
 
-/// Tells logic of the refusals that `take` returns. Never ends.
+/// Periodically reports the refusals that `take` returns to logic. Never returns.
 pub(crate) async fn count_refusals(core: Rc<Core>, take: impl Fn() -> Vec<(Refusal, u64)>) {
     loop {
         sleep(REFUSALS_REPORT_INTERVAL).await;
@@ -85,7 +85,7 @@ pub(crate) async fn dispatch(core: Rc<Core>, handover: Option<Handover>, accepte
     send_to_core(core, accepted, hello, None).await;
 }
 
-/// On core 0: the same for a connection that another node passes on, at the port for peers.
+/// On core 0: like `dispatch`, for a client connection that another node proxies to the peer port.
 pub(crate) async fn dispatch_proxied(core: Rc<Core>, accepted: AcceptedConnection, hello: ClientRequest) {
     let Some(forwarded) = ForwardedIdentity::verify(&core, &accepted, &hello) else {
         core.discarded.count(DiscardReason::NotMember);
@@ -252,7 +252,7 @@ async fn read(
             Ok(request) => request,
             Err(violation) => break violation,
         };
-        // Only at the first request: after that, logic may have something to say on this connection.
+        // Proxy only at the first request: after that, logic may have replies of its own for this connection.
         if let Some(client) = proxyable.take()
             && core.replies.take_welcome(conn)
             && let ClientRequest::OpenInbox { name, .. } = &message

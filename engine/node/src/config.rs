@@ -1,7 +1,8 @@
 //! The configuration of a node: a TOML file, command-line flags, or both.
 //!
-//! A setting is one field of `NodeConfig`: it is the key in the file and the flag, and its comment is the flag's help. An empty
-//! text or path means that it is not set, and so does 0 for `cores`, `copies` and the sizes that follow the machine.
+//! A setting is one field of `NodeConfig`: it is the key in the file and the flag, and its comment is the flag's help.
+//! An empty text or path means that it is not set, and so does 0 for `cores`, `copies` and the sizes that follow the
+//! machine.
 //!
 //! Every field has a default except the node's id and its data directory. An unknown key is an error that names the key
 //! and its line, since silently ignoring a misspelt limit is worse than not starting. After `NodeConfig::check` the
@@ -276,7 +277,7 @@ pub enum ConfigError {
     /// The file could not be read.
     #[error("cannot read the configuration {path}: {error}")]
     Unreadable {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// Why, and the remedy.
         error: String,
@@ -284,7 +285,7 @@ pub enum ConfigError {
     /// The file is not TOML of this shape: a syntax error, a wrong type, or an unknown key.
     #[error("{origin} line {line}: {message}")]
     Syntax {
-        /// Which file.
+        /// The file's name, as given to `NodeConfig::parse`.
         origin: String,
         /// Counted from 1.
         line: usize,
@@ -296,13 +297,13 @@ pub enum ConfigError {
         "node {node} has no cluster: add it to one that runs with --join HOST:PORT, or name all members of a new one with --member, the same on every node. (Only node 1 can form a cluster alone)"
     )]
     MembersMissing {
-        /// Its id.
+        /// The node's id.
         node: u64,
     },
     /// An invalid value.
     #[error("{key} = {found}: {rule}")]
     Value {
-        /// Which key.
+        /// The setting's name.
         key: &'static str,
         /// Its value.
         found: String,
@@ -551,7 +552,7 @@ impl NodeConfig {
         NodeId(self.node)
     }
 
-    /// The further drives that a start asks for.
+    /// The options for the further drives, as `disk` takes them.
     pub(crate) fn drive_options(&self) -> DriveOptions<'_> {
         DriveOptions {
             paths: &self.drives,
@@ -579,7 +580,8 @@ impl NodeConfig {
     }
 }
 
-/// The flags of `NodeConfig` that a command line has. The command needs an argument `config`, which can replace the required ones.
+/// The `NodeConfig` flags given on a command line. The command must define an argument `config`, whose presence makes
+/// the required flags optional.
 #[derive(Debug)]
 pub struct Flags(ArgMatches);
 

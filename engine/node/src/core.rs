@@ -70,7 +70,7 @@ use crate::error::NodeError;
 pub(crate) struct NewClient {
     pub(crate) accepted: AcceptedConnection,
     pub(crate) hello: ClientRequest,
-    /// Of the node that has passed it on.
+    /// Set if another node proxies this connection.
     pub(crate) forwarded: Option<ForwardedIdentity>,
     pub(crate) assignment: Assignment,
 }
@@ -83,9 +83,9 @@ pub(crate) enum MeshItem {
     Peer(PeerMessage),
     /// A message on another lane.
     Data(Box<CoreMessage>),
-    /// A client that that core is to serve.
+    /// A client connection for the receiving core to serve.
     Client(Box<NewClient>),
-    /// A peer's connection to that core.
+    /// A peer connection for the receiving core to serve.
     Connection(Box<AcceptedConnection>),
     /// From core 0: the cluster, and this node's incarnation.
     Cluster(ClusterId, Incarnation),
@@ -146,7 +146,7 @@ pub(crate) struct Core {
     pub(crate) chunks: ChunkFiles,
     pub(crate) dir: DataDirView,
     pub(crate) drives: BTreeMap<DriveId, CoreDrive>,
-    pub(crate) bookmark: Cell<Option<Vec<u8>>>, // the newest one, if it is still to be written
+    pub(crate) bookmark: Cell<Option<Vec<u8>>>, // the scrub's newest, if not yet written
     pub(crate) group: Option<GroupFiles>,
 
     pub(crate) shares: ClientShares,
@@ -203,7 +203,7 @@ impl Core {
         self.membership.add_member(node);
     }
 
-    /// The cluster is now known, or the node has a new incarnation: every connection is opened again with it.
+    /// Sets the cluster and this node's incarnation. If either has changed, all peer connections are reopened.
     pub(crate) fn set_cluster(&self, cluster: ClusterId, incarnation: Incarnation) {
         if self.membership.set_cluster(cluster, incarnation) {
             self.peers.reset(cluster, incarnation);

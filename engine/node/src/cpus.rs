@@ -1,7 +1,7 @@
 //! CPU affinity of a node's threads.
 //!
-//! Event loops that are pinned have their CPUs to themselves: every other thread of the process leaves those, unless no
-//! other is left.
+//! Pinned event loops have their CPUs to themselves: all other threads of the process are moved off those CPUs, unless
+//! no other CPU is left.
 
 use std::fs;
 use std::io;
@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use transport::yield_to_io;
 
-/// Why a text is no list of CPUs. The message is the rule that it breaks.
+/// Why a CPU list is invalid. The message is the rule that it breaks.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CpuListError {
     #[error("must be a list of CPUs below {}, like \"2-5,8\"", CpuSet::MAX_CPU)]
@@ -68,7 +68,7 @@ pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
     for entry in fs::read_dir("/proc/self/task")? {
         let thread = entry?.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
         match sched_setaffinity(thread, &set_of(&others)) {
-            // It has ended, or it is a worker of io_uring, which the kernel places.
+            // The thread has ended, or it is an io_uring worker, which the kernel places.
             Ok(()) | Err(Errno::SRCH | Errno::INVAL) => {}
             Err(error) => return Err(error.into()),
         }
@@ -96,7 +96,7 @@ pub(crate) fn check(loops: &[usize], polls: bool) -> Option<MachineIssue> {
         );
         return finding(Severity::Refusal, text);
     }
-    // It is less than the allowed CPUs only under a quota.
+    // `available_parallelism` is less than the allowed CPUs only under a cgroup quota.
     let quota = thread::available_parallelism().ok()?.get();
     if polls && quota < allowed().ok()?.len() && quota <= loops.len() {
         let text = format!(

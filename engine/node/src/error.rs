@@ -32,7 +32,7 @@ pub enum NodeError {
          with `helio keys init`, and start the node with --key FILE. If only trusted programs can reach that address, use --insecure"
     )]
     Open {
-        /// The address.
+        /// The listening address that other machines can reach.
         address: String,
     },
     /// Another process uses the data directory.
@@ -56,7 +56,7 @@ pub enum NodeError {
     /// A promise can no longer be kept: a write or sync failed, or an invariant is broken.
     #[error("core {core} ended the node: {text}")]
     Fatal {
-        /// Which core.
+        /// The core's number.
         core: u16,
         /// The problem, and the remedy.
         text: String,
@@ -64,7 +64,7 @@ pub enum NodeError {
     /// A core did not end within `STOP_TIMEOUT` of being asked to.
     #[error("core {core} did not stop within {seconds} s; kill the process (no accepted image is lost)")]
     Stuck {
-        /// Which core.
+        /// The core's number.
         core: u16,
         /// How long the node waited for it.
         seconds: u64,

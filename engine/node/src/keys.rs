@@ -18,11 +18,11 @@ use proto::tls::{ADMINISTRATOR, ANY_NODE, has_name, node_name};
 use crate::error::NodeError;
 use crate::limits::{KEY_EXPIRY_WARNING, KEY_POLL_INTERVAL, KEY_WARNING_INTERVAL};
 
-/// The key file of a node, and what is in use of it.
+/// A node's key file, and the keys last loaded from it.
 pub(crate) struct KeyFile {
     node: NodeId,
     path: PathBuf,
-    text: String,            // of which the keys in use were made
+    text: String,            // the source of `keys`
     refused: Option<String>, // why the file could not be used at the last poll
     last_polled: Instant,
     expires_at: Option<SystemTime>,
@@ -67,12 +67,12 @@ impl KeyFile {
         Ok(file)
     }
 
-    /// What connections use, always the newest.
+    /// A handle to the TLS keys, which follows reloads.
     pub(crate) fn keys(&self) -> TlsKeys {
         self.keys.clone()
     }
 
-    /// Says once a day that the key expires soon, or has expired.
+    /// Warns once a day that the key expires soon, or has expired.
     fn warn(&mut self) {
         let Some(expires_at) = self.expires_at else { return };
         let left = expires_at.duration_since(SystemTime::now()).unwrap_or_default();
@@ -92,13 +92,13 @@ impl KeyFile {
         }
     }
 
-    /// Uses the file again if it has changed. Open connections stay open, except as `until_distrusted` says.
+    /// Reloads the file if it has changed. Open connections stay open, except as `until_distrusted` says.
     pub(crate) fn poll(&mut self) {
         if self.last_polled.elapsed() < KEY_POLL_INTERVAL {
             return;
         }
         self.last_polled = Instant::now();
-        // It may be half written, or become valid later, so every poll tries again.
+        // The file may be half written, or become valid later, so every poll tries again.
         let refused = self.reload().err().map(|error| error.to_string());
         if refused != self.refused
             && let Some(error) = &refused
@@ -110,7 +110,8 @@ impl KeyFile {
         self.warn();
     }
 
-    /// Compares the text: a file that is moved, copied or linked into place may have any time, size and inode.
+    /// Reloads the keys if the file's text has changed. Metadata is not enough: a file that is moved, copied or linked
+    /// into place may have any time, size and inode.
     fn reload(&mut self) -> Result<(), KeyFileError> {
         // A pipe can be read only once.
         if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
@@ -135,8 +136,8 @@ impl KeyFile {
     }
 }
 
-/// Ends when the key file drops an authority, if the connection has shown a certificate. The other end then connects
-/// again, which only a valid certificate survives.
+/// Returns when a reload drops a certificate authority, but only for a connection that presented a certificate. The
+/// other end must then reconnect, which succeeds only if its certificate is still trusted.
 pub(crate) fn until_distrusted(
     keys: Option<&TlsKeys>,
     accepted: &AcceptedConnection,
@@ -151,13 +152,13 @@ pub(crate) fn until_distrusted(
     }
 }
 
-/// By what the replicated state knows a token or a certificate.
+/// The id under which the replicated state knows a token or certificate: its SHA-256.
 pub fn key_id(secret: &[u8]) -> KeyId {
     let hash = digest(&SHA256, secret);
     KeyId(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
-/// Who has connected.
+/// Identifies the caller by its certificate, or else by its token.
 pub(crate) fn caller(accepted: &AcceptedConnection, has_keys: bool, token: &[u8]) -> Caller {
     match accepted.certificate() {
         _ if !has_keys => Caller::Anyone,

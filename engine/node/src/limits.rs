@@ -6,11 +6,11 @@ use proto::limits::{CHUNK_BYTES_MAX, DMA_BUFFER_BYTES, LANE_CREDIT_BYTES, UPLOAD
 
 /// How often the node checks whether its key file has changed.
 pub const KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Nothing is read for so long from a client that is refused again and again.
+/// How long reading pauses for a client that is refused again and again.
 pub const CLIENT_THROTTLE: Duration = Duration::from_millis(500);
-/// The node warns so long before its key expires.
+/// How long before its key expires the node begins to warn.
 pub const KEY_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
-/// It warns so often.
+/// Time between two warnings that the key expires.
 pub const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 /// Inputs passed to logic before its effects are carried out: small enough that a turn takes some 500 us, large enough
 /// that a busy leader gathers many records into one flush.
@@ -26,8 +26,8 @@ pub const QUEUED_INPUTS_MAX: usize = 2048;
 /// Maximum bytes of chunks from clients on one core. At this limit the core stops reading from clients, and their
 /// sockets fill up. The credit of one client is smaller.
 pub const CLIENT_BUFFER_BYTES: u64 = 64 << 20;
-/// A client from which fewer bytes arrive between two keepalives is told that they do: about 2 MB/s. A faster one hears
-/// enough.
+/// A client that sends fewer bytes than this between two keepalives (about 2 MB/s) is told that they are arriving. A
+/// faster one gets replies often enough.
 pub const SLOW_CLIENT_BYTES: u64 = 512 << 10;
 /// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in
 /// `CLIENT_BUFFER_BYTES`.
@@ -51,19 +51,20 @@ pub const OVERFLOW_MESSAGES_MAX: usize = 16 << 10;
 pub const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 /// A core that competes with others for the last free space of a drive measures it again after this long.
 pub const NEW_FILE_RETRY: Duration = Duration::from_millis(10);
-/// A further drive hangs when writes are under way and none has ended for this long. A read on any drive is late then.
+/// A further drive counts as hung when writes are in flight and none has ended for this long. The same timeout makes a
+/// read late, on any drive.
 pub const DRIVE_HANG_TIMEOUT: Duration = Duration::from_secs(10);
-/// With so many late reads on a drive, a core begins no further ones there.
+/// With this many late reads on a drive, a core begins no further ones there.
 pub const LATE_READS_MAX: usize = 8;
 /// The scan of one chunk file is late after this long. It may read 64 MiB, while all other cores do the same.
 pub const SCAN_HANG_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes of slot tables that a core reads before it starts. It reads the others while it runs.
 pub const START_TABLE_BYTES: usize = 32 << 20;
-/// Bytes of them that a scan after the start passes on at once.
+/// Bytes of slot tables that a background scan passes to logic in one batch.
 pub const SCAN_BATCH_BYTES: usize = 1 << 20;
-/// Such batches that it reads ahead.
+/// Batches that such a scan reads ahead.
 pub const SCAN_BATCHES_AHEAD: usize = 8;
-/// Least time between two of them.
+/// Minimum time between two batches of a scan.
 pub const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for
 /// ever.
@@ -88,7 +89,7 @@ pub const REFUSAL_WARNINGS_MAX: usize = 64;
 pub const REFUSALS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two checks of a disk that hangs.
 pub const HANG_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A node that is asked to end does so by itself within this time, unless its core 0 is not up to it.
+/// Time that core 0 gets to begin a requested shutdown. After that, the supervising thread begins it.
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the thread that started the cores checks whether one of them has ended.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(20);
@@ -100,19 +101,18 @@ pub const RELAY_WAIT_MIN: Duration = Duration::from_millis(1);
 pub const RELAY_WAIT_MAX: Duration = Duration::from_secs(3600);
 /// A relay reports at most this often.
 pub const RELAY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile,
-/// and must not give up on this node.
+/// Longest time to reach the home of a receiver whose connection is proxied. The receiver hears nothing meanwhile, and
+/// must not give up on this node.
 pub const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that is passed on ends when one side takes no byte for this long. The home has a shorter limit of its
-/// own.
+/// A proxied connection ends when one side takes no byte for this long. The home has a shorter limit of its own.
 pub const PROXY_STALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// How often such a connection checks that the other node is still up and trusted.
+/// How often a proxied connection checks that the other node is still up and trusted.
 pub const PROXY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Other nodes whose names are resolved to learn from which address this machine reaches them.
 pub const NEIGHBOURS_RESOLVED_MAX: usize = 3;
-/// A node without a leader asks the node of its `join` this often where the members are.
+/// How often a node without a leader asks the node named by `join` for the members' addresses.
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest time for that request.
+/// Timeout of one such request for addresses.
 pub const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that had no space to replace its identity file tries again after this long.
 pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);

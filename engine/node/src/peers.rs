@@ -68,7 +68,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
             );
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text };
         }
-        // `clones` asks in this way. Another cluster or incarnation is not the original of whoever asks.
+        // `CloneCheck` sends such a hello. A node of another cluster or incarnation is not the asker's original.
         let is_other = ours != hello.cluster || core.membership.incarnation() != hello.incarnation;
         if hello.source == hello.target && hello.target == core.me && is_other {
             return PeerWelcome::Refused { refusal: Refusal::NotMember, text: "this is another node".to_owned() };
@@ -112,7 +112,8 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
     or(serving, or(outdated, distrusted)).await;
 }
 
-/// Where a node is that names `address` and connects from `peer`. A wildcard or loopback means its own machine.
+/// The address of a node that advertises `address` and connects from `peer`. A wildcard or loopback host stands for
+/// that node's machine.
 fn announced(address: &str, peer: SocketAddr) -> String {
     let machine = peer.ip().to_canonical();
     match address.parse::<SocketAddr>() {
@@ -125,8 +126,8 @@ fn announced(address: &str, peer: SocketAddr) -> String {
 
 async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bootstrap: bool) {
     let IncomingMessage { from, incarnation, connection_number: incoming, message, body } = received;
-    // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node
-    // was away.
+    // A new node may become a member while its connection is open. Or it already is one, perhaps even the leader, and
+    // this node missed the change. So log messages pass from non-members, too.
     let is_allowed = matches!(message, PeerMessage::Bootstrap(_))
         || !only_bootstrap && (core.membership.is_member(from.node) || is_log_message(&message));
     if !is_allowed {
@@ -182,7 +183,7 @@ fn check_hello(hello: &PeerHello, me: CoreAddress, ours: ClusterId, enabled: Ver
     if hello.source.node == me.node {
         return refused(Refusal::NotMember, Reason::SameNode(me.node).to_string());
     }
-    // One that names this cluster is about to join it, or has joined and this node does not know yet.
+    // A node that names this cluster is about to join it, or has joined and this node does not know yet.
     let is_expected = ours != ClusterId::UNKNOWN && hello.cluster == ours;
     if !is_member && !is_expected {
         let us = me.node;

@@ -31,7 +31,7 @@ use crate::core::Core;
 use crate::core::relays::{RelayMailbox, RelayMessage};
 use crate::limits::{RELAY_CONNECT_TIMEOUT, RELAY_REPORT_INTERVAL, RELAY_WAIT_MAX, RELAY_WAIT_MIN};
 
-/// `Effect::Relays`: starts those that are new, and ends those that are not wanted any more.
+/// `Effect::Relays`: starts new relays, and stops those that are no longer wanted.
 pub(crate) fn run(core: &Rc<Core>, wanted: Vec<RelayTask>) {
     for (relay, mailbox) in core.relays.change(wanted) {
         core.spawn_background("relay", run_relay(core.clone(), mailbox, relay));
@@ -104,7 +104,7 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
 }
 
 impl RunningRelay {
-    /// `body` are the bytes of `ClientReply::Chunk`.
+    /// Passes an input to the session, and carries out its actions. `body` is the payload of a `ClientReply::Chunk`.
     fn step(&mut self, input: RelayInput, body: Option<OutBody>) {
         let now = self.core.clock.mono();
         let mut actions = Vec::new();
@@ -151,7 +151,7 @@ impl RunningRelay {
         }
     }
 
-    /// A connection whose queue is full is closed: the session starts over.
+    /// Sends a request to the other cluster. A connection whose queue is full is closed: the session starts over.
     fn send(&mut self, connection: ConnectionId, request: &ClientRequest, body: Option<OutBody>) {
         let Some((_, send_queue)) = self.remote.as_ref().filter(|(open, _)| *open == connection) else {
             return self.core.discarded.count(DiscardReason::Unreachable);
@@ -181,7 +181,7 @@ impl RunningRelay {
         }
     }
 
-    /// Tells logic how it gets on, now and then.
+    /// Reports the relay's status to logic if it has changed, at most once in `RELAY_REPORT_INTERVAL`.
     fn report(&mut self, now: Timestamp) {
         if self.report_at.is_none_or(|report_at| now < report_at) {
             return;
@@ -195,7 +195,7 @@ impl RunningRelay {
     }
 }
 
-/// Connects to the other cluster, and passes on what it says until the connection ends.
+/// Connects to the other cluster, and passes its replies to the relay's mailbox until the connection ends.
 async fn run_connection(
     mailbox: Rc<RelayMailbox>,
     send_queue: SendQueue,
@@ -213,7 +213,7 @@ async fn run_connection(
     };
     let connection = match connect(&address, RELAY_CONNECT_TIMEOUT, expected.as_ref()).await {
         Ok(connection) => connection,
-        // The address is told with it.
+        // Without the address, which the relay reports separately.
         Err(DialError::Connect { error, .. }) => return send_input(unreachable(error.to_string())),
         Err(error) => return send_input(unreachable(error.to_string())),
     };
@@ -257,7 +257,8 @@ async fn run_connection(
     send_input(ConnectionInput::Disconnected { connection: link, text });
 }
 
-/// With a key, the other cluster must prove who it is, and learns who this one is.
+/// Sets up mutual authentication if `access` is a key: adds its token to `hello`, and returns what the other cluster
+/// must prove.
 fn expected(access: &str, hello: &mut ClientRequest) -> Result<Option<ExpectedPeer>, KeyError> {
     if access.is_empty() {
         return Ok(None);
@@ -269,7 +270,8 @@ fn expected(access: &str, hello: &mut ClientRequest) -> Result<Option<ExpectedPe
     Ok(Some(ExpectedPeer::any_node(key.client_config()?)))
 }
 
-/// What the other cluster has kept of a chunk concerns only the send queue.
+/// Reads the next reply. A `LinkKept` frame, which names the chunk prefix that the other cluster has kept, goes to the
+/// send queue instead.
 async fn next_reply(reader: &mut FrameReader, send_queue: &SendQueue) -> Result<ClientReply, ReadError> {
     loop {
         let frame = reader.next(&FreshBuffers).await?;

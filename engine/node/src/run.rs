@@ -1,4 +1,4 @@
-//! Starts a node, keeps it running, and ends all of it.
+//! Starts a node's cores, supervises them, and shuts them down.
 
 mod effects;
 mod generations;
@@ -151,7 +151,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }
     let is_new = first_start::is_new(&config.data);
-    // From here on it says that the node, and not an operator, has chosen how it begins.
+    // From here on, `auto_join` means that the node, not an operator, has chosen the start mode.
     config.auto_join &= is_new && !config.rejoin;
     if config.auto_join {
         auto_join::choose(&mut config);
@@ -203,7 +203,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     shutdown.take_failure().map_or(ended, Err)
 }
 
-/// How a process presents itself to its cluster.
+/// The keys, start mode and random seed with which the cores start.
 #[derive(Clone)]
 struct NodeStartParams {
     keys: Option<TlsKeys>,

@@ -34,7 +34,7 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
     let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
     let id = drive_of(extent.file);
     if core.writes.is_retired(id) {
-        // Logic is about to hear of it.
+        // The write is dropped: logic is about to get `DriveFailed`.
         for buffer in &used {
             buffer.set_stored();
         }
@@ -66,7 +66,7 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
     let id = drive_of(file);
     core.spawn_operation("overwriting of erased bytes", async move {
         let overwritten = match find_dirty_blocks(&own, &extents, reserve_bytes).await {
-            // Logic is about to hear of it.
+            // Logic is about to get `DriveFailed`.
             Ok(_) if own.writes.is_retired(id) => return,
             Ok(dirty) => {
                 let _write =
@@ -92,7 +92,8 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
     });
 }
 
-/// Where a file shares its blocks with a copy, zeros need space. They must not take the reserve.
+/// Finds the blocks to overwrite, and checks the free space: where a file shares its blocks with a copy, writing zeros
+/// needs space, which must not come from the reserve.
 async fn find_dirty_blocks(core: &Core, extents: &[Extent], reserve_bytes: u64) -> io::Result<DirtyBlocks> {
     let file = extents[0].file;
     let dirty = DirtyBlocks::find(&core.chunks.path(file), extents).await?;
@@ -126,7 +127,8 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId, reserve_bytes: u64) {
     });
 }
 
-/// Waits until a new file is sure to leave the reserve, beside those of other cores. `None` if it would not.
+/// Waits until a new file is sure to leave the reserve untouched, counting the files that other cores are creating.
+/// `None` if there is not enough space.
 async fn reserve_space(core: &Core, drive: DriveId, reserve_bytes: u64) -> Option<FileCreation<'_>> {
     loop {
         let new_file = core.new_files.begin(drive);
@@ -263,7 +265,7 @@ async fn write_later(core: Rc<Core>, write: SmallWrite) {
     core.group_files().small_writes.push(write);
 }
 
-/// Writes this core's newest bookmark, one at a time.
+/// Writes this core's newest scrub bookmark, one write at a time.
 pub(crate) async fn write_bookmarks(core: Rc<Core>) {
     let mut has_warned = false;
     loop {
@@ -296,7 +298,7 @@ pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
     }
 }
 
-/// A write to a chunk file has failed.
+/// Handles a failed write to a chunk file: retires its drive, or ends the node.
 fn failed_in(core: &Core, file: FileId, what: &str, error: &io::Error) {
     drives::fail(core, drive_of(file), &format!("cannot {what}: {}: {error}", core.chunks.path(file).display()));
 }

@@ -1,5 +1,5 @@
-//! Which kinds of records and requests occur in runs. The kinds are read from the source of `proto`, so a new one
-//! counts at once.
+//! Counts which kinds of records and requests occur in runs. The kinds are read from the source of `proto`, so a new
+//! one counts at once.
 
 use std::any::type_name;
 use std::cell::RefCell;

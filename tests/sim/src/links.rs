@@ -1,8 +1,8 @@
-//! Two or three clusters that send to each other: a run of each, the relays between them, and senders whose images
-//! cross.
+//! Simulates two or three linked clusters: a run of each, the relays between them, and senders whose images cross from
+//! one to another.
 //!
-//! A relay is part of its node's process: it ends with it. Its connection to the own node and those to the other
-//! cluster may break like any other.
+//! A relay is part of its node's process, and ends with it. Its connections to its own node and to the other cluster
+//! may break like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

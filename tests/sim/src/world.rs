@@ -1,4 +1,5 @@
-//! The world: time, events, and the effects of logic. Nodes and their disks are in `node`, messages in `network`.
+//! The simulated world: its clock and event queue, and the effects of logic. Nodes and their disks are in
+//! `environment::node`, messages in `environment::network`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -25,14 +25,15 @@ use proto::codec::decode_client_request;
 
 use crate::core::Core;
 
-/// Who takes the connections that ask for it.
+/// The recipient of connections that ask for a handover.
 #[derive(Clone)]
 pub struct Handover {
-    /// What such a connection says in its hello.
+    /// The `credentials` by which a hello asks for the handover.
     pub magic: &'static [u8],
     /// Gets each socket, which is non-blocking. It runs on a core, so it must not block.
     pub take: Arc<dyn Fn(TcpStream) + Send + Sync>,
-    /// What the taker has received and sent since the last call, on all its sockets. They share this node's port.
+    /// Returns the bytes that the recipient has received and sent on these sockets since the last call. They count as
+    /// traffic of this node's port.
     pub traffic: fn() -> (u64, u64),
 }
 
@@ -55,7 +56,7 @@ impl Handover {
             && matches!(hello, Ok(ClientRequest::Hello { credentials, .. }) if credentials == self.magic)
     }
 
-    /// Confirms that, and hands it over.
+    /// Confirms the request by echoing the magic, and passes the socket to `take`.
     pub(crate) fn hand_over(&self, accepted: AcceptedConnection) {
         let Some(mut socket) = accepted.into_plain() else { return };
         // The socket is empty, so this fails only if the client is gone.

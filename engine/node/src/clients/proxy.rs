@@ -8,11 +8,11 @@
 //!          <-------------- bytes, unread ----------------------- replies and images
 //! ```
 //! The home serves the connection like any other: it alone decides which session of an inbox is the newest, and judges
-//! each request by the client's key. It never passes the connection on again. If passing fails, logic answers
+//! each request by the client's key. It never proxies the connection further. If proxying fails, logic answers
 //! `NotHome`.
 //!
-//! Bounds: a passed connection counts twice at this node's port for clients and has one buffer. The home takes none
-//! while its port for peers is half full.
+//! Bounds: a proxied connection counts twice at this node's client port and has one buffer. The home accepts none while
+//! its peer port is half full.
 
 use std::future;
 
@@ -38,7 +38,7 @@ use crate::keys::key_id;
 use crate::limits::{PROXY_CONNECT_TIMEOUT, PROXY_POLL_INTERVAL, PROXY_STALL_TIMEOUT};
 
 impl ForwardedIdentity {
-    /// The identity in the hello of a connection to the port for peers, if there is one and it can be believed.
+    /// The forwarded identity in the hello of a connection to the peer port, if there is one and it can be trusted.
     pub(crate) fn verify(
         core: &Core,
         accepted: &AcceptedConnection,
@@ -55,7 +55,7 @@ impl ForwardedIdentity {
         if is_proven && forwarded.is_valid(core, key) { Some(forwarded) } else { None }
     }
 
-    /// Ends when its node is removed, or that node's `key` is revoked.
+    /// Returns when the proxying node is removed, or its `key` is revoked.
     pub(crate) async fn until_invalid(&self, core: &Core, key: Option<KeyId>) {
         while self.is_valid(core, key) {
             sleep(PROXY_POLL_INTERVAL).await;
@@ -72,11 +72,11 @@ impl ForwardedIdentity {
 pub(crate) struct ProxyClient {
     pub(crate) stream: RawStream,
     pub(crate) caller: Caller,
-    /// The protocol that it speaks with this node.
+    /// The protocol version that the client speaks with this node.
     pub(crate) version: Version,
 }
 
-/// A connection to the home of a receiver, which has welcomed it.
+/// A connection to a receiver's home, after the handshake.
 pub(crate) struct Proxy {
     home: NodeId,
     connection: Connection,
@@ -144,7 +144,7 @@ impl Proxy {
                 None => return,
             }
             request = match next_request(reader).await {
-                // Uploads are not passed on, and `Begin` is the only way to one.
+                // Uploads are not proxied.
                 Ok(ClientRequest::Begin(_) | ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }) | Err(_) => {
                     return;
                 }
@@ -171,7 +171,7 @@ fn home_elsewhere(view: &View, own: NodeId, name: &str) -> Option<NodeId> {
     Some(home)
 }
 
-/// A machine that loses power closes no connection.
+/// Returns when `node` counts as down. Needed because a machine that loses power closes no connection.
 async fn until_down(core: &Core, node: NodeId) {
     while core.membership.view().ring.member(node).is_some_and(|member| member.up) {
         sleep(PROXY_POLL_INTERVAL).await;

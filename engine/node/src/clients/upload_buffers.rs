@@ -25,7 +25,7 @@ use crate::core::Core;
 use crate::core::shares::ClientShare;
 use crate::limits::TAKE_OVER_TIMEOUT;
 
-/// A buffer that counts as part of a share until its bytes are on disk.
+/// A chunk buffer that counts against its client's memory share until its bytes are on disk.
 pub(crate) struct ClientBuffer {
     pub(crate) chunk: ChunkBuffer,
     pub(crate) share: Option<Permit>,
@@ -45,7 +45,7 @@ pub(crate) struct UploadBuffers<'a> {
     share: Option<ClientShare>,
     send_queue: &'a SendQueue,
     is_slow: Cell<bool>,           // its chunk is `Arriving`
-    offered: Cell<Option<ConnId>>, // the client was told of the chunk of that connection
+    offered: Cell<Option<ConnId>>, // the old connection whose partial chunk was offered
 }
 
 impl<'a> UploadBuffers<'a> {
@@ -68,7 +68,7 @@ impl<'a> UploadBuffers<'a> {
         }
     }
 
-    /// The client continues an image: tells it what has arrived of one of its chunks, if anything.
+    /// For a resumed upload: tells the client how much of an interrupted chunk has already arrived, if anything.
     pub(crate) async fn offer_prefix(&self, image: ImageId) {
         if let Some(prefix) = self.take_over(image).await {
             self.core.replies.offer_prefix(self.send_queue, prefix);

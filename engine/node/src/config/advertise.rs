@@ -1,8 +1,8 @@
 //! Where others reach this node, which need not be where it listens.
 //!
-//! For each of its two ports, the first of these counts: `advertise_client` or `advertise_peer`, the node's own entry
-//! in `members`, where it listens. A wildcard such as `0.0.0.0` says nothing to another machine, so an address of this
-//! machine takes its place: the one from which it reaches the other nodes.
+//! For each of its two ports, the first of these that is set is used: `advertise_client` or `advertise_peer`, the
+//! node's own entry in `members`, the listening address. A wildcard such as `0.0.0.0` is useless to another machine, so
+//! it is replaced by the address from which this machine reaches the other nodes.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -15,7 +15,7 @@ struct ListenPort<'a> {
     /// Its name in the configuration.
     key: &'static str,
     listens: &'a str,
-    /// What the operator said about how it is reached. It may be a wildcard.
+    /// The configured address at which others reach it. May be a wildcard.
     named: &'a str,
 }
 
@@ -45,13 +45,13 @@ fn own_member(config: &NodeConfig) -> MemberConfig {
     MemberConfig { node: config.node, client, peer }
 }
 
-/// The address of another node. Whoever dials a wildcard reaches its own machine, so that is what it means.
+/// Replaces a wildcard in another node's address with loopback, which is where dialling a wildcard leads.
 fn dialable(address: &str) -> String {
     wildcard(address).map_or_else(|| address.to_owned(), |any| SocketAddr::new(loopback(any), any.port()).to_string())
 }
 
-/// The address that a node names for itself, as seen from a machine that reached it at `asked`. If it only holds on the
-/// node's own machine, the host that worked takes its place.
+/// Translates the `address` that a node advertises, for a machine that reached the node at `asked`. A loopback or
+/// wildcard host is replaced with the host of `asked`.
 pub(crate) fn seen_from(asked: &str, address: &str) -> String {
     let is_local = |socket: &SocketAddr| socket.ip().is_loopback() || socket.ip().is_unspecified();
     match address.parse().ok().filter(is_local) {
@@ -124,7 +124,7 @@ fn machine_address(config: &NodeConfig, any: SocketAddr) -> IpAddr {
     targets.find_map(source_toward).unwrap_or_else(|| loopback(any))
 }
 
-/// Where some other nodes are, as far as their names resolve.
+/// The resolved addresses of a few other nodes.
 fn neighbours(config: &NodeConfig) -> impl Iterator<Item = SocketAddr> {
     let others = config.members.iter().filter(|member| member.node != config.node).map(|member| &member.peer);
     let named = Some(&config.join).into_iter().filter(|join| !join.is_empty()).chain(others);

@@ -1,4 +1,4 @@
-//! The sizes of a node that follow from its machine, unless they are set.
+//! The sizes of a node, which are derived from its machine unless they are configured.
 
 use disk::DataDirView;
 use disk::resources::MachineResources;
@@ -6,22 +6,22 @@ use disk::resources::MachineResources;
 use super::{CONNECTIONS_MAX_BOUND, ConfigError, NodeConfig, check_range, invalid_value};
 use crate::limits::CORE_BUFFER_BYTES;
 
-/// The gateway of a node may use one in so many bytes of the machine's memory.
+/// The gateway of a node may use the machine's memory divided by this.
 const GATEWAY_MEMORY_DIVISOR: u64 = 16;
 const HTTP_THREADS_MAX: u64 = 1024;
 const HTTP_MEMORY_BYTES_MIN: u64 = 32 << 20;
 const MACHINE_MEMORY_BYTES_MIN: u64 = 64 << 20;
-/// Largest memory that can be stated, so that no sum overflows.
+/// Largest memory size that can be configured, so that no sum overflows.
 const STATED_BYTES_MAX: u64 = 1 << 50;
 
-/// What a node with a configuration uses on this machine.
+/// The effective sizes of a node on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeSizes {
-    /// CPUs that the process may use, or that are stated.
+    /// CPUs that the process may use, or the configured override.
     pub machine_cpus: usize,
-    /// The same of memory.
+    /// Memory that the process may use, or the configured override.
     pub machine_memory_bytes: u64,
-    /// Its event loops.
+    /// The number of event loops.
     pub cores: u16,
     /// Memory of one core when its buffers and its cache are full.
     pub core_bytes: u64,
@@ -32,7 +32,7 @@ pub struct NodeSizes {
 }
 
 impl NodeConfig {
-    /// What the process may use, with the CPUs and memory that are stated. Blocking.
+    /// The machine's resources, with the configured overrides of CPUs and memory. Blocking.
     pub fn resources(&self) -> MachineResources {
         MachineResources::detect(&self.data).with_overrides(self.machine_cpus.into(), self.machine_memory_bytes)
     }
@@ -52,7 +52,7 @@ impl NodeConfig {
         }
     }
 
-    /// The sizes of this node with so many cores. Blocking.
+    /// The sizes of this node if it runs `cores` cores. Blocking.
     pub fn sizes(&self, cores: u16) -> NodeSizes {
         let resources = self.resources();
         let gateway_bytes = if self.has_gateway() { self.gateway_bytes(&resources) } else { 0 };
@@ -82,7 +82,7 @@ impl NodeConfig {
         (resources.memory_bytes() / GATEWAY_MEMORY_DIVISOR).max(self.http_memory_bytes)
     }
 
-    /// Checks the settings that a gateway without a node has, too.
+    /// Checks the settings that also apply to a standalone gateway.
     pub fn check_gateway_sizes(&self) -> Result<(), ConfigError> {
         check_range("http_threads", self.http_threads.into(), 0, HTTP_THREADS_MAX)?;
         check_range("http_connections_max", self.http_connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())?;

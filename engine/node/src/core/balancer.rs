@@ -14,18 +14,18 @@ use proto::ring::{first_serving_core, serving_core};
 /// Connections of a name that share its core before any other core gets one.
 const OWN_CORE_CONNECTIONS: u32 = 2;
 
-/// For each name that has connections, how many each core has. It is locked only when one comes, goes or names another
+/// The number of connections on each core, by name. Locked only when a connection opens, closes or names another
 /// receiver.
 type ConnectionsByName = Mutex<HashMap<String, Vec<u32>>>;
 
-/// On core 0.
+/// Assigns new client connections to cores. Used on core 0.
 pub(crate) struct CoreBalancer {
     cores: u16,
     next: Cell<u16>, // serves the next client that names nothing
     counts: Arc<ConnectionsByName>,
 }
 
-/// The core of one connection, where it counts until this is dropped.
+/// A connection's assignment to a core. It counts towards that core's load until this is dropped.
 pub(crate) struct Assignment {
     pub(crate) core: CoreId,
     cores: u16,
@@ -70,7 +70,7 @@ impl CoreBalancer {
 }
 
 impl Assignment {
-    /// A sender asks where `name` is served. If that happens to be this core, it stays.
+    /// Handles a sender's `Locate`. If `name` is served by this core, the sender stays, and counts for that name.
     pub(crate) fn on_locate(&mut self, name: &str) {
         self.uncount();
         if serving_core(name, self.cores) == self.core {

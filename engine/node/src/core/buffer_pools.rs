@@ -1,4 +1,4 @@
-//! The memory of one core for bytes in transit, by origin.
+//! A core's buffer pools for bytes in transit, one for each origin.
 //!
 //! Each origin has its own bound, so that bytes of one kind never wait for memory that another kind takes: chunks from
 //! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit
@@ -21,7 +21,7 @@ pub(crate) struct BufferPools {
     read: BufferPool,
 }
 
-/// A pool as connections see it: while it is used up, nothing is read from them.
+/// The pool of one lane. While it is exhausted, nothing is read from the lane's connections.
 #[derive(Clone)]
 pub(crate) struct LanePool(BufferPool);
 
@@ -39,7 +39,8 @@ impl BufferSource for LanePool {
         self.0.take(payload_bytes).await
     }
 
-    /// A slow or dead connection must not stop the others. Its credit still bounds what it has.
+    /// Releases the permit, since a slow or dead connection must not block the others. Its credit still bounds its
+    /// memory.
     fn on_slow(&self, _: &FrameHeader, _: &[u8], buffer: &mut ChunkBuffer) {
         drop(buffer.take_permit());
     }

@@ -32,7 +32,7 @@ struct BufferTable {
     next: Cell<u64>,
 }
 
-/// Hashes the number of a buffer. Nobody outside chooses those, so one multiplication is enough.
+/// Hashes a `BufId` by Fibonacci hashing. No outsider chooses these ids, so one multiplication is enough.
 #[derive(Default)]
 struct BufIdHasher(u64);
 
@@ -58,7 +58,7 @@ struct BufferEntry {
     crc64: u64,
     holds: u32,                                            // of logic
     uses: u32,                                             // by operations; holds + uses > 0
-    transits: u32,                                         // those of the uses that its sender waits for
+    transits: u32,                                         // uses that delay the sender's credit
     is_kept: bool,                                         // written to disk, or cached
     sender_credit: Option<(SenderCredit, Option<Permit>)>, // with its permit from the pool
 }
@@ -66,9 +66,9 @@ struct BufferEntry {
 /// What the sender of some bytes gets back once they are on disk.
 #[derive(Default)]
 pub(crate) struct SenderCredit {
-    /// Of its connection.
+    /// The flow-control credit of the sender's connection.
     pub(crate) credit: Option<CreditGuard>,
-    /// Of all its connections.
+    /// The permit from the client's share, which spans all its connections.
     #[allow(dead_code, reason = "held for its Drop")]
     pub(crate) share: Option<Permit>,
 }
@@ -86,7 +86,7 @@ pub(crate) enum BufferPurpose {
     Store,
     /// Sends it to a holder.
     Forward,
-    /// Sends it to somebody who asked for it. That may be slow, and is no concern of its sender.
+    /// Sends it to a client or node that requested it. That may be slow, so it does not delay the sender's credit.
     Serve,
 }
 
@@ -150,7 +150,7 @@ impl Buffers {
         });
     }
 
-    /// The bytes are on disk, or in the cache.
+    /// Notes that the bytes are on disk or in the cache.
     pub(crate) fn set_kept(&self, buf: BufId) {
         self.table.with(buf, |entry| entry.is_kept = true);
     }
@@ -173,7 +173,7 @@ impl Buffers {
         self.lender.lend(used.chunk.clone(), used)
     }
 
-    /// Takes back what other cores have finished with.
+    /// Reclaims the lent buffers that other cores have finished with.
     pub(crate) fn collect_loans(&self) {
         self.lender.collect();
     }
@@ -210,7 +210,7 @@ impl BufferTable {
     }
 }
 
-/// Shows where the bytes of a chunk are at each step of the walk: they never move.
+/// Logs a chunk's address at each step of the data path, to show that its bytes are never copied.
 fn trace(buf: BufId, chunk: &ChunkBuffer, step: &'static str) {
     tracing::trace!(target: "node::walk", step, address = ?chunk.payload(0).as_ptr(), buf = buf.0);
 }
@@ -233,7 +233,7 @@ impl BufferUse {
         self.length
     }
 
-    /// The bytes are on disk.
+    /// Notes that the bytes are on disk.
     pub(crate) fn set_stored(&self) {
         self.table.with(self.buf, |entry| entry.is_kept = true);
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use logic::io::discards;
 use proto::discards::{DiscardReason, Discards};
 
-/// Clones share the counts.
+/// Discarded messages by reason. Clones share the counts.
 #[derive(Clone, Default)]
 pub(crate) struct DiscardCounter(Rc<Cell<Discards>>);
 

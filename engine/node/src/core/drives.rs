@@ -26,14 +26,15 @@ pub(crate) struct CoreDrive {
     pub(crate) scan: Cell<Option<ChunkScan>>,
 }
 
-/// Writes of all kinds. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
+/// Tracks whether a core's writes of any kind on a drive make progress. Time is counted in ticks, so that a pause of
+/// the process is not blamed on the drive.
 #[derive(Default)]
 pub(crate) struct WriteActivity {
     under_way: Cell<u32>,
     silent_for: Cell<Duration>,
 }
 
-/// An operation, which ends when this is dropped.
+/// A write in flight, which ends when this is dropped.
 pub(crate) struct WriteActivityGuard<'a>(&'a WriteActivity);
 
 impl WriteActivity {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use logic::io::events::DriveId;
 
-/// Clones share the counts.
+/// The number of files being created on each drive. Clones share the counts.
 #[derive(Clone, Debug)]
 pub(crate) struct FileCreations(Arc<BTreeMap<DriveId, AtomicU64>>);
 

@@ -1,7 +1,7 @@
 //! The identity of a client, as a proxying node forwards it to the client's home.
 //!
-//! It stands in the `credentials` of the hello, and says whom this node has authenticated. With keys, the home believes
-//! it only if the connection shows the certificate of that member.
+//! The identity travels in the `credentials` of the hello, and says whom the proxying node has authenticated. With
+//! keys, the home trusts it only if the connection presents that node's certificate.
 //!
 //! ```text
 //! "pass" | node, u64 little-endian | 0 anyone, 1 client, 2 administrator, 3 node | id of the key, 32 bytes
@@ -13,7 +13,7 @@ use proto::ids::NodeId;
 
 const MAGIC: &[u8; 4] = b"pass";
 
-/// The word of a member about who has connected to it.
+/// A member's statement of which client has connected to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ForwardedIdentity {
     pub(crate) node: NodeId,

@@ -49,7 +49,7 @@ impl InputQueue {
             let mut queue = self.queue.borrow_mut();
             let count = max.min(queue.len());
             if count == queue.len() && taken.is_empty() {
-                std::mem::swap(&mut *queue, taken); // An input has hundreds of bytes.
+                std::mem::swap(&mut *queue, taken); // Avoids copying: inputs are large.
             } else {
                 taken.extend(queue.drain(..count));
             }

@@ -81,7 +81,7 @@ impl CoreMembership {
         }
     }
 
-    /// Connections whose certificate is among these end.
+    /// Replaces the revoked certificates. Connections that use one of them end.
     pub(crate) fn set_revoked(&self, keys: Vec<KeyId>) {
         self.revoked.replace(keys);
         self.changed.notify();
@@ -91,7 +91,8 @@ impl CoreMembership {
         self.revoked.borrow().binary_search(key).is_ok()
     }
 
-    /// Waits until a connection must end that was accepted in `cluster` with the certificate `key`.
+    /// Waits until a connection that was accepted in `cluster` with the certificate `key` must end: the cluster has
+    /// changed, or the key is revoked.
     pub(crate) async fn until_outdated(&self, cluster: ClusterId, key: Option<KeyId>) {
         self.changed.until_true(|| self.cluster() != cluster || key.is_some_and(|key| self.is_revoked(&key))).await;
     }

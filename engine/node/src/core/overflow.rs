@@ -67,7 +67,7 @@ impl OverflowQueues {
         queue.messages.push_back(queued);
     }
 
-    /// The connection is writable again.
+    /// Notes that the connection is writable again.
     pub(crate) fn on_writable(&self, connection: ConnectionKey) {
         self.writable.borrow_mut().push_back(connection);
         self.changed.notify();

@@ -8,7 +8,7 @@ use disk::DataDirView;
 use logic::io::events::DriveId;
 use proto::condition::{FAULTS_MAX, FailedDrive};
 
-/// Shared by all cores. Only faults take its lock.
+/// Unreadable files by drive, shared by all cores. Locked only on a fault, or to report one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadFaults(Arc<Mutex<BTreeMap<DriveId, FaultyFiles>>>);
 

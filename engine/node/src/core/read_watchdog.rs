@@ -4,8 +4,8 @@
 //! drive is waited for, but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the
 //! process is not blamed on the drive.
 //!
-//! Logic hears that a late read has failed, which says nothing about the bytes. The kernel keeps its buffer until it
-//! ends, and its result is dropped then: the place may have been given to another chunk.
+//! A late read is reported to logic as failed, which does not mean that the bytes are corrupt. The kernel keeps its
+//! buffer until the read ends. Its result is then dropped, since the extent may have been reused for another chunk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) struct ChunkRead {
 /// What is read with one request.
 #[derive(Clone, Debug)]
 pub(crate) enum ReadTarget {
-    /// Neighbours in one file.
+    /// Adjacent chunks in one file.
     Chunks(Vec<ChunkRead>),
     Log {
         ticket: Ticket,
@@ -71,9 +71,10 @@ impl ReadTarget {
 }
 
 impl ReadWatchdog {
-    /// Returns the subject if it must fail at once: it would most likely hang, too, and keep another buffer.
+    /// Registers a read. Returns the target as an error if the read must fail at once, because it would most likely
+    /// hang too, and pin another buffer.
     pub(crate) fn begin(&mut self, target: ReadTarget) -> Result<ReadId, ReadTarget> {
-        // One read at a time finds out whether a silent drive still reads elsewhere.
+        // On an unresponsive drive, only one read at a time probes whether other places can still be read.
         let is_on_trial = self.is_silent && !self.awaited.is_empty();
         if is_on_trial
             || self.late.len() >= LATE_READS_MAX
@@ -87,7 +88,7 @@ impl ReadWatchdog {
         Ok(id)
     }
 
-    /// Returns the subject, unless the read was late.
+    /// Completes a read. Returns its target, unless the read was late.
     pub(crate) fn end(&mut self, id: ReadId) -> Option<ReadTarget> {
         self.is_silent = false;
         self.earliest_ended = Some(self.earliest_ended.map_or(id, |earliest| earliest.min(id)));

@@ -14,7 +14,7 @@ use proto::links::RelayTask;
 
 use crate::core::queue::TaskQueue;
 
-/// Connections of clients are numbered from 1 on, those of relays from here.
+/// Client connections are numbered from 1, and relay connections from this number.
 const FIRST_CONN: u64 = 1 << 63;
 
 /// One counter for all cores, because core 0 tells their subscriptions apart by the connection alone.
@@ -27,7 +27,7 @@ pub(crate) struct RelayRegistry {
     open: RefCell<HashMap<ConnId, Rc<RelayMailbox>>>,
 }
 
-/// What a relay hears, in order. Credit and windows bound it.
+/// The messages for one relay, in order. Credit and windows bound their number.
 #[derive(Default)]
 pub(crate) struct RelayMailbox {
     pub(crate) messages: TaskQueue<RelayMessage>,
@@ -42,7 +42,7 @@ pub(crate) enum RelayMessage {
 }
 
 impl RelayRegistry {
-    /// Ends those that are not wanted any more, and returns those that are to be started.
+    /// Stops the relays that are not in `wanted`, and returns the new ones, which the caller must start.
     pub(crate) fn change(&self, wanted: Vec<RelayTask>) -> Vec<(RelayTask, Rc<RelayMailbox>)> {
         let mut running = self.running.borrow_mut();
         running.retain(|(relay, mailbox)| {
@@ -76,7 +76,7 @@ impl RelayRegistry {
         conn
     }
 
-    /// Whether it was open. If so, its relay hears that it closed.
+    /// Closes a connection and tells its relay. Returns whether it was open.
     pub(crate) fn close(&self, conn: ConnId) -> bool {
         let mailbox = self.open.borrow_mut().remove(&conn);
         mailbox.inspect(|mailbox| mailbox.messages.push(RelayMessage::HomeClosed(conn))).is_some()

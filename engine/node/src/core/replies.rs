@@ -14,8 +14,8 @@ use proto::frame::BodyPrefix;
 #[derive(Default)]
 pub(crate) struct ClientReplies {
     open: RefCell<HashMap<ConnId, SendQueue>>,
-    throttled: RefCell<BTreeSet<ConnId>>, // from which nothing is read for a moment
-    welcomed: RefCell<BTreeSet<ConnId>>,  // by logic, and they have not asked for anything yet
+    throttled: RefCell<BTreeSet<ConnId>>, // not read from for a moment
+    welcomed: RefCell<BTreeSet<ConnId>>,  // admitted by logic; no request yet
     encoder: RefCell<Encoder>,
 }
 
@@ -80,7 +80,7 @@ impl ClientReplies {
         }
     }
 
-    /// Whether the client is to rest now.
+    /// Whether reading from this client must pause now. Clears the flag.
     pub(crate) fn take_throttle(&self, conn: ConnId) -> bool {
         let mut throttled = self.throttled.borrow_mut();
         !throttled.is_empty() && throttled.remove(&conn)
@@ -91,7 +91,7 @@ impl ClientReplies {
         self.welcomed.borrow_mut().remove(&conn)
     }
 
-    /// The node stops: every connection ends once all its replies are sent.
+    /// For shutdown: ends every connection once all its replies are sent.
     pub(crate) fn close_all(&self) {
         let open: Vec<SendQueue> = self.open.borrow().values().cloned().collect();
         for send_queue in &open {

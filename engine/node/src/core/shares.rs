@@ -12,15 +12,15 @@ use logic::io::events::Caller;
 use logic::io::view::KeyTerms;
 use proto::grants::KeyId;
 
-/// The connections of each client, on all cores: the workers of one pool may all come to the same. Clones share the
-/// counts.
+/// The number of connections of each client, across all cores, because the workers of one pool may all connect to the
+/// same core. Clones share the counts.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionCounts {
     client_max: usize,
     counts: Arc<Mutex<HashMap<KeyId, usize>>>, // none of them 0
 }
 
-/// The shares of one core, as long as their clients are connected.
+/// The shares of the clients that are connected to one core.
 pub(crate) struct ClientShares {
     connections: ConnectionCounts,
     blocks: u64,
@@ -28,14 +28,14 @@ pub(crate) struct ClientShares {
     restrictions: RefCell<Arc<KeyTerms>>,
 }
 
-/// That of one connection, which counts until this is dropped.
+/// One connection's handle on its client's share. The connection counts until this is dropped.
 pub(crate) struct ClientShare {
     pub(crate) memory: Rc<FairSemaphore>,
     key: KeyId,
     connections: ConnectionCounts,
 }
 
-/// A client has all the connections that it may have.
+/// A client has reached its connection limit.
 #[derive(Debug, thiserror::Error)]
 #[error("more than {max} connections of one client; close some, or raise client_percent on the nodes")]
 pub(crate) struct TooManyConnections {
@@ -47,7 +47,7 @@ impl ConnectionCounts {
         ConnectionCounts { client_max, counts: Arc::default() }
     }
 
-    /// Counts one more, unless the client has all that it may have.
+    /// Counts a new connection. Returns false if the client is at its limit.
     fn add(&self, key: KeyId) -> bool {
         let mut counts = self.lock();
         let count = counts.entry(key).or_default();
@@ -72,12 +72,12 @@ impl Drop for ClientShare {
 }
 
 impl ClientShares {
-    /// Each client may have so many blocks of memory.
+    /// `blocks` is the memory limit of each client.
     pub(crate) fn new(connections: ConnectionCounts, blocks: u64) -> ClientShares {
         ClientShares { connections, blocks, known: RefCell::default(), restrictions: RefCell::default() }
     }
 
-    /// A derived key has no share of its own, since a client can make many.
+    /// Updates the keys' restrictions. A derived key uses its parent's share, since a client can make many.
     pub(crate) fn on_restrictions(&self, restrictions: Arc<KeyTerms>) {
         self.restrictions.replace(restrictions);
     }

@@ -9,7 +9,7 @@ use transport::catch_panic;
 use crate::error::NodeError;
 use crate::stop::StopHandle;
 
-/// Shared by all cores. Every core checks it at least once a tick.
+/// The shutdown state, shared by all cores. Every core checks it at least once a tick.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeShutdown {
     requested: StopHandle, // by the owner of the node
@@ -27,7 +27,8 @@ impl NodeShutdown {
         self.begun.is_stopped()
     }
 
-    /// Whether its owner wants it to end. Core 0 ends it, so that a leader can hand leadership over.
+    /// Whether the node's owner has asked it to stop. Core 0 begins the shutdown, so that a leader can first transfer
+    /// leadership.
     pub(crate) fn is_requested(&self) -> bool {
         self.requested.is_stopped()
     }
@@ -46,7 +47,7 @@ impl NodeShutdown {
         self.begun.stop();
     }
 
-    /// Runs something on a core that others wait for. A panic in it ends the node.
+    /// Runs a future that others depend on. A panic in it ends the node.
     ///
     /// The future is boxed, since each layer around it would otherwise hold a copy, and be compiled for each caller.
     pub(crate) async fn fail_on_panic(self, core: CoreId, what: &'static str, future: BoxedLocal<()>) {

@@ -42,24 +42,24 @@ impl SlowChunk {
 }
 
 impl SlowChunks {
-    /// One key may have so many percent of the table.
+    /// One key may occupy `client_percent` percent of the table.
     pub(crate) fn new(client_percent: u8) -> SlowChunks {
         let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
         SlowChunks { chunks: RefCell::default(), client_max, changed: Notify::new() }
     }
 
-    /// The chunk that is arriving on `conn` counts here from now on. `reserve` must have allowed it.
+    /// Registers the chunk that is arriving on `conn`. `reserve` must have allowed it.
     pub(crate) fn begin(&self, conn: ConnId, caller: Caller, image: ImageId, send_queue: SendQueue) {
         self.chunks.borrow_mut().insert(conn, SlowChunk { caller, image, state: SlowChunkState::Arriving(send_queue) });
     }
 
-    /// The chunk of `conn` is complete, or will never be continued.
+    /// Removes the chunk of `conn`, which is complete or will never be resumed.
     pub(crate) fn end(&self, conn: ConnId) {
         self.chunks.borrow_mut().remove(&conn);
         self.changed.notify();
     }
 
-    /// The connection ended in the middle of a chunk. Keeps what has arrived, if that chunk counts here.
+    /// The connection ended in the middle of a chunk. Keeps what has arrived, if the chunk is in this table.
     pub(crate) fn on_interrupted(&self, conn: ConnId, prefix: BodyPrefix, chunk: ChunkBuffer, now: Timestamp) {
         if let Some(slow) = self.chunks.borrow_mut().get_mut(&conn) {
             slow.state = SlowChunkState::Interrupted { prefix, chunk, since: now };
@@ -83,7 +83,7 @@ impl SlowChunks {
         Some(conn)
     }
 
-    /// Waits until `conn` has ended, and returns what it left. The time for which that is kept starts again.
+    /// Waits until `conn` has ended, and returns the prefix that arrived on it. Restarts that prefix's TTL.
     pub(crate) async fn claim_prefix(&self, conn: ConnId, clock: CoreClock) -> Option<BodyPrefix> {
         let settled = || match self.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
             Some(SlowChunkState::Arriving(_)) => None,
@@ -105,7 +105,7 @@ impl SlowChunks {
         }
     }
 
-    /// Drops what nobody has continued.
+    /// Drops the interrupted chunks that were not resumed within `PARTIAL_CHUNK_TTL`.
     pub(crate) fn expire(&self, now: Timestamp) {
         self.chunks.borrow_mut().retain(|_, slow| {
             slow.interrupted_at().is_none_or(|interrupted_at| now < interrupted_at + PARTIAL_CHUNK_TTL)

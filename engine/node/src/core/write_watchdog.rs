@@ -2,8 +2,8 @@
 //! was stopped, until the disk works again or that drive is retired.
 //!
 //! A node that went on answering would stay the home of its receivers, and images would wait for its copy for ever.
-//! While it is silent, the others take its place. They do the same for a process that was paused or a machine that is
-//! gone, so nothing else has to know.
+//! While it is silent, the other nodes take over, just as for a paused process or a lost machine. So no other code
+//! needs to know about hung disks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl WriteWatchdog {
         self.drives[&DriveId(0)].is_hung_at(self.clock.mono())
     }
 
-    /// A file was made on this drive, which shows that it works.
+    /// Notes that a file was created on this drive, which shows that it works.
     pub(crate) fn note_new_file(&self, drive: DriveId) {
         self.drives[&drive].note_activity(self.clock.mono());
     }
@@ -77,7 +77,7 @@ impl WriteWatchdog {
         self.clock.mono() - self.drives[&drive].last_activity()
     }
 
-    /// No core may confirm a write on this drive any more. Returns whether it was still in use.
+    /// Retires a drive: no core may confirm a write on it any more. Returns whether it was still in use.
     pub(crate) fn retire(&self, drive: DriveId) -> bool {
         !self.drives[&drive].is_retired.swap(true, Ordering::AcqRel)
     }

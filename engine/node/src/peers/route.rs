@@ -48,7 +48,8 @@ pub(crate) fn send(core: &Core, to: CoreAddress, lane: Lane, message: PeerMessag
     }
 }
 
-/// A node may have rejoined with fewer cores. It would refuse a connection to one that is gone, and so seem to be down.
+/// Whether the core at `address` exists. A node may have rejoined with fewer cores. It would refuse a connection to a
+/// core that is gone, and so seem to be down.
 fn exists(core: &Core, address: CoreAddress) -> bool {
     if address.node == core.me.node {
         return address.core.0 < core.cores;

@@ -56,7 +56,8 @@ impl DirForecast {
         }
     }
 
-    /// Judges all but the chunk files. If the node runs, `settle` is the time that its current flush gets. Blocking.
+    /// Predicts from all but the chunk files. If the node is running, `settle` is how long to wait for its current
+    /// flush. Blocking.
     #[must_use]
     pub fn from_log(dir: &DataDirView, settle: Option<Duration>) -> DirForecast {
         let found =
@@ -75,7 +76,7 @@ impl DirForecast {
             }
             Err(error) => DirForecast::new(RecoveryPlan::Refuse(error.to_string())),
         };
-        // A start meets these first.
+        // A start runs these checks first, so their errors take precedence.
         if let Err(error) = drives::check_listed(dir).and_then(|()| Ok(dir.check_parts()?)) {
             forecast.plan = RecoveryPlan::Refuse(error.to_string());
         }

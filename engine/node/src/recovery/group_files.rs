@@ -41,7 +41,7 @@ impl GroupRecoveryFiles {
 
     /// Like `inspect`, while the node runs. See `LogFiles::capture`.
     pub(crate) fn capture(dir: &DataDirView, settle: Duration) -> Result<GroupRecoveryFiles, NodeError> {
-        // First, so that the log reaches up to them.
+        // Snapshots first, so that the log, which is read later, reaches up to them.
         let snapshots = SnapshotMaps::inspect(dir);
         GroupRecoveryFiles::read(dir, LogFiles::capture(dir, settle), snapshots)
     }
@@ -109,7 +109,8 @@ fn read_error(path: PathBuf) -> impl FnOnce(io::Error) -> NodeError {
     }
 }
 
-/// The marker is text without a checksum, so the identity is more reliable.
+/// Checks the identity against the directory's marker file. The marker is text without a checksum, so the identity is
+/// more reliable.
 fn check_identity(dir: &DataDirView, path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
     let identity = NodeIdentity::decode(bytes).map_err(|error| NodeError::Recovery {
         text: format!(
@@ -118,7 +119,7 @@ fn check_identity(dir: &DataDirView, path: &Path, bytes: &[u8]) -> Result<(), No
             path.display()
         ),
     })?;
-    // It has fewer cores if `growth` was interrupted.
+    // The identity has fewer cores if `growth` was interrupted.
     if identity.node == dir.node() && identity.cores <= dir.cores() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Words the remedies that `logic` recommends, with the flags and commands of the program.
+//! Turns a `Remedy` from `logic` into text that names the program's flags and commands.
 
 use logic::io::advice::Remedy;
 use logic::io::start::ShardStartError;

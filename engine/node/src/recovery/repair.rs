@@ -23,7 +23,7 @@ pub fn plan(path: &Path) -> Result<Vec<String>, NodeError> {
     plan_for(&DataDirView::open(path).map_err(NodeError::from_dir)?)
 }
 
-/// The same with the drives where `view` has them.
+/// Like `plan`, with the drive paths of `view`.
 pub fn plan_for(view: &DataDirView) -> Result<Vec<String>, NodeError> {
     let path = view.path();
     // A copy of a data directory lists the drives of the original.

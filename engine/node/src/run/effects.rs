@@ -39,7 +39,7 @@ pub(crate) fn execute(core: &Rc<Core>, effects: &mut Vec<Effect>) {
     storage::reads::chunks(core, &reads);
 }
 
-/// Reads of chunks are only gathered, since neighbours share a request.
+/// Carries out one effect. Chunk reads are only collected in `reads`, so that adjacent ones can share a request.
 fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
@@ -105,7 +105,8 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             core.group_files().small_writes.push(SmallWrite::Identity(ticket, bytes))
         }
         Effect::KeyTerms { terms } => core.shares.on_restrictions(terms),
-        // Core 0 knows them from the start, and connections may come before the first view.
+        // Core 0 broadcasts the revoked keys: it knows them from the start, and connections may reach the other cores
+        // before their first view.
         Effect::Revoked { keys } if core.me.core == CoreId(0) => {
             broadcast(core, || MeshItem::Revoked(keys.clone()));
             core.membership.set_revoked(keys);

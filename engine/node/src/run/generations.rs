@@ -1,4 +1,5 @@
-//! Advances the generation of each drive while that is written, so that a copy of it is soon outdated.
+//! Advances each drive's generation counter while the drive is written, so that a copy of it is soon detectably
+//! outdated.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -12,10 +13,10 @@ use crate::core::write_watchdog::WriteWatchdog;
 use crate::error::NodeError;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A drive that hangs holds the end of the node up for this long.
+/// Longest time that a hung drive may delay the node's shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A thread for each drive, since one may hang. Dropping this advances them a last time.
+/// One thread for each drive, since a drive may hang. Dropping this advances the generations a last time.
 pub(super) struct GenerationThreads {
     running: Vec<Sender<()>>,
     ended: Receiver<()>,
@@ -52,14 +53,14 @@ impl Drop for GenerationThreads {
 
 #[allow(clippy::needless_pass_by_value, reason = "the directory is unlocked before the thread reports its end")]
 fn keep_advancing(dir: Arc<DataDir>, drive: DriveId, writes: &WriteWatchdog, stop: &Receiver<()>) {
-    // The first time makes up for what a process that was killed wrote last.
+    // The first advance covers the last writes of a previous process that was killed.
     let mut advanced: Option<Instant> = None;
     let mut is_last = false;
     loop {
         let silent = writes.silent_for(drive);
         if advanced.is_none_or(|at| silent < at.elapsed()) && !writes.is_retired(drive) {
             advanced = Some(Instant::now());
-            // The cores find out what is wrong with a drive.
+            // Errors are ignored: the cores detect a faulty drive.
             _ = generations::advance(dir.view(), drive);
         }
         if is_last {

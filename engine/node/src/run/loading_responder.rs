@@ -13,19 +13,19 @@ use transport::{BoundPort, IncomingPeer, TlsKeys, sleep, yield_to_io};
 
 use crate::limits::CANCEL_TURNS;
 
-/// Until then, connections wait for core 0.
+/// For this long, incoming connections simply wait for core 0.
 const SHORT_START: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CONNECTIONS_MAX: usize = 256;
 
-/// Answers until it is dropped.
+/// A thread that refuses peers with `NotReady`, until this is dropped.
 pub(super) struct LoadingResponder {
     done: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LoadingResponder {
-    /// `None` without a descriptor or a thread. The start then goes on in silence.
+    /// `None` if no descriptor or thread is available. The start then goes on without answering peers.
     pub(super) fn begin(port: &BoundPort, keys: Option<TlsKeys>) -> Option<LoadingResponder> {
         let port = port.try_clone().ok()?;
         let (done, is_done) = channel();

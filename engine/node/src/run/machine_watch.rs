@@ -15,10 +15,10 @@ use crate::core::Core;
 use crate::core::read_faults::ReadFaults;
 use crate::limits::SPACE_INTERVAL;
 
-/// Tells logic of every change, for the status. `key` is the node's key file.
+/// Reports each change of the faults to logic, for the status. `key` is the node's key file.
 pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     let mut reported = MachineFaults::default();
-    // The node makes these some time after its first start, and never removes them.
+    // The small files seen so far. The node creates them some time after its first start, and never removes them.
     let mut lasting = BTreeSet::new();
     let small = [core.dir.marker_path(), core.dir.identity_path(), core.dir.vote_path()];
     let small: Vec<PathBuf> = small.into_iter().chain(key).collect();
@@ -68,10 +68,10 @@ fn log_and_snapshot_paths(core: &Core) -> BTreeSet<PathBuf> {
     files.log.paths().into_iter().chain(files.snapshot_paths.borrow().iter().cloned()).collect()
 }
 
-/// Finds those of the log's and snapshots' files that the node may not read, and forgets all files that it may use
-/// again. Blocking.
+/// Records which log and snapshot files (`own`) the node may not read, and clears the fault of each file that is
+/// accessible again. Blocking.
 fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
-    // Chunk files are written again and again.
+    // Chunk files are reused, so they must be writable, too.
     let is_refused = |path: &PathBuf| disk::file_reads::is_refused(path, !own.contains(path));
     let permitted: Vec<PathBuf> = faults.forbidden().into_iter().filter(|path| !is_refused(path)).collect();
     faults.forget_forbidden(&permitted);

@@ -12,10 +12,10 @@ use crate::core::Core;
 
 /// Time between two checks of the members.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Connections from peers get at least this part of the limit of open files (`disk::descriptors`).
+/// Peer connections get at least the limit of open files divided by this (`disk::descriptors`).
 const FILES_PER_CONNECTION: usize = 8;
 
-/// On core 0: warns once.
+/// On core 0: warns once if the other nodes may need more than `peers_max` connections.
 pub(super) async fn watch(core: Rc<Core>, peers_max: usize) {
     loop {
         sleep(POLL_INTERVAL).await;

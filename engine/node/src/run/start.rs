@@ -89,7 +89,8 @@ pub(crate) struct CoreStart {
     pub(crate) connections: ConnectionCounts,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
-    /// Why this node must not start if its log names other members, which its configuration need not do.
+    /// Why this node must not start if it has peers. Checked after recovery, since the log may name members that the
+    /// configuration does not.
     pub(crate) volatile_storage_error: Option<String>,
     /// Reports that this core has recovered, or why not.
     pub(crate) ready: Sender<Result<(), NodeError>>,
@@ -101,13 +102,13 @@ pub(crate) struct CoreStart {
 pub(crate) struct CoreListeners {
     pub(crate) client: BoundPort,
     pub(crate) peer: BoundPort,
-    /// Who shares the port for clients.
+    /// The recipient of handed-over connections, which shares the client port.
     pub(crate) handover: Option<Handover>,
-    /// By which its gateway knows this node: where it listens, and what it tells clients.
+    /// The addresses by which the gateway in this process recognises this node: the listening and the advertised one.
     pub(crate) own_addresses: Vec<String>,
-    /// Maximum connections at a time.
+    /// Maximum client connections at a time.
     pub(crate) clients_max: usize,
-    /// Maximum connections at a time.
+    /// Maximum peer connections at a time.
     pub(crate) peers_max: usize,
 }
 
@@ -306,7 +307,7 @@ async fn recover(
     Ok((shard, recovered))
 }
 
-/// Blocking.
+/// Reads the files of the consensus group, and recovers it. Blocking.
 fn open_group(
     config: &ShardConfig,
     dir: &DataDir,
@@ -314,7 +315,7 @@ fn open_group(
     effects: &mut Vec<Effect>,
 ) -> Result<(GroupRecoveryFiles, RecoveredGroup), NodeError> {
     let (found, newest) = thread::scope(|scope| {
-        // One waits for the disk, the other computes.
+        // In parallel: opening waits for the disk, while loading the snapshot needs the CPU.
         let found = scope.spawn(|| GroupRecoveryFiles::open(dir));
         let pages = PageFolder::list(&dir.view().snapshots_dir()).unwrap_or_default();
         let newest = newest_in_parts(dir.view()).and_then(|parts| LoadedSnapshot::new(parts, &pages));
@@ -327,7 +328,7 @@ fn open_group(
     Ok((found, group))
 }
 
-/// Uses the words of `helio log verify`.
+/// Logs the recovery plan, in the words of `helio log verify`.
 fn log_recovery_plan(StartForecast { plan, unusable_snapshots }: &StartForecast) {
     let unusable_snapshots: Vec<u64> = unusable_snapshots.iter().map(|index| index.0).collect();
     match plan.evidence() {

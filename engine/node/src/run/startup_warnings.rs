@@ -29,8 +29,8 @@ pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: R
     zip(warn_of_missing(&core, &members, &reached, is_admitted), warn_if_unreachable(&core, own, &reached)).await;
 }
 
-/// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given
-/// a wrong address.
+/// Warns if no peer connects to this node. Nodes reply over connections that they open themselves, so a node that
+/// reaches others and is never dialled has most likely advertised a wrong address.
 async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes) {
     let has_incoming_peer = || core.membership.has_incoming_peer();
     while !has_incoming_peer() {

@@ -30,10 +30,10 @@ pub(super) struct StoreRecoveryFiles {
     files: Vec<FileId>,        // those that were read
     open: Vec<ChunkFileIndex>, // whose tables are to be written
     bookmark: Option<Vec<u8>>,
-    loading: BTreeSet<DriveId>, // they have files that were not tried
+    loading: BTreeSet<DriveId>, // drives with files not yet read
 }
 
-/// Those of one drive. All tables together may need more memory than there is.
+/// The files of one drive that are read before the core starts. All slot tables together may not fit in memory.
 struct FirstFiles {
     scan: ChunkScan,
     files: Vec<FoundChunkFile>,
@@ -92,7 +92,7 @@ impl StoreRecoveryFiles {
         Ok((found, RecoveredStore::new(config, starts, drives, now)))
     }
 
-    /// Repairs the files, and makes them known.
+    /// Repairs the files that were left open, and registers all that were read with `chunks`.
     pub(super) fn open(&mut self, chunks: &ChunkFiles) -> Result<(), NodeError> {
         for found in std::mem::take(&mut self.open) {
             self.scan(drive_of(found.file)).repair(&found).map_err(refusal)?;

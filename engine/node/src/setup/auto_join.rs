@@ -1,7 +1,7 @@
 //! A start with `--auto-join`, where no operator is at hand to say whether a new data directory forms a cluster, joins
 //! one or replaces a lost one. The other members know.
 //!
-//! If none answers, the node tries to form the cluster. That is safe: should there be one, it keeps the node out.
+//! If none answers, the node tries to form the cluster. That is safe: an existing cluster would not admit the node.
 
 use std::thread;
 use std::time::{Duration, Instant};

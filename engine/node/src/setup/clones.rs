@@ -17,26 +17,25 @@ use crate::config::resolve;
 use crate::error::NodeError;
 use crate::setup::join::status_at;
 
-/// A start waits this long for a machine that is silent.
+/// How long a start waits for an address that does not answer.
 const TIMEOUT: Duration = Duration::from_millis(700);
-/// Addresses of one name that are asked.
+/// Maximum addresses of one host name that are probed.
 const ADDRESSES_MAX: usize = 4;
 
-/// A node that has read its log, and has not spoken to any other yet.
+/// Probes for another running instance of this node, after reading the log and before talking to any peer.
 pub(crate) struct CloneCheck<'a> {
     pub(crate) config: &'a ShardConfig,
     pub(crate) keys: Option<&'a TlsKeys>,
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
-    /// As its log names them.
+    /// The members according to the log.
     pub(crate) members: Vec<InitialMember>,
-    /// Where it listens for peers.
+    /// This node's listening address for peers.
     pub(crate) bound: SocketAddr,
 }
 
 impl CloneCheck<'_> {
-    /// Fails if another process is this node: where the log or the configuration says, or where another member knows
-    /// it.
+    /// Fails if another process runs as this node, at an address from the log, the configuration or another member.
     pub(crate) async fn check(&self) -> Result<(), NodeError> {
         let node = self.config.address.node;
         let own = self.members.iter().chain(&self.config.members).filter(|member| member.node == node);
@@ -118,7 +117,8 @@ fn leads_here(address: SocketAddr, bound: SocketAddr) -> bool {
     address.port() == bound.port() && is_covered && (address.ip().is_unspecified() || is_of_this_machine(address))
 }
 
-/// Asks for a route from the address to itself; nothing is sent. With `ip_nonlocal_bind`, a bind alone proves nothing.
+/// Whether the address is local. Asks for a route from the address to itself; nothing is sent. With `ip_nonlocal_bind`,
+/// a bind alone proves nothing.
 fn is_of_this_machine(address: SocketAddr) -> bool {
     let ip = address.ip().to_canonical();
     // IPv4 has no route from a foreign source. IPv6 does, so there the kernel must choose the source.

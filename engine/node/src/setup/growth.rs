@@ -4,7 +4,8 @@
 //! ```text
 //! folders on every drive --> marker --> identity --> the cores start, and the leader records their number
 //! ```
-//! The marker decides. After a power failure before it nothing has changed, and after it any start does the rest.
+//! Writing the marker is the commit point. After a power failure before it nothing has changed, and after it any start
+//! does the rest.
 
 use disk::{DataDir, DataDirView, DirError, small_files};
 
@@ -42,7 +43,8 @@ fn update_identity(dir: &DataDir) -> Result<(), DirError> {
     }
 }
 
-/// `None` also if the identity is damaged or another node's. The start then says so.
+/// The directory's identity, if it is a member's. `None` also if it is damaged or another node's, which the start
+/// reports later.
 fn member_in(view: &DataDirView) -> Option<NodeIdentity> {
     let identity = NodeIdentity::decode(&small_files::read_identity(view).ok()??).ok()?;
     if identity.node == view.node() && matches!(identity.state, IdentityState::Member(_)) {

@@ -1,5 +1,5 @@
-//! A start with `--join`: a new node asks one of the cluster for the others, before any core starts. A member asks it
-//! again while it has no leader, since the others may have moved.
+//! A start with `--join`: before any core starts, a new node asks one node of the cluster for the list of members. A
+//! member asks again while it has no leader, since the others may have moved.
 
 use std::net::TcpListener;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Takes free ports where others have the usual ones: the cluster is told which.
+/// Falls back to free ports if the default ones are taken. The cluster is told the actual ports.
 pub(crate) fn find_ports(config: &mut NodeConfig) {
     for (address, usual) in [(&mut config.client, CLIENT_ADDRESS_DEFAULT), (&mut config.peer, PEER_ADDRESS_DEFAULT)] {
         if address == usual && TcpListener::bind(usual).is_err() {

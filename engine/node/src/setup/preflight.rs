@@ -14,8 +14,8 @@ use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::setup::{first_start, growth, join, volumes};
 
-/// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no
-/// other node. Blocking.
+/// Checks that the data directory and the drives belong to this node, and checks the key file and the addresses.
+/// Changes nothing, and asks no other node. Blocking.
 pub fn preflight(config: &NodeConfig) -> Vec<MachineIssue> {
     let mut findings = Vec::new();
     findings.extend(check_directory(config));
@@ -26,7 +26,7 @@ pub fn preflight(config: &NodeConfig) -> Vec<MachineIssue> {
     findings
 }
 
-/// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same.
+/// Checks the machine for a node with `cores` cores, which needs `bytes` of free disk space. A start does the same.
 /// Blocking.
 pub fn check_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<MachineIssue> {
     let capacity = config.resources();
@@ -53,7 +53,8 @@ pub fn check_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Machine
     findings
 }
 
-/// Refuses storage that vanishes. Only a lone node without a key passes for a trial, and is spared this check.
+/// Refuses storage that does not survive a reboot. Only a single node without a key counts as a trial, and skips this
+/// check.
 pub fn check_volatile_storage(config: &NodeConfig) -> Option<MachineIssue> {
     if config.volatile_data || std::env::var_os("HELIO_VOLATILE_DATA").is_some_and(|value| value == "1") {
         return None;
@@ -76,7 +77,8 @@ fn check_network_filesystem(path: &Path) -> Option<MachineIssue> {
     )))
 }
 
-/// Adding cores cannot be undone. So a limit that may keep them from starting is more than a warning then.
+/// Refuses to add cores if a memory limit may keep them from starting. Elsewhere that is only a warning, but adding
+/// cores cannot be undone.
 fn check_growth(config: &NodeConfig, cores: u16) -> Option<MachineIssue> {
     let view = DataDirView::open(&config.data).ok()?;
     if config.rejoin || !growth::can_grow(&view, cores) {
@@ -158,7 +160,7 @@ fn check_directory(config: &NodeConfig) -> Option<MachineIssue> {
     }
     match first_start::check(&config).err()? {
         error @ NodeError::Config(_) => Some(refusal(error)),
-        // A start with --new gets past the others.
+        // The other errors are only warnings, since a start with --new avoids them.
         error => Some(warning(error)),
     }
 }
@@ -184,7 +186,7 @@ fn check_addresses(config: &NodeConfig) -> Vec<MachineIssue> {
     for (role, address) in [("clients", &config.client), ("peers", &config.peer)] {
         let text = match resolve(address).map(|found| found.first().map(|socket| BoundPort::bind(*socket))) {
             Ok(Some(Ok(_))) => continue,
-            // By the node itself.
+            // The running node itself holds the port.
             Ok(Some(Err(ListenError::PortTaken { .. }))) if is_running => continue,
             Ok(Some(Err(error))) => error.to_string(),
             Ok(None) => format!("{address}: the name has no address; correct the host name"),

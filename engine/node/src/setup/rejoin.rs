@@ -1,6 +1,6 @@
 //! A start with `--rejoin`: decides what to do with the data directory, before any core reads it.
 //!
-//! A refusal must leave the directory and its drives as they were. So a node that has any asks from a scratch
+//! A refusal must leave the directory and its drives as they were. So a node that has data asks from a scratch
 //! directory, and sets their contents aside only once it is admitted.
 
 use std::time::{Duration, Instant};
@@ -22,9 +22,9 @@ use crate::stop::StopHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The operator hears this often what the start waits for.
+/// How often the start logs what it is waiting for.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-/// In the data directory. Every release tolerates a name that begins like this.
+/// The scratch directory, inside the data directory. Every release tolerates a name that begins like this.
 const SCRATCH: &str = "before-rejoin-request";
 
 /// Opens the directory of a node that rejoins, and sets its contents aside, unless the node has already rejoined with
@@ -111,7 +111,7 @@ fn with_scratch(config: &NodeConfig, work: impl FnOnce(DataDir) -> Result<(), No
     done.and(remove())
 }
 
-/// No leader knows those of `held` that the cluster has lost by going back.
+/// Fails if `held` includes images that the cluster lost by going back to a backup, since no leader knows of those.
 /// Waits until another node has a leader, or this one is stopped.
 fn check_forgotten_images(config: &NodeConfig, held: &[TimelinePosition], stop: &StopHandle) -> Result<(), NodeError> {
     let refusal = |text: String| NodeError::Recovery { text: format!("{}: {text}", config.data.display()) };
@@ -160,7 +160,7 @@ fn set_aside(dir: &DataDir, why: &str) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Also returns the records of the images that the directory has.
+/// Works out what a rejoin must do with the directory. Also returns the log positions of the images that it has.
 fn examine(dir: &DataDir) -> Result<(RejoinPlan, Vec<TimelinePosition>), NodeError> {
     let view = dir.view();
     let unread = |error: &dyn std::error::Error| NodeError::Data {

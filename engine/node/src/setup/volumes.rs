@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Component, Path, PathBuf};
 
-/// The kernel follows no more links in one path.
+/// The most symbolic links that the kernel follows in one path.
 const LINKS_MAX: usize = 40;
 /// Filesystems whose files are on another machine, by their names in the table of mounts.
 const NETWORK_FILESYSTEMS: &str = "9p afs beegfs ceph cifs gpfs lustre nfs nfs4 smb3 fuse.ceph-fuse fuse.gcsfuse \
@@ -34,9 +34,9 @@ struct MountEntry<'a> {
 
 /// The volume that should be mounted above a directory, and is not.
 pub fn unmounted_volume(path: &Path) -> Option<String> {
-    // First, since a look at the path may mount it.
+    // Resolve first, since accessing the path may trigger an automount.
     let path = resolved(path);
-    // It need not exist, as in a container.
+    // The file may be missing, as in a container.
     let table = fs::read("/etc/fstab").unwrap_or_default();
     unmounted(&path, &table, &read_mounts()).map(|point| point.display().to_string())
 }
@@ -62,7 +62,7 @@ fn network_kind(path: &Path, mounts: &[u8]) -> Option<&'static str> {
 }
 
 fn mount_state(folder: &Path, mounts: &[MountEntry<'_>], is_unplugged: fn(&MountEntry<'_>) -> bool) -> MountState {
-    // An automount point only promises a filesystem.
+    // An automount point does not count: its filesystem is not mounted yet.
     match mounts.iter().rfind(|mount| mount.point == folder && mount.kind != b"autofs") {
         None => MountState::Bare,
         Some(mount) if is_unplugged(mount) => MountState::Unplugged,
@@ -70,8 +70,8 @@ fn mount_state(folder: &Path, mounts: &[MountEntry<'_>], is_unplugged: fn(&Mount
     }
 }
 
-/// A disk that comes back gets another name and number while its former filesystem is mounted. A container may hide
-/// the devices, but not from both places.
+/// Whether the mount's device is gone. A reattached disk gets another name and number while its former filesystem is
+/// mounted. A container may hide devices, but not from both `/sys` and `/dev`.
 fn is_unplugged(mount: &MountEntry<'_>) -> bool {
     let device = String::from_utf8_lossy(mount.device);
     let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
@@ -103,7 +103,8 @@ fn unmounted(data: &Path, table: &[u8], mounts: &[u8]) -> Option<PathBuf> {
             return None;
         }
         let real = resolved(&point);
-        // Another volume may be mounted further down. A folder that systemd has bound onto itself is none.
+        // Another volume may be mounted further down. A folder that systemd has bound onto itself does not count as
+        // one.
         let is_missed =
             data.starts_with(&real) && !is_mounted(&real) && place(data, data, &mounts) == place(data, &real, &mounts);
         if is_missed { Some(point) } else { None }
@@ -121,7 +122,7 @@ fn place<'a>(data: &Path, upto: &Path, mounts: &[MountEntry<'a>]) -> Option<(&'a
     Some((mount.device, mount.root.join(data.strip_prefix(&mount.point).ok()?)))
 }
 
-/// Of several mounts on one folder, the last one hides the others.
+/// The mount that contains `path`. Of several mounts on one folder, the last one hides the others.
 fn deepest<'m, 'a>(path: &Path, mounts: &'m [MountEntry<'a>]) -> Option<&'m MountEntry<'a>> {
     let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
     above.max_by_key(|mount| mount.point.components().count())

@@ -1,4 +1,4 @@
-//! Drives that fail: retires them, stops waiting for those that hang, and reads the files that the start did not.
+//! Retires drives that fail or hang, and scans in the background for the chunk files that the start did not read.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::core::read_faults::LateRead;
 use crate::limits::{DRIVE_HANG_TIMEOUT, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANG_TIMEOUT, SCAN_PAUSE};
 use crate::storage::reads;
 
-/// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
+/// Handles a failed write or sync: ends the node if the drive is its data directory, and retires any other drive.
 pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
     let Some(id) = core.dir.drive_id(drive) else {
         return core.fail(format!(
@@ -74,10 +74,10 @@ enum ScanEvent {
     Done(Box<ChunkScan>),
 }
 
-/// Notices a scan that stays at one file.
+/// Detects a scan that is stuck on one file.
 #[derive(Default)]
 struct ScanWatchdog {
-    /// Where its thread is; `NO_FILE` while it lists them.
+    /// The file that the scan's thread is reading; `NO_FILE` while it lists the files.
     file: Arc<AtomicU64>,
     seen: u64,
     silent_for: Duration,
@@ -169,7 +169,7 @@ pub(crate) fn note_read_error(core: &Core, drive: DriveId, scan: &ChunkScan) {
     }
 }
 
-/// Blocking.
+/// Reads the remaining chunk files, and sends them to the core in batches. Blocking.
 fn read_files(
     scan: &mut ChunkScan,
     skips_errors: bool,
@@ -197,7 +197,7 @@ fn read_files(
         for repair in &found.repairs {
             tracing::warn!("repaired: {repair}");
         }
-        // First, so that logic never writes to this file.
+        // Report the failure before the file, so that logic never writes to this file.
         if let Some(error) = &scan.write_error
             && events.send(ScanEvent::WriteFailed(error.to_string())).is_err()
         {
@@ -214,7 +214,7 @@ fn read_files(
     result
 }
 
-/// The work of reading a file, as bytes of a table. Opening it counts, too.
+/// The cost of reading a file, in bytes of slot table, including a fixed amount for opening it.
 pub(crate) fn weight(found: &ChunkFileIndex) -> usize {
     found.table.len() + (32 << 10)
 }

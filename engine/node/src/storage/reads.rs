@@ -85,18 +85,18 @@ pub(super) fn on_tick(core: &Core, drive: DriveId) {
     });
 }
 
-/// `None` if the read has failed at once.
+/// Registers a read with the watchdog. `None` if it was failed at once.
 fn begin(core: &Core, drive: DriveId, target: ReadTarget) -> Option<ReadId> {
     core.drives[&drive].reads.borrow_mut().begin(target).inspect_err(|target| fail(core, target)).ok()
 }
 
-/// `None` if logic has had its answer.
+/// Completes a read. `None` if it was late, so that logic has already been told that it failed.
 fn end(core: &Core, drive: DriveId, id: ReadId) -> Option<ReadTarget> {
     core.drives[&drive].reads.borrow_mut().end(id)
 }
 
-/// Answers in the drive's place, with errors that never count as damage: a chunk is kept until it is read, but an
-/// unreadable part of the log or a snapshot would be replaced.
+/// Fails a read without the drive's answer, with errors that never count as corruption: a chunk is kept until it is
+/// read, but an unreadable part of the log or a snapshot would be replaced.
 fn fail(core: &Core, target: &ReadTarget) {
     match *target {
         ReadTarget::Chunks(ref run) => {

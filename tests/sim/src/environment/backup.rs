@@ -1,4 +1,4 @@
-//! An old copy of a whole cluster: all disks as they were at one moment.
+//! A backup of a whole cluster: all disks as they were at one moment.
 
 use std::collections::BTreeMap;
 

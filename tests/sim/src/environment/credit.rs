@@ -1,4 +1,4 @@
-//! Credit: bytes that came over a connection count against it while they are in transit, as in
+//! Credit-based flow control: bytes that came over a connection count against it while they are in transit, as in
 //! `engine/node/src/core/buffers.rs`.
 //!
 //! Everything that keeps bytes in transit has a clone of their `SimCreditGuard`: logic until it releases or caches

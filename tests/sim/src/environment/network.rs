@@ -1,7 +1,7 @@
 //! Messages between nodes and between users and nodes: delayed, lost, duplicated, reordered, cut off.
 //!
-//! A node has one link at a time to each other node; a newer link has a higher number. Messages on one lane of a link
-//! keep their order unless a fault reorders them.
+//! A node has one connection at a time to each other node; a newer connection has a higher number. Messages on one lane
+//! of a connection keep their order unless a fault reorders them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

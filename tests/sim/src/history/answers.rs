@@ -1,4 +1,4 @@
-//! What clients are told about history must agree with the model.
+//! Checks the replies that clients get about history against the model.
 
 use proto::client::ImageHead;
 use proto::history::ERASED_TYPE;

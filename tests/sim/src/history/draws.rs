@@ -1,7 +1,7 @@
-//! What the history user does in a seed. Each task is made for an image that the cluster has, so that few come to
-//! nothing.
+//! Draws the historian's random tasks for a seed. Each task targets an image that the cluster has, so that few of them
+//! have no effect.
 //!
-//! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Oracle`.
+//! The historian reads, replays and deletes the history of the galleries, but leaves their waiting images to `Oracle`.
 
 use heliograph::administering::session::Rpc;
 use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, OriginalImage, Retention};

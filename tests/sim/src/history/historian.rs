@@ -1,5 +1,5 @@
-//! An operator who finds, reads, replays, deletes and erases images, with two processes at once. He has a sender, and a
-//! receiver that comes and goes. He also reviews images, and undoes that.
+//! The historian: a simulated operator who finds, reads, replays, deletes and erases images, with two processes at
+//! once. It has a sender, and a receiver that comes and goes. It also reviews images, and undoes reviews.
 
 use std::collections::VecDeque;
 use std::time::Duration;

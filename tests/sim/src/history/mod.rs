@@ -1,7 +1,6 @@
-//! History. `model` follows the committed records of every run, and `answers` compares with it what clients are told.
-//! `trail` does that for the audit trail.
-//! The `historian` carries out `tasks`, which come from `draws` in a seed, and from `runs` in a directed schedule.
-//! `overwriting` looks for erased bytes on the disks.
+//! Tests of history. `model` follows the committed records of every run, and `answers` checks the replies to clients
+//! against it. `trail` checks the audit trail. The `historian` carries out `tasks`, which come from `draws` in a seed,
+//! and from `runs` in a directed schedule. `overwriting` looks for erased bytes on the disks.
 
 mod answers;
 pub(crate) mod draws;

@@ -1,8 +1,8 @@
-//! Where each image waits or is retained, by an independent model that forgets nothing. The fuzz target `record`
-//! includes this file.
+//! An independent model of where each image waits or is retained. It forgets nothing. The fuzz target `record` includes
+//! this file.
 //!
 //! - A received image is retained if and only if its inbox says so and can keep it. A deleted one never is.
-//! - It goes only when a limit says so, by log time, or when a record names it. Then it does go.
+//! - It is removed only when a limit says so, by log time, or when a record names it. Then it must be removed.
 //! - Bytes are freed with the last place that needs them, or when they are erased; never before.
 //! - A session forwards ascending places, and none after one that did not count.
 //! - An image that is passed on has the bytes of its input, and a description of its own.

@@ -1,4 +1,4 @@
-//! The bytes of erased images leave every disk, and their neighbours stay.
+//! Checks that the bytes of erased images are overwritten on every disk, and that their neighbours stay intact.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

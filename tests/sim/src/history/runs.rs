@@ -1,4 +1,4 @@
-//! How history ends in every run, and directed schedules. Those need tiny pages.
+//! The final checks of history in every run, and its directed schedules, which need tiny pages.
 
 use std::time::Duration;
 

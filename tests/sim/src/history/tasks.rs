@@ -1,4 +1,4 @@
-//! What the history user does, query by query, and what must hold for each answer.
+//! The historian's tasks, query by query, and what must hold for each reply.
 
 use heliograph::administering::session::{Rpc, RpcReply};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};

@@ -10,7 +10,7 @@
 //!   it.
 //! - A node that restarts has every entry that was on its disk, or refuses to start.
 //! - A node finishes repairing its log only when it has every committed entry that it had lost.
-//! - No node takes a message of the group from a link after one from a newer link.
+//! - No node takes a message of the group from a connection after one from a newer connection.
 //! - A leader reports an image as ready only after it applied the record.
 //! - A core uses each request number for one query only, in all its incarnations.
 //! - Votes and acknowledgements of entries are sent only after what they promise is on disk.

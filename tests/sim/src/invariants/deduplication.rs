@@ -1,6 +1,6 @@
-//! Uploads with an ETag, as from the S3 API. One is refused as a repetition only if the same bytes were accepted under
-//! its path within the last ten minutes, by log time and by the leader's clock, and were not withdrawn or deleted
-//! since. An accepted one leaves a dedup record with its place and bytes.
+//! Checks the deduplication of uploads with an ETag, as from the S3 API. One is refused as a duplicate only if the same
+//! bytes were accepted under its path within the last ten minutes, by log time and by the leader's clock, and were not
+//! withdrawn or deleted since. An accepted one leaves a dedup record with its place and bytes.
 
 use logic::group::state::{ApplyOutcome, State};
 use proto::dedup::{DEDUP_WINDOW_MS, WITHDRAWAL_LEASE};

@@ -1,7 +1,7 @@
 //! Which limits an inbox may have after each record, by an independent model.
 //!
-//! The newest word on each limit counts. A postponed one never begins before its delay is over, and always once the
-//! delays of all postponements for its inbox are.
+//! The latest setting of each limit wins. A postponed limit never takes effect before its delay is over, and always
+//! does once the delays of all postponements for its inbox are over.
 
 use std::collections::BTreeMap;
 

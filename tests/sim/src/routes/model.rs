@@ -1,4 +1,5 @@
-//! The routes and their counts, by a memory and a matcher of its own. The fuzz target `record` includes this file.
+//! An independent model of the routes and their counts, with its own matcher. The fuzz target `record` includes this
+//! file.
 //!
 //! - An image enters exactly the inboxes that the routes at its record choose, once, and in the order of its session.
 //! - A retry gets the first answer, whatever the routes are by then.

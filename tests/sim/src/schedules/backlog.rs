@@ -1,4 +1,4 @@
-//! Many small images wait at once. They must only queue up, and what is lost of them must come back quickly.
+//! Many small images wait at once. They must simply queue up, and lost copies of them must be restored quickly.
 
 use std::time::Duration;
 

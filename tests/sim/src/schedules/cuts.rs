@@ -1,5 +1,5 @@
-//! Cuts between nodes that last. The cluster must settle, stay settled, and then be about as quick as before at every
-//! node.
+//! Lasting network partitions between nodes. The cluster must settle, stay settled, and then be about as quick as
+//! before at every node.
 
 use std::time::Duration;
 

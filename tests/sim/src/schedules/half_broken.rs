@@ -1,4 +1,4 @@
-//! A fault of the network stays for ever, and cameras must go on about as well as beside a dead node.
+//! Permanent partial network failures: cameras must keep sending about as well as with a dead node.
 
 use std::time::Duration;
 

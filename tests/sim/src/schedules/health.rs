@@ -1,4 +1,4 @@
-//! Health must be true: what it says that the cluster survives is compared with what lies on the disks.
+//! Checks the health report: the failures that it says the cluster survives are compared with what is on the disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need
-//! healing.
+//! A snapshot of another node replaces a node's log. No acknowledged entry may be lost, and a kill must not leave the
+//! log in need of repair.
 
 use std::time::Duration;
 

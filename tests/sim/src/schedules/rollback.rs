@@ -1,5 +1,5 @@
-//! One of three nodes is rolled back, and writes a second history with the node that was away. The third has the first
-//! history.
+//! One of three nodes is rolled back, and builds a divergent log together with the node that was away. The third node
+//! has the original log.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What a large cluster costs its leader, beside a small one: messages between nodes, and how long until all know
-//! something.
+//! The load on the leader of a large cluster, compared with a small one: messages between nodes, and the time until all
+//! nodes learn of a change.
 
 use std::time::Duration;
 

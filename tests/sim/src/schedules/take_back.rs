@@ -1,5 +1,5 @@
 //! An operator runs `helio cluster take-back`, perhaps before the cluster knows what it has lost. If the command finds
-//! nothing missing, they wipe the last copies.
+//! nothing missing, the operator wipes the last copies.
 
 use std::time::Duration;
 

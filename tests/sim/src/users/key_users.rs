@@ -1,8 +1,9 @@
-//! People who make, restrict and revoke keys, and sign in with them. Each link is redeemed twice at the same moment.
+//! Simulated users who make, restrict and revoke keys, and sign in with them. Each sign-in link is redeemed twice at
+//! the same moment.
 //!
 //! Nobody repeats a request or waits for another, so the records come in any order. `invariants::keys` checks them.
-//! Here: a confirmed change took effect, a key gets no more than its grant, and a node that knows of a revocation does
-//! not serve that key.
+//! This file checks that a confirmed change took effect, a key gets no more than its grant, and a node that knows of a
+//! revocation does not serve that key.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! An operator who deletes waiting images, unregisters receivers while others send to them, and asks whether images
 //! were received.
 //!
-//! `Oracle` accepts that his deletions make images disappear if they were submitted before he was done.
+//! `Oracle` accepts that these deletions make images disappear if they were submitted before the operator was done.
 
 use std::collections::VecDeque;
 use std::time::Duration;

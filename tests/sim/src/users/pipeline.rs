@@ -1,8 +1,8 @@
-//! Two pools in a row, a sender that feeds the first, and a real worker for each. Beside them, rogues overstay their
-//! leases, vanish, repeat old requests and play the operator.
+//! Two pools in a row, a sender that feeds the first, and a real worker for each. Beside them, misbehaving workers
+//! overstay their leases, vanish, repeat old requests and play the operator.
 //!
-//! `PoolChecks` checks the records, and `ledger` the workers. Here: no input has two accepted results, and the real
-//! workers drain the pools.
+//! `PoolChecks` checks the records, and `ledger` the workers. This file checks that no input has two accepted results,
+//! and that the real workers drain the pools.
 
 mod isolation;
 mod ledger;

@@ -1,4 +1,4 @@
-//! People who search inboxes and ask any node for dedup records, public keys, grants, links and inboxes.
+//! Simulated users who search inboxes and ask any node for dedup records, public keys, grants, links and inboxes.
 //! `invariants::queries` checks the answers.
 
 use std::collections::BTreeMap;

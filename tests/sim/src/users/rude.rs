@@ -1,5 +1,5 @@
-//! Rude clients: each of their messages is valid, but the order is not. They must not harm anybody else. They use the
-//! inbox of a receiver that nobody else sends to.
+//! Misbehaving clients: each of their messages is valid, but the order is not. They must not harm anybody else. They
+//! use the inbox of a receiver that nobody else sends to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
