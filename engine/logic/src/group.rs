@@ -90,7 +90,7 @@ pub(crate) struct Group {
     phase: GroupPhase,
     /// A higher minimum version that is not durable yet.
     pending_min_version: Option<(Ticket, Version)>,
-    /// As last told to the cores.
+    /// The view last published to the cores.
     view: Arc<View>,
     reports: CoreReports,
     last_heard: LastHeard,
@@ -98,9 +98,9 @@ pub(crate) struct Group {
     pub faults: MachineFaults,
     /// When the next bootstrap message, or request to return, is due.
     handshake_due: Timestamp,
-    /// When the next look for ended sessions is due.
+    /// When to look for idle sessions next.
     session_expiry_due: Timestamp,
-    /// This node is to end, at this time at the latest.
+    /// Set once a shutdown was requested: the latest time at which this node exits.
     shutdown_deadline: Option<Timestamp>,
 }
 
@@ -123,7 +123,7 @@ enum GroupPhase {
 }
 
 impl Group {
-    /// Begins with what is on disk. A directory without an identity begins its bootstrap.
+    /// Starts from the files on disk. A directory without an identity begins its bootstrap.
     pub fn new(
         config: ShardConfig,
         start: &GroupOnDisk<'_>,
@@ -168,7 +168,7 @@ impl Group {
         })
     }
 
-    /// Adds the figures of the leader.
+    /// Adds the leader's counters to `load`.
     pub fn load(&self, load: ShardUsage) -> ShardUsage {
         self.running().map_or(load, |running| running.duties.proposer.load(load))
     }
@@ -189,7 +189,7 @@ impl Group {
         Some((running.membership.cluster, running.membership.incarnation, running.recorded_members()))
     }
 
-    /// See `View::excluded_because`.
+    /// Why this node is excluded from the cluster, if it is. See `View::excluded_because`.
     pub fn shut_out_reason(&self) -> Option<&str> {
         self.view.excluded_because.as_deref()
     }
@@ -199,7 +199,7 @@ impl Group {
         self.running()?.snapshots.scrub_progress()
     }
 
-    /// Continues that of an earlier process.
+    /// Resumes the scrub where an earlier process stopped.
     pub fn resume_scrub(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
         if let GroupPhase::Running(running) = &mut self.phase {
             running.snapshots.resume_scrub(progress, now);
@@ -234,13 +234,13 @@ impl Group {
                 return running.notify_replaced(cx, from.node);
             }
             if self.view.excluded_because.is_some() && matches!(message, PeerMessage::Raft(_)) {
-                return cx.discard(DiscardReason::NotMember); // For the directory that replaced this one.
+                return cx.discard(DiscardReason::NotMember); // It is meant for this node's successor.
             }
             let is_comparison = matches!(message, PeerMessage::Compare(_));
             if !is_comparison && self.running().is_some_and(|running| running.divergence.is_ignored(source)) {
                 return cx.discard(DiscardReason::Invalid);
             }
-            // These come from a node that neither leads nor follows, too.
+            // Comparisons and pings do not count: a node that neither leads nor follows sends them, too.
             if !is_comparison && !matches!(message, PeerMessage::Ping { .. } | PeerMessage::Pong { .. }) {
                 self.last_heard.on_message(from.node, cx.now);
             }
@@ -326,7 +326,7 @@ impl Group {
         }
     }
 
-    /// Makes older programs refuse the data directory. Others hear of it only when that is durable.
+    /// Makes older programs refuse the data directory. Peers are told only once that is durable.
     fn raise_min_version(&mut self, cx: &mut Context<'_>, min_version: Version) {
         if min_version > self.identity.min_version && self.pending_min_version.is_none() {
             let ticket = cx.tickets.next();
@@ -390,28 +390,28 @@ impl Group {
         }
     }
 
-    /// A node cannot be reached.
+    /// Handles a failed connection to `node`.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if let GroupPhase::Running(running) = &mut self.phase {
             running.on_unreachable(node, cx.now);
         }
     }
 
-    /// See `Queries::on_barrier`.
+    /// Handles the leader's answer to a read barrier. See `Queries::on_barrier`.
     pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &RequestOutcome) {
         if let GroupPhase::Running(running) = &mut self.phase {
             running.queries.on_barrier(cx, answer);
         }
     }
 
-    /// See `CatchUp::on_answer`.
+    /// Handles the leader's answer to the request by which this node catches up. See `CatchUp::on_answer`.
     pub fn on_catch_up(&mut self, cx: &mut Context<'_>, answer: &RequestOutcome) {
         if let GroupPhase::Running(running) = &mut self.phase {
             running.catch_up.on_answer(answer, cx.now);
         }
     }
 
-    /// Messages for another core queue up, and arrive. Pings wait behind them, so this is its answer.
+    /// The connection to `at` has a backlog, but makes progress. Pings wait in that backlog, so this counts as a pong.
     pub fn on_keepalive(&mut self, at: CoreAddress) {
         if let GroupPhase::Running(running) = &mut self.phase
             && at.core == CoreId(0)
@@ -421,7 +421,7 @@ impl Group {
         }
     }
 
-    /// A completion that belongs to the group's files.
+    /// Handles a completed disk operation on the group's files.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {
             (phase, Input::IdentityWritten { ticket })
@@ -452,13 +452,13 @@ impl Group {
             (GroupPhase::Diverged(awaited), Input::IdentityWritten { ticket }) if *awaited == ticket => {
                 cx.out.push(Effect::Fatal { text: TEXT_OF_DIVERGED.to_owned(), remedy: None });
             }
-            (GroupPhase::Diverged(_), _) => {} // Of the log or a snapshot.
+            (GroupPhase::Diverged(_), _) => {} // A late completion of the log or a snapshot.
             (GroupPhase::Running(running), input) => running.on_completion(cx, input),
             (_, other) => panic!("a completion that nobody waits for: {other:?}"),
         }
     }
 
-    /// A note of a core of this node.
+    /// Handles a note from a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
             (phase, CoreNote::Report(report)) => {
@@ -502,7 +502,7 @@ impl Group {
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.notify(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
-            // No client is welcomed yet, and the cores ask about their images again.
+            // No client is admitted yet, and the cores will ask about their images again.
             (_, CoreNote::Lag(_) | CoreNote::Traffic(_) | CoreNote::Awaited(_)) => {} // There is no leader to tell.
             _ => cx.discard(DiscardReason::NotMember),
         }
@@ -515,7 +515,7 @@ impl Group {
         }
     }
 
-    /// The operator wants this node to end.
+    /// Begins or continues a shutdown. A leader first tries to transfer its leadership.
     pub fn on_shutdown(&mut self, cx: &mut Context<'_>) {
         let shutdown_deadline = *self.shutdown_deadline.get_or_insert(cx.now.mono + SHUTDOWN_TRANSFER_TIMEOUT);
         let leads = match &mut self.phase {
@@ -527,7 +527,7 @@ impl Group {
         }
     }
 
-    /// Time passes.
+    /// Runs the group's timers.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         if self.shutdown_deadline.is_some() {
             self.on_shutdown(cx);
@@ -584,7 +584,7 @@ impl Group {
         self.publish_view_if_changed(cx);
     }
 
-    /// All pending inputs were given: proposes, lets raft work, applies.
+    /// Proposes records, drives raft, and applies committed entries. Call it after all pending inputs.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         if let GroupPhase::Running(running) = &mut self.phase
             && running.turn(cx, &self.config)
@@ -687,8 +687,8 @@ fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeId
     Ok(NodeIdentity { cores: config.cores, ..identity })
 }
 
-/// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it
-/// ask for them.
+/// The status of this node, with its current addresses even if the log has older ones. Peers that cannot reach it any
+/// more learn them here.
 fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
     let node = config.address.node;
     let ring = match (status.ring.member(node), config.members.iter().find(|member| member.node == node)) {

@@ -1,7 +1,8 @@
 //! Writes each event of the audit trail as one line into this node's own log.
 //!
-//! An event may get further steps, so its line waits until the trail is quiet. One that goes on for long has several
-//! lines, and so may one that a restart applies again. They have the same `event`, and the last has the whole count.
+//! Later records may add steps to an event, so its line waits until the trail is quiet. A long-running event gets
+//! several lines, and so may one that is applied again after a restart. These lines have the same `event`, and the last
+//! has the total count.
 
 use std::time::Duration;
 
@@ -13,9 +14,9 @@ use crate::group::state::AuditTrail;
 
 /// The trail is quiet after so long without a step.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
-/// No line waits longer.
+/// The longest that a line waits for the trail to become quiet.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Nor do more events, so that each has its line before the trail forgets it.
+/// The most events that wait, so that each is logged before the trail evicts it.
 const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 
 /// The audit logger: it writes each event of the trail into the node's log.
@@ -23,17 +24,17 @@ const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 pub(super) struct AuditLogger {
     /// The newest step that has a line.
     written: LogIndex,
-    /// How many had begun by then.
+    /// How many events had begun by `written`.
     written_events: u64,
-    /// The newest step of all.
+    /// The newest step in the trail.
     newest: LogIndex,
     newest_seen_at: Timestamp,
-    /// Since when one waits.
+    /// Since when a step has been waiting for its line.
     unwritten_since: Option<Timestamp>,
 }
 
 impl AuditLogger {
-    /// The node may have stopped before it wrote the last lines.
+    /// Starts before the trail's most recent events: the node may have stopped before it logged them.
     pub fn resume(trail: &AuditTrail) -> AuditLogger {
         let last_ms = trail.events().map(|event| event.last_ms).max().unwrap_or(0);
         let recent = trail.events().filter(|event| last_ms - event.last_ms <= millis(WAIT_MAX));

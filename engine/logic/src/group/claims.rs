@@ -1,10 +1,10 @@
-//! Tells the cores of this node which image bytes to keep, and which no longer.
+//! Tells the cores of this node which image bytes to keep, and which to free.
 //!
-//! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken
-//! it. Each batch is of the present state, and travels in order with the claims that records make and end.
+//! After a start or a received snapshot, a *walk* sends all claims in batches, the next when every core has taken the
+//! last. Each batch reflects the current state, and is ordered with the claims that records add and end.
 //!
-//! Every core hears of every erasure, since it may once have had the bytes. For those that a snapshot covers, the audit
-//! trail answers.
+//! Every core is told of every erasure, since it may once have had the bytes. Erasures that a snapshot covers are found
+//! in the audit trail.
 
 use std::collections::VecDeque;
 
@@ -25,20 +25,20 @@ pub(super) struct ClaimNotifier {
     node: NodeId,
     incarnation: Incarnation,
     cores: u16,
-    /// Where it continues, and the last record that it must tell.
+    /// The running walk: its next record, and the last one that it must cover.
     walk: Option<(LogIndex, LogIndex)>,
-    /// Of states whose claims may have ended, and where to continue in them.
+    /// Image tables that a snapshot replaced, whose claims may have ended, each with the next record to check.
     replaced: VecDeque<(ImageTable, LogIndex)>,
     unsent: SmallMap<CoreId, Vec<ClaimChange>>,
     /// Cores that have not taken the last batch.
     cores_awaited: u16,
     broadcast_due: Timestamp,
-    /// A record at or after the last erasure, unless the cores know it.
+    /// A record at or after the last erasure, until the cores have been told.
     erasure: Option<LogIndex>,
 }
 
 impl ClaimNotifier {
-    /// At the start: begins to tell all claims of the recovered state.
+    /// Starts a walk over all claims of the recovered state.
     pub fn new(
         node: NodeId,
         incarnation: Incarnation,
@@ -69,12 +69,12 @@ impl ClaimNotifier {
         self.cores
     }
 
-    /// Whether the cores may lack claims. Then they must not hear that an image is decided.
+    /// Whether the cores may still lack claims. If so, they must not be told that an image is decided.
     pub fn is_walking(&self) -> bool {
         self.walk.is_some() && !Mutant::DecidedDuringWalk.is_planted()
     }
 
-    /// A core can take more.
+    /// A core is ready for the next batch. Sends it once all cores are.
     pub fn on_taken(&mut self, cx: &mut Context<'_>, state: &State) {
         self.cores_awaited -= 1;
         if self.cores_awaited > 0 {
@@ -148,7 +148,7 @@ impl ClaimNotifier {
         }
     }
 
-    /// Tells the cores what was noted. That must come before any other word about the state.
+    /// Sends the queued changes to the cores. They must arrive before any other message about the state.
     pub fn flush(&mut self, cx: &mut Context<'_>, state: &State) {
         if self.walk.is_none()
             && self.replaced.is_empty()
@@ -169,7 +169,8 @@ impl ClaimNotifier {
         }
     }
 
-    /// Also cores that no record concerns hear how far the log is. A new leader needs that in their reports of copies.
+    /// Regularly tells every core the applied index, even if no record concerns it. A new leader needs that index in
+    /// their reports of copies.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         if cx.now.mono >= self.broadcast_due {
             self.broadcast_due = cx.now.mono + REPORT_INTERVAL;
@@ -189,7 +190,7 @@ impl ClaimNotifier {
         self.walk_again(cx, after);
     }
 
-    /// Tells all claims anew. The cores of a drive that has failed so learn which of its images wait.
+    /// Restarts the walk. This is how the cores of a failed drive learn which of its images are still needed.
     pub fn walk_again(&mut self, cx: &mut Context<'_>, state: &State) {
         self.walk = Some((LogIndex(0), state.applied()));
         self.request_capacity(cx.out);
@@ -213,7 +214,8 @@ impl ClaimNotifier {
     }
 }
 
-/// One in an archive counts, too: its images may have left the history, and still lie in free blocks.
+/// Whether the record erases images. An erasure in an archive counts, too: its images may have left the history, and
+/// still lie in free blocks.
 fn is_erasure(record: &RecordBody) -> bool {
     let RecordBody::ChangeHistory(change) = record else { return false };
     matches!(

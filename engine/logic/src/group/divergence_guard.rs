@@ -1,8 +1,9 @@
 //! Detects divergent logs: two nodes that have applied different entries, as after a data directory was rolled back.
 //!
-//! Raft takes equal indices and terms for equal entries, so it would append one log to the other, and acknowledgements
-//! of the one would free images of the other. Therefore a node follows nobody with whom it has not lately compared its
-//! checksum chain: such messages wait here for one round trip. See `docs/design/log.md#two-histories`.
+//! Raft assumes that entries with equal index and term are equal, so it would append one log to the other, and
+//! acknowledgements in one would free images of the other. Therefore a node follows a peer only after a recent
+//! comparison of their checksum chains; the peer's messages wait here for that round trip. See
+//! `docs/design/log.md#two-histories`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -21,14 +22,14 @@ use crate::io::small_map::SmallMap;
 
 /// A comparison is repeated after this long, while the other node sends entries.
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
-/// It counts for this long.
+/// How long a successful comparison is valid.
 const VALIDITY: Duration = Duration::from_secs(8);
 /// An unanswered query is repeated after this long.
 const QUERY_RETRY: Duration = Duration::from_millis(50);
 /// Messages that wait for a comparison. Raft repeats those that are dropped.
 const HELD_MAX: usize = 64;
-/// They wait for this long after the last one. On a slow network, the answer queues behind appends that each take
-/// seconds.
+/// How long held messages are kept after the last query. On a slow network, the answer queues behind appends that each
+/// take seconds.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a node with a divergent log does not run.
@@ -54,14 +55,14 @@ pub(super) struct DivergenceGuard {
     poll_due: Timestamp,
 }
 
-/// A node that was asked.
+/// A peer that was asked for its checksum.
 #[derive(Debug, Default)]
 struct ComparedPeer {
     /// No query before this time.
     next_query: Timestamp,
-    /// It may be followed until then.
+    /// This node may follow the peer until then.
     trusted_until: Timestamp,
-    /// It may be followed only on connections up to this one. A later one may lead to another process.
+    /// The comparison holds only for connections up to this one. A later one may lead to another process.
     connection: u64,
 }
 
@@ -95,7 +96,7 @@ impl DivergenceGuard {
         }
         if self.held.len() == HELD_MAX {
             cx.discard(DiscardReason::QueueFull);
-            // Without its first entries, the others would be useless.
+            // Evict anything but this sender's entries: its later entries are useless without the first.
             let is_expendable = |(source, message): &(MessageSource, PeerMessage)| {
                 !has_entries(message)
                     || (source.address.node, source.connection) != (from.address.node, from.connection)
@@ -107,8 +108,7 @@ impl DivergenceGuard {
         None
     }
 
-    /// Another node sends its checksum. This node's log ends at `last`. Returns the messages that need not wait any
-    /// more.
+    /// Handles a peer's checksum. This node's log ends at `last`. Returns the held messages that may now proceed.
     pub fn on_comparison(
         &mut self,
         cx: &mut Context<'_>,
@@ -127,13 +127,13 @@ impl DivergenceGuard {
             && self.diverged_peers.insert(node, from.incarnation) != Some(from.incarnation);
         if is_new {
             tracing::error!(%node, upto = %own.index, "that node has applied other log entries than this one; ignoring it");
-            // It may know the checksum at no entry that both have.
+            // The peer may not know the checksum at any index that both logs have, so send checkpoints.
             own.checkpoints = state.checksum_chain().checkpoints().to_vec();
         }
         if comparison.is_query || is_new {
             cx.send(from.address, PeerMessage::Compare(LogComparison { has_entry: last >= comparison.index, ..own }));
         }
-        // Whoever lacks a committed entry is an outdated leader, or about to write another one in its place.
+        // A peer that lacks a committed entry is an outdated leader, or about to write another entry in its place.
         if comparison.is_query || !comparison.has_entry || self.is_ignored(from) {
             return Vec::new();
         }
@@ -151,7 +151,7 @@ impl DivergenceGuard {
         released
     }
 
-    /// Time passes. While a peer's log diverges, this node asks the voters who is right.
+    /// Expires old comparisons. While a peer's log diverges, polls the voters to learn which log the majority has.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
         let now = cx.now.mono;
         self.peers.retain(|_, peer| now < peer.trusted_until.max(peer.next_query + HOLD_TIMEOUT));

@@ -1,5 +1,5 @@
-//! Predicts what a node will do with the files of its consensus group at its next start. It runs the code of the start
-//! itself, so the start reports the same in the same words.
+//! Predicts what a node will do with the files of its consensus group at its next start. It runs the real startup code,
+//! so both report the same result in the same words.
 
 use std::time::Duration;
 
@@ -54,10 +54,10 @@ pub enum RejoinPlan {
     Asks,
     /// The directory is set aside first, for this reason.
     SetsAside(ShardStartError),
-    /// The directory has no fault, and is set aside all the same.
+    /// The directory is intact, but is set aside anyway.
     Usable,
-    /// The node rejoined earlier, with this incarnation, and its directory is usable.  The request to rejoin may be
-    /// left over.
+    /// The node rejoined earlier, with this incarnation, and its directory is usable. The request to rejoin may be left
+    /// over.
     Admitted(Incarnation),
     /// The node refuses to start, and changes nothing.
     Refuses(ShardStartError),
@@ -94,7 +94,7 @@ pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
     }
 }
 
-/// The record of each image that these files make their node a holder of. None if they are not usable, or have no
+/// The record of each image that the node holds according to these files. Empty if they are unusable, or have no
 /// timelines.
 pub fn held_images(start: GroupOnDisk<'_>) -> Vec<TimelinePosition> {
     let Some(Ok(identity)) = start.identity.as_deref().map(NodeIdentity::decode) else { return Vec::new() };

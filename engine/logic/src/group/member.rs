@@ -74,7 +74,7 @@ pub(super) struct GroupMember {
     pub queries: Queries,
     pub snapshots: SnapshotManager,
     pub gate: VersionGate,
-    /// When the record of a new image was applied last.
+    /// When a record that accepts an image was last applied.
     pub last_accepted_at: Option<Timestamp>,
     pub lag_reporter: LagReporter,
     pub catch_up: CatchUp,
@@ -82,13 +82,13 @@ pub(super) struct GroupMember {
     pub copy_sampler: CopySampler,
     pub reachability: Reachability,
     pub divergence: DivergenceGuard,
-    /// When it last had contact with a leader, or began to run.
+    /// When this node last had contact with a leader, or began to run.
     leader_contact_at: Option<Timestamp>,
-    /// Since when its log takes no more entries.
+    /// Since when the log has had no space for waiting entries.
     log_exhausted_since: Option<Timestamp>,
     pub claims: ClaimNotifier,
     pending_revocations: PendingRevocations,
-    /// This node: its process ends.
+    /// This node was removed from the cluster, and its process is ending.
     is_removed: bool,
     restore_detector: RestoreDetector,
     audit_logger: AuditLogger,
@@ -213,7 +213,7 @@ impl GroupMember {
             PeerMessage::Request { origin, request, hops, is_repeat, body, by } => {
                 self.on_request(cx, RoutedRequest { origin, request, hops, is_repeat, body, by })
             }
-            // The next leader is told again.
+            // These are repeated to the next leader.
             PeerMessage::Stored { .. } | PeerMessage::RemoteInboxesFull { .. } | PeerMessage::Receiving { .. }
                 if manager.status().role != RaftRole::Leader =>
             {
@@ -222,7 +222,7 @@ impl GroupMember {
             PeerMessage::Stored { image, fingerprint, incarnation } => {
                 let holder = Holder { address: from, incarnation };
                 if !duties.proposer.on_stored(state, image, fingerprint, holder, cx.now) {
-                    cx.discard(DiscardReason::QueueFull); // Its ingest has it told again.
+                    cx.discard(DiscardReason::QueueFull); // The ingest will have the holder report again.
                 }
             }
             PeerMessage::RemoteInboxesFull { receivers } => duties.proposer.on_remote_full(receivers, cx.now),
@@ -238,7 +238,7 @@ impl GroupMember {
             PeerMessage::CopiesQuery { applied, asked_us } => {
                 self.copy_sampler.on_query(CopiesQuery { from, applied, asked_us })
             }
-            // It means the copies of other records.
+            // With a divergent log, the reply is about other records.
             PeerMessage::CopiesReply { .. } if self.divergence.diverged_peers().contains(&from.node) => {
                 cx.discard(DiscardReason::Invalid)
             }
@@ -264,7 +264,7 @@ impl GroupMember {
         }
     }
 
-    /// A note of a core of this node.
+    /// Handles a note from a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
             CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, self.is_near(cx)),
@@ -276,7 +276,7 @@ impl GroupMember {
             }
             CoreNote::ClaimsReady => self.claims.on_taken(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
-            // A node that may come back may have the names.
+            // A member that may come back may still have the lost descriptions.
             CoreNote::GiveUp if self.is_missing_a_member() => {}
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
             query => self.queries.on_note(cx, &self.state, from, query),
@@ -309,7 +309,7 @@ impl GroupMember {
             .resume_description_waits(cx, &self.state, |cx, record| self.snapshots.fetch(cx, &self.state, record));
     }
 
-    /// A completion that belongs to log or snapshots.
+    /// Handles a completed disk operation of the log or the snapshots.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match input {
             Input::LogFlushed { ticket } => self.manager.on_log_flushed(ticket),
@@ -334,7 +334,7 @@ impl GroupMember {
         }
     }
 
-    /// Time passes.
+    /// Runs the timers of all parts.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
         self.gate.on_tick(cx, &self.state);
         self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono);
@@ -349,7 +349,7 @@ impl GroupMember {
         } else {
             self.log_exhausted_since = None;
         }
-        // First: corruption that a snapshot covers is no reason to hand leadership over.
+        // Scrub before raft's tick: corruption that a snapshot covers is no reason to transfer leadership.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
         self.manager.on_tick(cx.now);
@@ -362,7 +362,7 @@ impl GroupMember {
             if self.manager.is_serving() { Some(self.duties.proposer.idle_workers()) } else { None };
     }
 
-    /// Whether this node has caught up, and how often it was down.
+    /// Updates whether this node has caught up, and whether it flaps.
     fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
         let is_leaderless = self.has_lost_leader(cx.now);
         self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
@@ -382,7 +382,7 @@ impl GroupMember {
         self.leader_contact_at.is_some_and(|contact_at| now.mono >= contact_at + ISOLATED_AFTER)
     }
 
-    /// A node cannot be reached.
+    /// Handles a failed connection to `node`.
     pub fn on_unreachable(&mut self, node: NodeId, now: Now) {
         self.manager.report_unreachable(now, node);
         if may_propose(&self.state, &self.manager) {
@@ -404,7 +404,7 @@ impl GroupMember {
         {
             self.reachability.suspect(node);
         }
-        // Before it is passed on: an older node could not read it, or would drop a part of it.
+        // Check before forwarding: an older node could not read the request, or would drop a part of it.
         let mut refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
         if refusal.is_none() && request.origin.node == cx.me.node {
             refusal = self.restore_detector.refusal_of(&request.body);
@@ -416,7 +416,8 @@ impl GroupMember {
         self.manager.on_request(cx.now, request, &mut sink);
     }
 
-    /// All pending inputs were given: proposes, lets raft work, applies. Returns whether the view may have changed.
+    /// Proposes records, drives raft, and applies committed entries. Call it after all pending inputs. Returns whether
+    /// the view may have changed.
     pub fn turn(&mut self, cx: &mut Context<'_>, config: &ShardConfig) -> bool {
         let before = self.manager.status();
         let mut changed = false;
@@ -446,7 +447,7 @@ impl GroupMember {
             self.announce_applied(cx, &mut audience);
             self.manager.set_applied(self.state.applied());
         }
-        // The answers go first.
+        // Commit notices follow the answers.
         self.manager.announce(&audience, cx.out);
         self.snapshots.offer(cx, self.manager.log_mut());
         changed |= self.try_install_snapshot(cx);
@@ -576,9 +577,9 @@ impl GroupMember {
             || self.state.routes().revision() != routes
     }
 
-    /// Says once what all entries that were just applied mean for ingests, holders and receivers.
+    /// Tells ingests, holders and receivers, in one go, what the entries that were just applied mean for them.
     fn announce_applied(&mut self, cx: &mut Context<'_>, audience: &mut Audience) {
-        // Before the deliveries, whose bytes would keep the short answers waiting.
+        // Send these before the deliveries, whose bytes would delay the short answers.
         self.duties.proposer.acceptances.flush(cx.out);
         self.claims.flush(cx, &self.state);
         let fresh = self.queries.announce_accepted(cx, &self.state);
@@ -630,7 +631,7 @@ impl GroupMember {
         if let (RecordBody::RingChange { node, .. }, ApplyOutcome::RingChanged) = (record, outcome) {
             self.manager.add_member(*node);
         }
-        // A newcomer with the number of a removed node reads about that one.
+        // A new node that reuses a removed node's id replays that removal, and must ignore it.
         if let (RecordBody::Removed { node, incarnation }, ApplyOutcome::Removed(_)) = (record, outcome)
             && *node == cx.me.node
             && *incarnation >= self.membership.incarnation
@@ -681,7 +682,7 @@ impl GroupMember {
             cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::MarkUp, body, cx.out);
             return;
         }
-        // Any node passes the request on. Those that voted last are asked, and one other after the other.
+        // Any node forwards the request. Ask the last known voters, and one other member in rotation.
         let origin = cx.me;
         let request = cx.requests.next_id();
         let members = self.state.ring().members();
@@ -900,7 +901,7 @@ impl GroupMember {
     }
 }
 
-/// Who votes by the state. Until the first record is applied, those that formed the cluster do.
+/// The voters according to the state. Until the first record is applied, they are the initial ones.
 fn voters(membership: &Membership, state: &State) -> Vec<NodeId> {
     let members = state.ring().members();
     if members.is_empty() || Mutant::VotersOfFoundation.is_planted() {

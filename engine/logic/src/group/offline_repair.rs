@@ -23,7 +23,7 @@ const TURNS_MAX: u32 = 8;
 pub struct OfflineRepair {
     group: Group,
     me: CoreAddress,
-    /// Its copies differ, or do not record yet that the log lost entries.
+    /// Whether the vote must be rewritten: its copies differ, or do not record yet that the log lost entries.
     is_vote_due: bool,
     turns: u32,
 }

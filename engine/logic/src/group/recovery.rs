@@ -20,13 +20,13 @@ use crate::io::start::{GroupOnDisk, ShardConfig, ShardStartError};
 pub(super) struct RecoveredMember {
     pub vote: Vote,
     pub log: LogStore,
-    /// With all entries that the log knows to be committed.
+    /// The state after all entries that the log knows to be committed.
     pub state: State,
     pub snapshots: SnapshotManager,
 }
 
 impl RecoveredMember {
-    /// On an error, the node does not start.
+    /// Reads a member's files. On an error, the node does not start.
     pub fn read(
         config: &ShardConfig,
         identity: &NodeIdentity,
@@ -152,7 +152,8 @@ pub(super) fn apply(
     Ok(Some((outcome, record)))
 }
 
-/// Files that cannot be read or found may come back; wrong bytes do not.
+/// The error to report if a snapshot may still be intact: unreadable or missing files may come back; wrong bytes do
+/// not.
 fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<ShardStartError> {
     let is_missing = |file: &PageFile| start.pages.files().keys().all(|found| !file.copies().contains(found));
     match error {
@@ -174,14 +175,14 @@ fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<ShardS
 /// The readable snapshots found at start.
 #[derive(Default)]
 struct FoundSnapshots {
-    /// Of the last one.
+    /// The state of the newest one.
     state: State,
     /// Ascending.
     kept: Vec<KeptSnapshot>,
     damaged: Vec<LogIndex>,
-    /// Of the last one.
+    /// The catalog of the newest one.
     catalog: Catalog,
-    /// Why a bad one may be intact after all, and what to do.
+    /// Why a damaged snapshot may be intact after all, and what to do.
     doubt: Option<ShardStartError>,
 }
 

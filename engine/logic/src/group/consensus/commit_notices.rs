@@ -49,7 +49,7 @@ impl Audience {
 #[derive(Debug, Default)]
 pub(super) struct CommitNotices {
     held: SmallMap<NodeId, RaftMessage>,
-    /// As follower: term, index and commit of the last answer to an append.
+    /// As follower: term, index and commit index of the last append response.
     answered: (Term, LogIndex, LogIndex),
     has_ticked: bool,
 }
@@ -82,8 +82,8 @@ impl CommitNotices {
         leaving
     }
 
-    /// Leaves out answers that differ from the one before only by a higher commit. If that one was lost, the leader
-    /// asks again, and gets an answer then.
+    /// Drops append responses that differ from the previous one only by a higher commit index. If the previous one was
+    /// lost, the leader asks again, and gets an answer then.
     pub fn without_echoes(&mut self, mut messages: Vec<RaftMessage>) -> Vec<RaftMessage> {
         messages.retain(|message| {
             if message.kind != convert::number_of(MessageType::MsgAppendResponse) || message.reject {

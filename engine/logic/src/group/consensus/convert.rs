@@ -95,12 +95,12 @@ pub fn entry_from_wire(entry: RaftEntry) -> Entry {
     Entry { term: entry.term.0, index: entry.index.0, data: entry.data.into(), ..Entry::default() }
 }
 
-/// Whether it makes its receiver follow the sender.
+/// Whether the message is an append or heartbeat, which makes its receiver follow the sender.
 pub(crate) fn is_from_leader(message: &RaftMessage) -> bool {
     matches!(kind_of(message.kind), Some(MessageType::MsgAppend | MessageType::MsgHeartbeat))
 }
 
-/// Whether it answers such a message.
+/// Whether the message answers an append or heartbeat.
 pub(crate) fn is_from_follower(message: &RaftMessage) -> bool {
     matches!(kind_of(message.kind), Some(MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse))
 }

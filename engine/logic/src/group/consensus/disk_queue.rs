@@ -25,9 +25,9 @@ enum DiskOperation {
     Flush {
         round: u64,
     },
-    /// For a lagging follower; the log bounds how many.
+    /// Reads entries for a lagging follower. The log limits how many such reads run.
     Fetch(FetchId),
-    /// For the scrub.
+    /// A read for the scrub.
     Scrub,
 }
 

@@ -23,7 +23,7 @@ use crate::io::mutant::Mutant;
 #[derive(Debug)]
 struct PendingReady {
     number: u64,
-    // Durable once `vote_done` and `entries_done` have reached these.
+    // The Ready is durable once `vote_done` and `entries_done` have reached these.
     vote: u64,
     entries: u64,
     messages: Vec<RaftMessage>,
@@ -73,19 +73,19 @@ impl Durability {
         }
     }
 
-    /// The log is complete again.
+    /// Records in the vote that the log is complete again.
     pub fn clear_log_loss(&mut self) {
         if self.vote.log_loss != LogLoss::Nothing {
             self.vote = Vote { log_loss: LogLoss::Nothing, ..self.vote.next(self.vote.term, self.vote.voted) };
         }
     }
 
-    /// The log lost entries. This must be durable before the node votes again.
+    /// Records in the vote that the log lost entries. This must be durable before the node votes again.
     pub fn set_log_loss(&mut self, lost: LogLoss) {
         self.vote = Vote { log_loss: lost, ..self.vote.next(self.vote.term, self.vote.voted) };
     }
 
-    /// Whether other nodes vote, too. No entry is written before this is durable.
+    /// Records whether there are other voters. No entry is written before this is durable.
     pub fn set_others_vote(&mut self, others_vote: bool) {
         if self.vote.others_vote != others_vote {
             self.vote = Vote { others_vote, ..self.vote.next(self.vote.term, self.vote.voted) };
@@ -108,7 +108,8 @@ impl Durability {
         self.entries_added = append_seq;
     }
 
-    /// Queues a Ready until everything wanted and added so far is durable. Its messages are sent when it is released.
+    /// Queues a Ready until the current vote and all entries added so far are durable. Its messages are sent when it is
+    /// released.
     pub fn enqueue(&mut self, number: u64, messages: Vec<RaftMessage>) {
         assert!(self.waiting.back().is_none_or(|last| last.number < number));
         assert!(self.waiting.len() < WAITING_MAX, "the caller must check `has_room`");

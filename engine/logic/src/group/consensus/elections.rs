@@ -20,7 +20,7 @@ pub(super) struct Elections {
     /// Exclusive.
     ticks_max: usize,
     timeout: Option<DrawnTimeout>,
-    /// These nodes lead, or pass the log on, only if no other node does.
+    /// These nodes lead, or relay the log, only if no other node can.
     slow: BTreeSet<NodeId>,
     pub random: SplitMix64,
     pub latency: LatencySlack,
@@ -58,7 +58,7 @@ impl Elections {
         self.slow = slow;
     }
 
-    /// Whether nothing speaks against this node as the leader.
+    /// Whether this node is fit to lead. See `LeaderTransfer::why_unfit`.
     pub fn is_fit(&self, log: &LogStore) -> bool {
         self.transfer.why_unfit(log).is_none()
     }
@@ -82,7 +82,7 @@ impl Elections {
         }
     }
 
-    /// Takes this node's turn to succeed a leader that died. This node must be allowed to campaign.
+    /// Campaigns if the leader has died and it is this node's turn. This node must be allowed to campaign.
     pub fn fail_over(&mut self, raw: &mut RawNode<LogStore>, voters: &BTreeSet<NodeId>) {
         if self.is_fit(raw.store()) {
             self.failover.advance(raw, voters, &self.slow, self.latency.own_ticks());

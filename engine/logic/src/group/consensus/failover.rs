@@ -2,8 +2,8 @@
 //! refused. The other voters campaign in turns, so that they do not split the vote: one with each tick, or with every
 //! other round trip if they are distant. Slow ones come last.
 //!
-//! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its
-//! request is kept for a moment, and answered when they know.
+//! The first of them often asks for pre-votes before the others know that the leader is dead, and raft ignores it. So
+//! they keep its request, and answer it once they know.
 //!
 //! A false alarm does no harm: whoever still hears the leader refuses the pre-vote, and the leader's next heartbeat
 //! ends this.
@@ -19,19 +19,19 @@ use crate::group::consensus::convert::kind_of;
 use crate::group::log::LogStore;
 use crate::io::limits::SUCCESSION_TICKS;
 
-/// The turns after a leader's death.
+/// The state of a fast failover: whose turn it is to campaign.
 #[derive(Debug, Default)]
 pub(super) struct FastFailover {
     dead: NodeId,
     ticks_left: u32,
-    /// Until the next turn.
+    /// Ticks until the next turn.
     wait_ticks: u8,
     /// A pre-vote request while the leader seemed alive, with sender and connection.
     early_pre_vote: Option<(NodeId, u64, RaftMessage)>,
 }
 
 impl FastFailover {
-    /// The process of `node` does not run. Returns whether it led.
+    /// Starts a failover if `node`, whose process has ended, was the leader. Returns whether it was.
     pub fn on_unreachable(&mut self, raw: &mut RawNode<LogStore>, node: NodeId) -> bool {
         let raft = &mut raw.raft;
         if raft.state != StateRole::Follower || raft.leader_id != node.0 {
@@ -45,7 +45,7 @@ impl FastFailover {
         true
     }
 
-    /// A message comes. raft ignores vote requests while a leader is known.
+    /// Keeps a pre-vote request that raft will ignore because it still knows a leader.
     pub fn on_message(&mut self, raw: &RawNode<LogStore>, from: NodeId, connection: u64, message: &RaftMessage) {
         if kind_of(message.kind) == Some(MessageType::MsgRequestPreVote) && raw.raft.leader_id != INVALID_ID {
             self.early_pre_vote = Some((from, connection, message.clone()));
@@ -73,7 +73,7 @@ impl FastFailover {
             self.wait_ticks -= 1;
             return;
         }
-        // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
+        // Two nodes can tick at the same time and split the vote. Only a candidate that can still win keeps waiting.
         let (_, refused, _) = raft.prs().tally_votes();
         let successors = voters.difference(slow).chain(voters.intersection(slow)).filter(|voter| **voter != self.dead);
         if raft.state == StateRole::Candidate && successors.clone().count() > voters.len() / 2 + refused {
@@ -83,7 +83,7 @@ impl FastFailover {
         self.ticks_left -= 1;
         self.wait_ticks = slack_ticks / 2;
         if raft.promotable() && successors.cycle().nth(turn) == Some(&NodeId(raft.id)) {
-            // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
+            // If raft refuses, as while a snapshot is pending, this node just misses its turn.
             let _ = raw.campaign();
         }
     }

@@ -28,9 +28,9 @@ use crate::io::small_map::SmallMap;
 struct Child {
     /// The next entry to send.
     next: u64,
-    /// Until it asks again.
+    /// How much may be sent before the child asks again.
     bytes_left: usize,
-    /// Since it asked.
+    /// Ticks since its last request.
     ticks: u32,
 }
 
@@ -41,10 +41,10 @@ pub(super) struct Children {
 }
 
 impl Children {
-    /// A node asks for the entries after that one.
+    /// A child requests the entries that follow `after`.
     pub fn on_follow(&mut self, node: NodeId, after: LogIndex, from_scratch: bool) {
         if !self.known.contains_key(&node) && self.known.len() >= CHILDREN_KNOWN_MAX {
-            return; // It asks again, or has another parent by then.
+            return; // The node will ask again, or get another parent.
         }
         let next = match self.known.get(&node) {
             Some(child) if !from_scratch => child.next.max(after.0 + 1),
@@ -53,14 +53,14 @@ impl Children {
         self.known.insert(node, Child { next, bytes_left: FANOUT_BYTES_MAX, ticks: 0 });
     }
 
-    /// Sends the children what is committed here.
+    /// Sends newly committed entries to the children.
     pub fn pass_on(&mut self, raw: &mut RawNode<LogStore>, effects: &mut Vec<Effect>) {
         let log = &raw.raft.raft_log;
         let upto = if Mutant::PassUncommitted.is_planted() { log.last_index() } else { log.committed };
         for (node, child) in self.known.iter_mut() {
             while child.next <= upto && child.bytes_left > 0 {
                 let high = (upto + 1).min(child.next + RAFT_ENTRIES_MAX as u64);
-                // What is not in memory is read meanwhile, and sent in a later turn.
+                // Entries that are not in memory are read from disk, and sent in a later turn.
                 match raw.raft.raft_log.slice(child.next, high, Some(APPEND_BYTES_MAX), GetEntriesContext::empty(true))
                 {
                     Ok(entries) => {
@@ -72,7 +72,7 @@ impl Children {
                     }
                     Err(raft::Error::Store(StorageError::Compacted)) => {
                         raw.mut_store().want_snapshot(*node);
-                        child.bytes_left = 0; // Until it asks again, with the snapshot.
+                        child.bytes_left = 0; // Pause until it has the snapshot and asks again.
                     }
                     Err(_) => break,
                 }
@@ -80,7 +80,7 @@ impl Children {
         }
     }
 
-    /// Voters get the log from raft.
+    /// Forgets children that have become voters: they get the log from raft.
     pub fn forget_voters(&mut self, voters: &BTreeSet<NodeId>) {
         self.known.retain(|node, _| !voters.contains(node));
     }
@@ -98,15 +98,15 @@ impl Children {
 #[derive(Debug, Default)]
 pub(super) struct Upstream {
     parent: Option<NodeId>,
-    /// Since it asked.
+    /// Leader heartbeats since the last request to the parent.
     beats_since_request: u32,
-    /// That came since then.
+    /// Bytes received since that request.
     bytes: usize,
-    /// What the leader said last that is committed.
+    /// The leader's commit index at its last heartbeat.
     leader_commit: u64,
-    /// What this node had then.
+    /// This node's commit index at that heartbeat.
     own_commit: u64,
-    /// Nothing came between the last two beats, although something was due.
+    /// No entry arrived between the last two heartbeats, although some were due.
     pub is_stuck: bool,
 }
 
@@ -116,8 +116,8 @@ impl Upstream {
         self.parent
     }
 
-    /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the
-    /// parent, and if so, whether it must send everything again.
+    /// Handles the leader's heartbeat. `own` is this node's commit index. Returns `Some` if a request to the parent is
+    /// due, with whether the parent must resend everything after `own`.
     pub fn on_heartbeat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
         self.is_stuck = own.0 < self.leader_commit && own.0 == self.own_commit;
         let from_scratch = self.is_stuck || self.parent != Some(parent);
@@ -128,7 +128,7 @@ impl Upstream {
         self.ask_if(from_scratch || self.beats_since_request >= FOLLOW_HEARTBEATS, from_scratch)
     }
 
-    /// Entries came. Returns whether to ask for more.
+    /// Counts bytes received from the parent. Returns `Some` if it is time to ask for more.
     pub fn on_passed(&mut self, from: NodeId, bytes: usize) -> Option<bool> {
         if self.parent != Some(from) {
             return None;
@@ -147,7 +147,7 @@ impl Upstream {
     }
 }
 
-/// Asks the parent for the entries after that one.
+/// Asks the parent for the entries that follow `after`.
 pub(super) fn follow_request(parent: NodeId, after: LogIndex, from_scratch: bool) -> Effect {
     outgoing::to_group(parent, PeerMessage::FollowLog { after, restarts: from_scratch })
 }
@@ -157,8 +157,8 @@ pub(super) fn bytes_of(record: &[u8]) -> usize {
     record.len() + FRAMING_BYTES as usize
 }
 
-/// Those of the passed entries that continue the committed log, if any do. After a gap, the leader's next messages show
-/// that something is missing.
+/// The relayed entries that extend the committed log, if any. After a gap, the leader's next heartbeats reveal that
+/// entries are missing.
 pub(super) fn new_entries(raft: &Raft<LogStore>, mut entries: Vec<RaftEntry>) -> Option<Vec<RaftEntry>> {
     entries.retain(|entry| entry.index.0 > raft.raft_log.committed);
     let continues = entries.first()?.index.0 == raft.raft_log.committed + 1;

@@ -16,7 +16,7 @@ pub(super) struct InboundMessages {
 }
 
 impl InboundMessages {
-    /// For a raft that starts again after a snapshot. Only `stepped` begins at zero.
+    /// The state to keep when raft restarts after a snapshot. Only `stepped` is reset.
     pub fn restarted(self) -> InboundMessages {
         InboundMessages { stepped: 0, ..self }
     }

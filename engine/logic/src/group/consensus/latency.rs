@@ -22,11 +22,11 @@ use crate::io::small_map::SmallMap;
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
 pub(super) struct LatencySlack {
-    /// Of voters; the last ones, at least one.
+    /// The most recent round trips to each voter, newest first; never empty.
     round_trips: SmallMap<NodeId, VecDeque<Duration>>,
-    /// By the last leader.
+    /// The slack that the last leader gave this node.
     own_ticks: u8,
-    /// See `skips_tick`.
+    /// The remainder that `skips_tick` carries to the next tick.
     skipped: usize,
 }
 
@@ -53,7 +53,8 @@ impl LatencySlack {
         }
     }
 
-    /// Reads the context of a heartbeat, and takes that of an answer: to raft it would be a read.
+    /// Reads the slack from a heartbeat, or the round trip from a response. Removes the response's context, which raft
+    /// would take for a ReadIndex request.
     pub fn on_message(&mut self, message: &mut RaftMessage, voters: &BTreeSet<NodeId>, now: Now) {
         let kind = kind_of(message.kind);
         if kind == Some(MessageType::MsgHeartbeat) {
@@ -68,8 +69,8 @@ impl LatencySlack {
         }
     }
 
-    /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack`
-    /// longer.
+    /// Whether this tick must not count towards the election timeout. Skips are spread evenly, so that a timeout of
+    /// `ticks` takes `ticks + slack`.
     pub fn skips_tick(&mut self, ticks: usize, slack: u8) -> bool {
         let slack = usize::from(slack);
         let all = ticks + slack;

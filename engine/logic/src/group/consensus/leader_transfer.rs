@@ -14,13 +14,13 @@ use crate::group::log::LogStore;
 use crate::io::limits::LEADER_TRANSFER_RETRY_TICKS;
 use crate::io::mutant::Mutant;
 
-/// The wait between the attempts of a slow leader doubles so many times.
+/// How often the wait between a slow leader's attempts doubles.
 const DOUBLINGS_MAX: usize = 6;
 
 /// For which records the leader's log has space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogSpace {
-    /// All.
+    /// There is space for any record.
     Enough,
     /// The disk is full: only what frees space or keeps the cluster running. Another voter is asked to lead instead.
     Reserve,
@@ -31,20 +31,20 @@ pub enum LogSpace {
 /// When leadership is handed over, and to whom.
 #[derive(Debug, Default)]
 pub(super) struct LeaderTransfer {
-    /// Until the next attempt.
+    /// Ticks until the next attempt.
     wait_ticks: u32,
-    /// The same, if this node is only slow, or cut off from some.
+    /// Ticks until the next attempt of a leader that is only slow, or cannot reach some nodes.
     slow_wait_ticks: u32,
-    /// Since this node leads.
+    /// Attempts since this node became the leader.
     attempts: usize,
-    /// Since when this node leads without space for its log.
+    /// For how many ticks this node has led without space for its log.
     unfit_ticks: u32,
     // Whether the disk refused the last requested segment, and whether a batch of records has lacked space since.
     is_refused: bool,
     is_starved: bool,
-    /// Another node gets the vote of this one.
+    /// This node is about to lose its vote to another.
     pub is_retiring: bool,
-    /// This node ends.
+    /// This node is shutting down.
     pub is_shutting_down: bool,
 }
 
@@ -58,7 +58,7 @@ impl LeaderTransfer {
         }
     }
 
-    /// Whether so many bytes of records fit into the log. Remembers if they do not.
+    /// Whether `bytes` of records fit into the log. Remembers if they do not.
     pub fn has_space(&mut self, log: &LogStore, bytes: u64, space: LogSpace) -> bool {
         let reserve = if space == LogSpace::Enough { log.reserve_bytes() } else { 0 };
         let is_starved = self.is_refused && log.waiting_bytes() + bytes + reserve > log.free_bytes();
@@ -97,7 +97,7 @@ impl LeaderTransfer {
         }
     }
 
-    /// Whether to hand over now to a voter that more nodes hear. If that fails, the attempts get rarer.
+    /// Whether to hand over now to a voter that reaches more nodes. Failed attempts back off exponentially.
     pub fn should_transfer_to(&mut self, raft: &Raft<LogStore>, transferee: NodeId) -> bool {
         let is_in_step = other_voters(raft)
             .any(|(node, progress)| node == transferee.0 && progress.state == ProgressState::Replicate);
@@ -130,7 +130,7 @@ impl LeaderTransfer {
         if !is_serving || self.wait_ticks > 0 {
             return None;
         }
-        // A leader that is only slow, or gives up its vote, still casts it in the election.
+        // A leader that is only slow, or about to lose its vote, still votes in this election.
         let votes = !self.is_shutting_down && !self.lacks_space(log);
         if log.corruption().is_none() && !can_elect_another(raft, votes) {
             return None;

@@ -47,13 +47,13 @@ pub(super) type LogEnd = (Term, LogIndex);
 /// How far another node's log goes.
 #[derive(Clone, Debug)]
 pub struct RepairReply {
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
     /// The end of its log.
     pub log_end: LogEnd,
     /// Whether it leads that term.
     pub leads: bool,
-    /// Who votes, by its log.
+    /// The voters, according to its log.
     pub voters: Vec<NodeId>,
 }
 
@@ -64,11 +64,11 @@ pub(super) struct LogRepair {
     nonce: u64,
     node: NodeId,
     replies: SmallMap<NodeId, RepairReply>,
-    /// Nodes that sent something: the log may have lost who votes.
+    /// Nodes that sent a message. They are asked, too: the log may have lost the record that names the voters.
     heard: BTreeSet<NodeId>,
-    /// Who leads, and what it had.
+    /// The leader that answered, with its term and its last index at that time.
     leader: Option<(NodeId, Term, LogIndex)>,
-    /// Since it began.
+    /// Ticks since the repair began.
     ticks: u32,
 }
 
@@ -89,7 +89,7 @@ impl LogRepair {
         LogRepair::new(LogLoss::Corruption, nonce, node)
     }
 
-    /// A tick has passed. Asks the others, and tells the operator what this node waits for, each when it is time.
+    /// Queries the peers, and logs what this node waits for, whenever each is due. Call it on every tick.
     pub fn query_peers(&mut self, raft: &Raft<LogStore>, voters: &BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
         if let Some(what) = self.report(LogIndex(raft.raft_log.committed), voters) {
             tracing::info!(node = %self.node, "recovering log entries from peers: {what}");
@@ -127,8 +127,8 @@ impl LogRepair {
         if is_due { Some(self.nonce) } else { None }
     }
 
-    /// What the node waits for, as text for the operator, if it is time for a report. `committed`: the last entry
-    /// committed here. `voters`: who votes, by this node's log.
+    /// What the node waits for, as text for the operator, if a report is due. `committed` and `voters` are as this
+    /// node's log has them.
     fn report(&self, committed: LogIndex, voters: &BTreeSet<NodeId>) -> Option<String> {
         if self.ticks == 0 || !self.ticks.is_multiple_of(REPORT_TICKS) {
             return None;
@@ -147,7 +147,7 @@ impl LogRepair {
         })
     }
 
-    /// The nodes to ask: all that vote by this node's log or by an answer, those that sent something, and the leader.
+    /// The nodes to ask: the voters according to this log or any reply, the nodes in `heard`, and the leader.
     fn peers_to_query(&self, voters: &BTreeSet<NodeId>, leader: Option<NodeId>) -> Vec<NodeId> {
         let named = self.replies.values().flat_map(|answer| &answer.voters);
         let all: BTreeSet<NodeId> = voters.iter().chain(named).chain(&self.heard).copied().chain(leader).collect();
@@ -164,12 +164,12 @@ impl LogRepair {
         if leads && self.leader.is_none_or(|(leader, known, _)| term > known || (leader, term) != (from, known)) {
             self.leader = Some((from, term, log_end.1));
         }
-        // Any answer since the loss will do. An earlier one may name entries that its node has lost since, unsynced.
+        // Any reply since the loss will do. Keep the newest: its sender may since have lost unsynced entries.
         self.replies.insert(from, answer);
     }
 
-    /// Whether the log is complete again. `committed`: the last entry that the node knows to be committed, in that term
-    /// of that leader.
+    /// Whether the log is complete again: `committed` has reached the last index that the current leader reported in
+    /// the current term.
     fn is_complete(&self, term: Term, leader: Option<NodeId>, committed: LogIndex) -> bool {
         self.leader.is_some_and(|(from, of, last)| of == term && leader == Some(from) && committed >= last)
     }
@@ -193,8 +193,8 @@ impl LogRepair {
         }
     }
 
-    /// Whether the node may vote for a log that goes so far, its own included. The furthest log says who must have
-    /// answered: it has every change of the voters that was committed.
+    /// Whether this node may vote for a log that ends at `log_end`, which may be its own. The most up-to-date log
+    /// determines who must have replied: it has every committed change of the voters.
     pub fn may_elect(&self, log_end: LogEnd, own: LogEnd, voters: &BTreeSet<NodeId>) -> bool {
         let furthest = self.replies.values().max_by_key(|answer| answer.log_end).filter(|answer| answer.log_end > own);
         let voters: Vec<NodeId> =

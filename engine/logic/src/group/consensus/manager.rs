@@ -6,7 +6,7 @@
 //! inputs (ticks, messages, completions, proposals) ... step raft, note what is durable
 //! turn:  release Readies that are durable: tell raft, send what they promised
 //!        while raft has a Ready: send a leader's messages, append its entries to the log's memory,
-//!                                hand out committed entries, put the rest in line (`durability`)
+//!                                hand out committed entries, queue the rest (`durability`)
 //!        start what the disk may do now: vote write, flush of the log, next segment, read for a lagging follower
 //! ```
 //!
@@ -54,7 +54,7 @@ use crate::io::mutant::Mutant;
 pub struct ProposedBatch {
     /// If another term's entry is committed at such an index, this proposal is lost.
     pub term: Term,
-    /// Index of the first.
+    /// The index of the first record.
     pub first: LogIndex,
 }
 
@@ -251,7 +251,7 @@ impl RaftManager {
         }
     }
 
-    /// A request for the leader has come, from a core of this node or from another node. The role decides.
+    /// Routes a request for the leader, from a local core or another node, according to this node's role.
     pub fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
         self.announce_leader(sink);
         self.router.on_request(now, request, sink);
@@ -527,7 +527,7 @@ impl RaftManager {
         Some(log_repair::reply_to_query(&mut self.raw.raft, self.voters.current(), from, nonce, last))
     }
 
-    /// A voter answered `tick_log_repair`.
+    /// Handles a peer's reply to the query from `tick_log_repair`.
     pub fn on_repair_reply(&mut self, from: NodeId, nonce: u64, answer: RepairReply) {
         if let Some(repair) = &mut self.log_repair {
             repair.on_reply(from, nonce, answer);
@@ -535,12 +535,12 @@ impl RaftManager {
     }
 }
 
-/// Entries that were deleted from the log: a snapshot covers them.
+/// Snapshots, which replace the entries that were deleted from the log.
 ///
 /// raft itself sends no snapshots. It is always told that none is ready yet, and waits. Meanwhile the group offers its
-/// newest snapshot to the lagging node (`group::snapshot`). Once that node has it, its raft starts anew after it, as
-/// after a restart, and the leader continues from there. raft's own way (a snapshot as part of a Ready, and of a
-/// follower's progress) has more states, some of which end only if nobody crashes.
+/// newest snapshot to the lagging node (`group::snapshot`). Once that node has it, its raft restarts from the snapshot,
+/// and the leader continues from there. raft's own mechanism (a snapshot as part of a Ready, and of a follower's
+/// progress) has more states, some of which end only if nobody crashes.
 impl RaftManager {
     /// Index and term of an applied entry.
     pub fn snapshot_id_at(&self, index: LogIndex) -> Option<SnapshotId> {
@@ -571,14 +571,15 @@ impl RaftManager {
         self.durability.is_vote_durable() && snapshot.term <= self.durability.vote().term
     }
 
-    /// Whether the log may start anew after this snapshot now: no operation is running. From the first call on, raft
-    /// gets no input and requests nothing, until `restart_after` or `resume` is called.
+    /// Pauses raft to install this snapshot, and returns whether the log may be replaced now: no disk operation is
+    /// running. Once the snapshot's term is durable, raft gets no input and requests nothing, until `restart_after` or
+    /// `resume` is called.
     pub fn pause_for(&mut self, snapshot: SnapshotId) -> bool {
         self.is_paused |= self.knows_term_of(snapshot);
         self.is_paused && self.is_idle()
     }
 
-    /// See `pause_for`.
+    /// Ends the pause that `pause_for` began.
     pub fn resume(&mut self) {
         self.is_paused = false;
     }
@@ -587,7 +588,7 @@ impl RaftManager {
         self.disk.is_idle() && self.log().is_idle()
     }
 
-    /// Starts anew after a snapshot of another node, as after a restart. No operation is running, and the snapshot is
+    /// Restarts raft from a snapshot of another node. No disk operation may be running, and the snapshot must be
     /// durable.
     pub fn restart_after(&mut self, snapshot: SnapshotId, voters: Vec<NodeId>, observers: Vec<NodeId>) {
         assert!(self.is_idle(), "{:?}", self.disk);
@@ -603,20 +604,20 @@ impl RaftManager {
     }
 }
 
-/// Who votes.
+/// The set of voters.
 impl RaftManager {
-    /// Who votes, by the log of this node.
+    /// The voters, according to this node's log.
     pub fn voters(&self) -> &BTreeSet<NodeId> {
         self.voters.current()
     }
 
-    /// Whether a record that says who votes is in the log and not handed out yet. Until it is, no other may be
+    /// Whether the log has a `Voters` record that raft has not handed out as committed. Until it has, no other may be
     /// proposed.
     pub fn is_changing_voters(&self) -> bool {
         self.voters.is_changing()
     }
 
-    /// Reads who votes from the log. Call it whenever a record that says it may have been added or replaced.
+    /// Reads the voters from the log. Call it whenever a `Voters` record may have been added or replaced.
     fn read_voters(&mut self) {
         let pending = self.unapplied_range(self.committed.last().0 + 1, self.raw.raft.raft_log.last_index() + 1);
         if self.voters.update(&pending, &mut self.raw) {
@@ -625,26 +626,27 @@ impl RaftManager {
         }
     }
 
-    /// A log that lost entries may have lost the one that says who votes.
+    /// Records in the vote whether there are other voters. Skipped after corruption, which may have destroyed the
+    /// newest `Voters` record.
     fn persist_others_vote(&mut self) {
         if self.durability.log_loss() != LogLoss::Corruption {
             self.durability.set_others_vote(self.voters.current().iter().any(|node| *node != self.config.node));
         }
     }
 
-    /// A node is a member. Without a vote, it follows the log.
+    /// Adds a member. Unless it votes, it follows the log as an observer.
     pub fn add_member(&mut self, node: NodeId) {
         if node != self.config.node {
             self.observers.add(node);
         }
     }
 
-    /// A node that has no vote does not follow the log any more.
+    /// Stops replicating to an observer that has left.
     pub fn remove_member(&mut self, node: NodeId) {
         self.observers.remove(node);
     }
 
-    /// As leader: whether a node has nearly everything that this one has, so that it can vote at once.
+    /// As leader: whether a node has nearly caught up, so that it could vote at once.
     pub fn is_in_step(&self, node: NodeId) -> bool {
         let has = match self.raw.raft.prs().get(node.0) {
             Some(progress) if progress.state == ProgressState::Replicate => Some(progress.matched),
@@ -654,7 +656,7 @@ impl RaftManager {
         has.is_some_and(|has| has + RETURN_LAG_MAX >= self.raw.raft.raft_log.last_index())
     }
 
-    /// This node will end, and does not lead any more. Returns whether it still does, and somebody else could.
+    /// Gives up leadership for a shutdown. Returns whether this node still leads and another voter could take over.
     pub fn resign(&mut self) -> bool {
         self.elections.transfer.is_shutting_down = true;
         self.raw.raft.state == StateRole::Leader && self.voters.current().len() > 1
@@ -669,7 +671,7 @@ impl RaftManager {
             && self.elections.is_fit(self.log())
     }
 
-    /// As leader: lets a voter lead that more nodes hear.
+    /// As leader: tries to transfer leadership to a voter that reaches more nodes.
     pub fn transfer_to(&mut self, transferee: NodeId) {
         if self.is_serving()
             && self.is_participating()
@@ -679,12 +681,12 @@ impl RaftManager {
         }
     }
 
-    /// These nodes are slow, and no others.
+    /// Replaces the set of slow nodes.
     pub fn set_slow(&mut self, slow: BTreeSet<NodeId>) {
         self.elections.set_slow(slow);
     }
 
-    /// As leader: whether another voter should lead, because this node's vote is to be taken.
+    /// As leader: sets whether this node is about to lose its vote, so that another voter should lead.
     pub fn set_retiring(&mut self, retires: bool) {
         self.elections.transfer.is_retiring = retires;
     }
@@ -703,7 +705,7 @@ pub struct ObserverHeartbeat {
 
 /// Members without a vote. See `observers` and `fan_out`.
 impl RaftManager {
-    /// The leader of a term says so, and whom to follow.
+    /// Handles the leader's heartbeat to an observer, which names the term and the observer's parent.
     pub fn on_observer_heartbeat(
         &mut self,
         now: Now,
@@ -729,19 +731,19 @@ impl RaftManager {
         self.upstream.parent()
     }
 
-    /// The parent, if entries that the leader named have not come from it.
+    /// The parent, if it has not delivered entries that the leader reported as committed.
     pub fn late_parent(&self) -> Option<NodeId> {
         if self.upstream.is_stuck { self.parent() } else { None }
     }
 
-    /// A node asks for the log.
+    /// Handles a child's request for entries.
     pub fn on_follow(&mut self, from: NodeId, after: LogIndex, from_scratch: bool) {
         if after.0 <= POSITION_MAX {
             self.children.on_follow(from, after, from_scratch);
         }
     }
 
-    /// A parent passes committed entries on.
+    /// Appends committed entries that a parent has relayed.
     pub fn on_passed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
         if !self.is_participating() {
             return;
@@ -820,9 +822,9 @@ impl RaftManager {
         self.inbound.dropped
     }
 
-    /// Whether entries that are not applied yet matter for who may have sent this message. They do for votes, and for
-    /// acknowledgements to a leader that does not serve yet. A leader that serves has applied all earlier entries, and
-    /// knows what it proposed since.
+    /// Whether checking this message's sender needs the unapplied entries. It does for votes, and for acknowledgements
+    /// to a leader that does not serve yet. A leader that serves has applied all earlier entries, and knows what it
+    /// proposed since.
     pub fn needs_unapplied_entries(&self, message: &RaftMessage) -> bool {
         let of_leader = [MessageType::MsgAppend, MessageType::MsgHeartbeat];
         !self.is_serving() && convert::kind_of(message.kind).is_some_and(|kind| !of_leader.contains(&kind))
@@ -836,7 +838,7 @@ impl RaftManager {
         self.unapplied_range(low, high).into_iter().map(|entry| (LogIndex(entry.index), entry.data.to_vec())).collect()
     }
 
-    /// Entries that are not applied yet, from `low` up to but without `high`.
+    /// The unapplied entries in `low..high`.
     fn unapplied_range(&self, low: u64, high: u64) -> Vec<Entry> {
         if low >= high {
             return Vec::new();

@@ -25,9 +25,9 @@ use crate::io::small_map::SmallMap;
 /// What the leader knows of another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct PeerProgress {
-    /// As it said last.
+    /// The commit index in its last response.
     committed: u64,
-    /// Since then, or since this node leads.
+    /// Ticks since that response, or since this node became the leader.
     silent_ticks: u32,
 }
 
@@ -36,7 +36,7 @@ struct PeerProgress {
 struct FanOutOrder {
     /// Other voters that are up and not slow.
     relaying_voters: Vec<NodeId>,
-    /// Such observers.
+    /// Observers that are up and not slow.
     up: Vec<NodeId>,
     /// The other observers.
     down: Vec<NodeId>,
@@ -47,9 +47,9 @@ struct FanOutOrder {
 pub(super) struct Observers {
     others: SmallMap<NodeId, PeerProgress>,
     parents: SmallMap<NodeId, NodeId>,
-    /// From which `parents` came.
+    /// The order from which `parents` was computed.
     order: FanOutOrder,
-    /// As leader.
+    /// Ticks as leader; 0 in any other role.
     ticks: u32,
     are_beats_due: bool,
 }
@@ -59,34 +59,34 @@ impl Observers {
         Observers { others: others.map(|node| (node, PeerProgress::default())).collect(), ..Observers::default() }
     }
 
-    /// A node is a member.
+    /// Adds a member.
     pub fn add(&mut self, node: NodeId) {
         self.others.entry(node).or_default();
     }
 
-    /// A node is no member any more.
+    /// Removes a member.
     pub fn remove(&mut self, node: NodeId) {
         self.others.remove(&node);
     }
 
-    /// A node has the log up to `committed`.
+    /// Notes a heartbeat response with the node's commit index.
     pub fn on_answer(&mut self, node: NodeId, committed: u64) {
         if let Some(progress) = self.others.get_mut(&node) {
             *progress = PeerProgress { committed, silent_ticks: 0 };
         }
     }
 
-    /// What an observer said last that it has.
+    /// The commit index that an observer last reported.
     pub fn committed(&self, node: NodeId) -> Option<u64> {
         self.others.get(&node).map(|progress| progress.committed)
     }
 
-    /// A tick has passed, or this node's role has changed.
+    /// Makes `send_due_beats` run. Call it on every tick and change of role.
     pub fn request_beats(&mut self) {
         self.are_beats_due = true;
     }
 
-    /// After `request_beats`, as leader: tells the observers whose turn it is who leads, and whom to follow.
+    /// As leader, after `request_beats`: sends a heartbeat to each observer whose turn it is.
     pub fn send_due_beats(
         &mut self,
         raft: &Raft<LogStore>,
@@ -127,7 +127,7 @@ impl Observers {
         }
     }
 
-    /// The voter from which a node gets the log, perhaps over others.
+    /// The voter from which a node gets the log, directly or through other observers.
     pub fn root_of(&self, mut node: NodeId) -> NodeId {
         while let Some(parent) = self.parents.get(&node) {
             node = *parent;
@@ -137,8 +137,8 @@ impl Observers {
 }
 
 impl FanOutOrder {
-    /// From whom each observer gets the log: always from a node that comes earlier, so never in a circle. A change
-    /// moves few.
+    /// Assigns each observer a parent that comes earlier in the order, so that there is no cycle. A change of the order
+    /// moves few observers.
     fn parents(&self, leader: NodeId) -> SmallMap<NodeId, NodeId> {
         let feeder = |place: usize| self.relaying_voters.iter().chain(&self.up).nth(place).copied();
         let parent_of = |place: usize| match place.checked_sub(CHILDREN_OF_LEADER) {

@@ -36,8 +36,8 @@ pub(super) fn prepare(messages: Vec<Message>) -> Vec<RaftMessage> {
     prepared
 }
 
-/// While raft looks for the end of a follower's log, it repeats its append for each answered heartbeat. Full ones would
-/// fill a slow network with copies, so these carry one entry. The rest follows once the follower is in step.
+/// Cuts probes to one entry. While raft looks for the end of a follower's log, it repeats its append for each answered
+/// heartbeat, and full appends would flood a slow network. The rest follows once the follower is in step.
 pub(super) fn shorten_probes(messages: &mut [Message], is_in_step: impl Fn(NodeId) -> bool) {
     for message in messages.iter_mut().filter(|message| message.entries.len() > 1) {
         if !is_in_step(NodeId(message.to)) && !Mutant::FullProbes.is_planted() {

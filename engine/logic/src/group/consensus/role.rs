@@ -47,9 +47,9 @@ pub struct RoutedRequest {
     pub hops: u8,
     /// Another copy of it may have been answered.
     pub is_repeat: bool,
-    /// What is asked.
+    /// The request itself.
     pub body: LeaderRequest,
-    /// Who asks, if its records must say that.
+    /// The author, if the records must name one for the audit trail.
     pub by: Option<Box<proto::audit::Author>>,
 }
 
@@ -125,7 +125,7 @@ fn forward(leader: NodeId, mut request: RoutedRequest, sink: &mut dyn RequestSin
         sink.refuse(request, Refusal::NoLeader, "the leader has just changed; ask again");
         return;
     }
-    // It went to a former leader, so its origin sends it to the new one, too.
+    // The request went to a former leader, so its origin also sends it to the new one.
     request.is_repeat |= request.hops < REQUEST_HOPS;
     request.hops -= 1;
     sink.forward(leader, request);

@@ -42,7 +42,7 @@ const _: () = assert!(UNCOMMITTED_BYTES_MAX >= APPEND_BYTES_MAX);
 pub struct ManagerConfig {
     /// This node.
     pub node: NodeId,
-    /// The nodes whose majority commits, by the last applied record that says it. Later records in the log count, too.
+    /// The voters according to the last applied `Voters` record. Later ones in the log override it.
     pub voters: Vec<NodeId>,
     /// All other members. They follow the log without a vote.
     pub observers: Vec<NodeId>,

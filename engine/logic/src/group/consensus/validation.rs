@@ -13,7 +13,7 @@ use raft::{CAMPAIGN_TRANSFER, StateRole};
 use super::convert;
 use crate::io::limits::{POSITION_START_MAX, TERM_JUMP_MAX};
 
-/// Bytes of a heartbeat's context. raft only returns it in the answer; `distance` says what is in it.
+/// The most bytes in a heartbeat's context. raft only echoes it in the response; `latency` has its layout.
 pub const CONTEXT_BYTES_MAX: usize = 32;
 
 /// What this node knows about itself, to check a message against.
@@ -55,13 +55,13 @@ pub enum InvalidMessage {
     /// The sender is not another node.
     #[error("sender {from} is not another node")]
     UnknownSender {
-        /// Who.
+        /// The sender that the message names.
         from: NodeId,
     },
     /// Nodes never send this kind to each other.
     #[error("kind {kind} is not accepted from a peer")]
     Kind {
-        /// Its number.
+        /// The number of the kind.
         kind: u8,
     },
     /// A term or index is 0 although it must not be, or is above `POSITION_START_MAX`.
@@ -75,21 +75,21 @@ pub enum InvalidMessage {
     TermJump {
         /// The term.
         term: Term,
-        /// This node's.
+        /// This node's term.
         known: Term,
     },
     /// Entries in a message of a kind that has none.
     #[error("{count} entries in a message of kind {kind}")]
     UnexpectedEntries {
-        /// Its number.
+        /// The number of the kind.
         kind: u8,
-        /// How many.
+        /// The number of entries.
         count: usize,
     },
     /// More entries or bytes than one message may have.
     #[error("{count} entries with {bytes} bytes are too many")]
     TooLarge {
-        /// Entries.
+        /// The number of entries.
         count: usize,
         /// Bytes of their data.
         bytes: usize,
@@ -97,7 +97,7 @@ pub enum InvalidMessage {
     /// An entry that does not fit into the log of this node.
     #[error("entry {index} has {bytes} bytes")]
     EntryTooLarge {
-        /// Which.
+        /// The entry's index.
         index: LogIndex,
         /// Bytes of its data.
         bytes: usize,
@@ -117,7 +117,7 @@ pub enum InvalidMessage {
         low: Term,
         /// Term of the message.
         high: Term,
-        /// What is there.
+        /// The entry's term.
         found: Term,
     },
     /// Index 0 must have term 0, and no other index may have it.
@@ -146,7 +146,7 @@ pub enum InvalidMessage {
         /// The leader that this node knows.
         leader: NodeId,
     },
-    /// Snapshots are not served yet.
+    /// A request for a snapshot. Snapshots never travel through raft.
     #[error("asks for a snapshot")]
     Snapshot,
     /// The priority is not 0: all nodes have the same.
@@ -158,7 +158,7 @@ pub enum InvalidMessage {
     /// A context that is too long, or in a message of a kind that has none.
     #[error("context of {length} bytes")]
     Context {
-        /// Bytes.
+        /// The length of the context in bytes.
         length: usize,
     },
     /// A granted vote that this node did not request in this term. Late copies are normal.
@@ -170,7 +170,7 @@ pub enum InvalidMessage {
 }
 
 impl InvalidMessage {
-    /// Whether correct peers can cause it on a network that delays and repeats messages.
+    /// Whether correct peers can cause this error on a network that delays and repeats messages.
     pub fn is_ordinary(self) -> bool {
         matches!(self, InvalidMessage::VoteNotAsked { .. })
     }
@@ -192,8 +192,8 @@ pub fn check(message: &RaftMessage, actual: NodeId, local: &LocalView) -> Result
         MessageType::MsgTimeoutNow => check_leader(message, local),
         MessageType::MsgHeartbeat => {
             check_leader(message, local)?;
-            // The leader limits it to what this node acknowledged. Otherwise raft panics: "to_commit out of range".
-            // raft answers a message of an older term without reading it.
+            // A leader caps the commit index at what this node acknowledged. Beyond the log, raft panics: "to_commit
+            // out of range". raft answers a message of an older term without reading it.
             require(message.term < local.term || message.commit <= local.last, || InvalidMessage::BeyondLog {
                 index: message.commit,
                 last: local.last,

@@ -15,9 +15,9 @@ use crate::group::log::LogStore;
 /// Who votes. Keeps raft's configuration equal to what the log says.
 #[derive(Debug)]
 pub(super) struct VoterSet {
-    /// By the newest record in the log.
+    /// According to the newest record in the log.
     current: BTreeSet<NodeId>,
-    /// By the newest record that raft has handed out as committed.
+    /// According to the newest record that raft has handed out as committed.
     committed: BTreeSet<NodeId>,
     is_changing: bool,
 }
@@ -54,7 +54,7 @@ impl VoterSet {
         }
         let own = NodeId(raw.raft.id);
         tracing::info!(node = %own, ?voters, "other nodes vote from now on");
-        // The new ones first: one must always be left.
+        // Add before removing: raft needs at least one voter at all times.
         for &node in voters.difference(&self.current) {
             apply_conf_change(raw, node, ConfChangeType::AddNode);
         }

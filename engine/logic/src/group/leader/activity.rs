@@ -22,7 +22,7 @@ use super::sliding_window::{JobCounts, SlidingWindow};
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
-/// How often leases are looked for that have ended without a word of their worker.
+/// How often to look for leases that ended without a report from their worker.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 type JobKey = (InboxId, InboxSeq);
@@ -31,13 +31,13 @@ type JobKey = (InboxId, InboxSeq);
 #[derive(Debug, Default)]
 pub(super) struct ActivityTracker {
     pools: BTreeMap<InboxId, PoolStats>,
-    /// Workers in all pools; at most `TIMED_WORKERS_MAX`.
+    /// Named workers in all pools; at most `TIMED_WORKERS_MAX`.
     named: usize,
-    /// At most `TIMED_JOBS_MAX`.
+    /// The running jobs; at most `TIMED_JOBS_MAX`.
     jobs: BTreeMap<JobKey, TimedJob>,
     /// The same jobs by lease.
     places: BTreeMap<(InboxId, u64), InboxSeq>,
-    /// Never falls.
+    /// The current log time. Never decreases.
     now: LogTime,
     sweep_due: LogTime,
 }
@@ -46,11 +46,11 @@ pub(super) struct ActivityTracker {
 struct PoolStats {
     minute: SlidingWindow,
     total: JobCounts,
-    /// The empty name stands for all that have none, or exceed the limit.
+    /// Workers without a name, or beyond the limit, share the empty name.
     workers: BTreeMap<Arc<str>, JobTimer>,
 }
 
-/// An image that a worker has.
+/// An image that is leased to a worker.
 #[derive(Debug)]
 struct TimedJob {
     worker: Arc<str>,
@@ -99,7 +99,7 @@ impl ActivityTracker {
         }
     }
 
-    /// Time passes. Ends the jobs whose leases have run out or whose images were deleted, and forgets what is gone.
+    /// Ends the jobs whose leases have run out or whose images were deleted, and forgets what is gone.
     pub fn on_tick(&mut self, state: &State, log_time: LogTime) {
         self.now = self.now.max(log_time);
         let now = self.now;
@@ -136,7 +136,7 @@ impl ActivityTracker {
         activity
     }
 
-    /// The pools from this one on that had images or workers under this leader, without the workers.
+    /// A page of the pools, from `first` on, that had images or workers under this leader. Omits the workers.
     pub fn page_from(&self, state: &State, first: InboxId) -> ActivityPage {
         let mut all = self.pools.range(first..).map(|(inbox, _)| *inbox).filter(|id| state.inboxes().is_pool(*id));
         let pools = all.by_ref().take(ACTIVITY_PAGE).map(|inbox| self.summary(state, inbox)).collect();
@@ -159,7 +159,7 @@ impl ActivityTracker {
         activity
     }
 
-    /// The change has finished or given back so many `images`.
+    /// Handles an applied change of a pool. `images` is how many it finished or gave back.
     fn on_change(&mut self, state: &State, change: &InboxChange, worker: Option<&WorkerInfo>, images: u64) {
         let inbox = change.inbox;
         let batch = worker.map_or(0, |worker| worker.batch);
@@ -193,7 +193,8 @@ impl ActivityTracker {
         }
     }
 
-    /// So many `images` of these places are finished, also by reviewers, or after their leases ran out.
+    /// Counts `images` as finished at these places, including those finished by reviewers or after their leases
+    /// expired.
     fn on_finished(&mut self, state: &State, inbox: InboxId, places: &[InboxSeq], images: u64) {
         if images == 0 {
             return;
@@ -204,7 +205,7 @@ impl ActivityTracker {
         }
     }
 
-    /// A repeated request changes nothing. Reviewers are people, and are not timed.
+    /// Starts timing a job. A repeated request changes nothing. Reviewers are people, and are not timed.
     fn begin_job(&mut self, out: &AttemptedItem, request: u64, is_ahead: bool) {
         let &AttemptedItem { inbox, place, lease, is_shared, .. } = out;
         if self.jobs.get(&(inbox, place)).is_some_and(|job| job.lease == lease) {

@@ -55,13 +55,13 @@ const TEXT_OF_FOREIGN_SESSION: &str = "the image is in the session of another se
 /// Requests and records that the leader is working on.
 #[derive(Debug, Default)]
 pub(crate) struct Proposer {
-    /// For the next `turn`.
+    /// Records to propose in the next `turn`.
     due: Vec<(ProposalWaiter, RecordBody)>,
     /// Proposed, not yet applied; ascending.
     pending: VecDeque<(LogIndex, ProposalWaiter)>,
-    /// They wait for other records, or for the next tick.
+    /// Acknowledgements that wait to share a batch with other records, or for the next tick.
     deferred_acks: Vec<(ReplyTo, RecordBody)>,
-    /// Until when more images are expected.
+    /// Until then more images are expected, so acknowledgements are deferred.
     defer_acks_until: Timestamp,
     pub acceptances: Acceptances,
     pub copy_checks: CopyChecks,
@@ -77,7 +77,7 @@ pub(crate) struct Proposer {
     pub log_time: LogTime,
     /// Until when no further ring change is proposed for a node.
     ring_change_blocked_until: SmallMap<NodeId, Timestamp>,
-    /// When undecided images are looked through next.
+    /// When undecided images are swept next.
     sweep_due: Timestamp,
     /// Incarnations that this node proposed as leader.
     proposed_incarnations: SmallMap<NodeId, Incarnation>,
@@ -89,23 +89,23 @@ struct ProposalWaiter {
     /// Set when proposed.
     term: Term,
     origin: Option<ReplyTo>,
-    /// That the record revokes, forgets or derives.
+    /// The key that the record revokes, forgets or derives.
     key: Option<Box<KeyId>>,
     change: Option<ExclusiveChange>,
     /// The secret of the session whose progress is the answer.
     forwards: Option<Box<u128>>,
     run_image: Option<RunImage>,
-    /// Until it is proposed.
+    /// The record's author. Moves into the record when it is proposed.
     by: Option<Box<Author>>,
 }
 
-/// Records that must not be under way together: a node that is being admitted has no report that could keep the gate
-/// closed.
+/// Records that must not be in flight together: a node that is being admitted has not reported its version yet, so it
+/// could not hold the version gate back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ExclusiveChange {
     Incarnation,
     Version,
-    Timeline, // a term has only one
+    Timeline, // A term has only one.
 }
 
 /// The fields of `LeaderRequest::Withdraw`.
@@ -171,7 +171,7 @@ impl RequestSink for Admitter<'_> {
 }
 
 impl Admitter<'_> {
-    /// Only the leader knows whether a worker or a reviewer is done.
+    /// Whether this is a `Done` of a worker, not of a reviewer. Only the leader can tell them apart.
     fn is_done_by_worker(&self, request: &LeaderRequest) -> bool {
         let LeaderRequest::ChangeInbox(InboxChange { inbox, body: InboxAction::Done { places }, .. }, _) = request
         else {
@@ -184,7 +184,7 @@ impl Admitter<'_> {
     fn dispatch(&mut self, asker: ReplyTo, request: LeaderRequest, is_repeat: bool) {
         let mut propose = |record| self.proposer.propose(Some(asker), record);
         match request {
-            // Also a known name: this may be a leader that was deposed while it was paused, and the name may be gone.
+            // Propose even a known name: this leader may have been deposed during a pause, and the name may be gone.
             LeaderRequest::Register { name, seal } => propose(RecordBody::Register { name, seal }),
             LeaderRequest::OpenSession { sender, key, .. } => propose(RecordBody::OpenSession { sender, key }),
             LeaderRequest::Probe { payload } => propose(RecordBody::Probe { payload }),
@@ -286,7 +286,7 @@ impl Admitter<'_> {
             let upto = self.state.inboxes().acked(&upto);
             answer(self.out, asker, LeaderReply::Acked { upto });
         } else if self.now.mono < self.proposer.defer_acks_until {
-            // A round of the log for it alone would hold up the next batch.
+            // A flush for this acknowledgement alone would delay the next batch.
             self.proposer.deferred_acks.push((asker, RecordBody::Acked { upto }));
         } else {
             self.proposer.propose(Some(asker), RecordBody::Acked { upto });
@@ -306,7 +306,7 @@ impl Admitter<'_> {
         answer(self.out, asker, LeaderReply::Noted);
         let is_caught_up = !is_catching_up && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
         let member = self.state.ring().member(node).filter(|member| member.incarnation == incarnation);
-        // The others must know where it is before it can be in step.
+        // A new address is recorded at once: the node cannot catch up until the others can reach it.
         let has_moved =
             |member: &Member| (&member.client_address, &member.peer_address) != (&client_address, &peer_address);
         let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
@@ -344,23 +344,23 @@ impl Admitter<'_> {
         self.proposer.propose(Some(asker), last);
     }
 
-    /// Whether the image's session may be in a log that this node does not know: it may be deposed.
+    /// Whether the image's session is newer than this node's state, as it can be if this leader was deposed.
     fn is_unknown_session(&self, image: ImageId) -> bool {
         image.session.0 > self.state.applied().0
     }
 
-    /// Sets a read barrier, which alone proves that there is no such session.
+    /// Proposes a read barrier. Only its commit proves that the session does not exist.
     fn propose_read_barrier(&mut self, asker: ReplyTo) {
         self.proposer.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
     }
 
-    /// An ingest wants images accepted that have their copies.
+    /// Admits a run of batched images whose copies are already stored.
     fn admit_run(&mut self, origin: CoreAddress, run: IntentRun) {
         let state = self.state;
         let now = self.now;
         let last = run.last();
         self.proposer.defer_acks_until = now.mono + TICK;
-        // Routes choose for each image.
+        // Routes pick receivers per image, so a routed run is admitted image by image.
         let inboxes = worst_case_intent(state, &run).and_then(|worst_case| {
             self.judge(&worst_case)
                 .ok()
@@ -391,7 +391,7 @@ impl Admitter<'_> {
         self.proposer.advance(state, last.session);
     }
 
-    /// Who gets an open image, or why it is refused for good.
+    /// The recipients of an undecided image, or why it is refused for good.
     fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Recipients<'i>, Rejection> {
         let bytes_max = self.state.cluster().image_bytes_max();
         if intent.fingerprint.length > bytes_max {
@@ -400,7 +400,8 @@ impl Admitter<'_> {
                 format!("this cluster accepts images up to {bytes_max} bytes"),
             ));
         }
-        // First, since a key is judged by the name of the input's pool. Other refusals could tell of any pool.
+        // Check the input first, since a key's rights depend on the name of its pool. Other refusals could reveal any
+        // pool.
         if let Some(fault) = self.fault_of_input(intent) {
             return Err(fault);
         }
@@ -416,7 +417,7 @@ impl Admitter<'_> {
         Ok(recipients)
     }
 
-    /// An ingest wants an image accepted.
+    /// Admits an ingest's intent for one image.
     fn admit_image(&mut self, asker: ReplyTo, intent: Intent) {
         let state = self.state;
         let image = intent.image;
@@ -437,7 +438,7 @@ impl Admitter<'_> {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
-        // That one may never have been accepted. Its sender learns so, and then decides about this one.
+        // The preceding image may never have been accepted. Its sender learns that, and then decides about this one.
         if intent
             .after
             .is_some_and(|after| !self.is_unknown_session(after) && state.sessions().get(after.session).is_none())
@@ -451,7 +452,7 @@ impl Admitter<'_> {
         self.proposer.advance(state, image.session);
     }
 
-    /// An image will never be accepted. That becomes a record, since others may still have its bytes.
+    /// Refuses an image for good. The refusal becomes a record, since holders may still have its bytes.
     fn refuse_image(&mut self, asker: ReplyTo, intent: Intent, refusal: Refusal, text: String) {
         if let Some(known) = answer_to(self.state, &intent, None) {
             return answer(self.out, asker, known);
@@ -498,14 +499,14 @@ impl Admitter<'_> {
             ClusterChange::Revoke(key) => {
                 return self.change_key(asker, self.state.keys().revocation(key, self.now.wall), RecordBody::Grant);
             }
-            ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
+            ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The version gate has passed it.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
         };
         self.proposer.propose(Some(asker), body);
     }
 
-    /// A node that is down cannot hand over its last copies.
+    /// Refuses to remove a node that is down and has the last copy of an image, since it cannot hand that over.
     fn check_removal(&mut self, node: NodeId) -> Result<(), Rejection> {
         if self.state.ring().member(node).is_some_and(|member| member.up) {
             return Ok(());
@@ -554,7 +555,7 @@ impl Admitter<'_> {
         self.proposer.propose(Some(asker), record(grant));
     }
 
-    /// A link gets its outboxes first.
+    /// Proposes a change of a link, after registering any outboxes that it lacks.
     fn change_link(&mut self, asker: ReplyTo, change: LinkChange) {
         if let Some(text) = self.state.why_cannot_change_link(&change) {
             return refuse(self.out, asker, Refusal::LinkInvalid, &text);
@@ -641,7 +642,7 @@ impl Proposer {
         }
     }
 
-    /// A record damages at most one image, so each last copy gets a record of its own.
+    /// Proposes `Lost` records. One record may lose at most one image for good, so each last copy gets its own.
     pub fn propose_lost(&mut self, state: &State, HolderCopies { holder, records }: HolderCopies) {
         let is_last = |index: &LogIndex| state.images().holders_of(*index) == Some(&[holder]);
         let (last, others): (Vec<LogIndex>, Vec<LogIndex>) = records.into_iter().partition(is_last);
@@ -651,7 +652,7 @@ impl Proposer {
         }
     }
 
-    /// Opens a session, or finds it again, and then tells how far it has forwarded.
+    /// Opens or reopens a session, and then answers with how far it has forwarded.
     pub fn propose_progress(&mut self, asker: ReplyTo, sender: String, key: u128) {
         let waiter = ProposalWaiter { origin: Some(asker), forwards: Some(key.into()), ..ProposalWaiter::default() };
         self.due.push((waiter, RecordBody::OpenSession { sender, key }));
@@ -670,7 +671,7 @@ impl Proposer {
         self.waiters().any(|waiter| waiter.change == Some(ExclusiveChange::Version))
     }
 
-    /// Those of all records that are not applied yet.
+    /// The waiters of all records that are not applied yet.
     fn waiters(&self) -> impl Iterator<Item = &ProposalWaiter> {
         self.pending.iter().map(|(_, waiter)| waiter).chain(self.due.iter().map(|(waiter, _)| waiter))
     }
@@ -701,7 +702,7 @@ impl Proposer {
         self.propose(None, change);
     }
 
-    /// Records that are not applied yet.
+    /// The number of records that are not applied yet.
     fn proposals(&self) -> usize {
         self.pending.len() + self.due.len() + self.deferred_acks.len()
     }
@@ -759,7 +760,7 @@ impl Proposer {
             (0..).zip(&records).filter_map(|(position, record)| Some((position, image_of(&record.body)?))).collect();
         match propose(records) {
             Ok((term, first)) => {
-                // Those of a former term were replaced.
+                // Pending entries of a former term at these indexes were overwritten.
                 self.pending.truncate(self.pending.partition_point(|(index, _)| *index < first));
                 let waiters = waiters.into_iter().map(|waiter| ProposalWaiter { term, ..waiter });
                 self.pending.extend((first.0..).map(LogIndex).zip(waiters));
@@ -849,7 +850,7 @@ impl Proposer {
         None
     }
 
-    /// The record of an image of a run has not accepted it. From now on it is like one that came alone.
+    /// Falls back to single admission for an image of a run that its record did not accept.
     fn admit_singly(&mut self, out: &mut Vec<Effect>, state: &State, asker: ReplyTo, proposed: &RunImage) {
         let RunImage { image, ref own, ref shared, admitted_at } = *proposed;
         let intent = own.intent(image, shared);
@@ -862,7 +863,7 @@ impl Proposer {
         }
     }
 
-    /// An ingest says who has all bytes of an image that it wants.
+    /// Notes the holders that, according to the ingest, have stored the whole image.
     fn note_holders(&mut self, state: &State, image: ImageId, bytes: Fingerprint, holders: &[Holder], now: Timestamp) {
         for &holder in holders {
             self.undecided.on_stored(image, bytes, holder, now);
@@ -879,7 +880,7 @@ impl Proposer {
         }
     }
 
-    /// Another cluster has no space for more images for these.
+    /// Notes remote receivers whose cluster has reported a full inbox.
     pub fn on_remote_full(&mut self, receivers: Vec<String>, now: Now) {
         self.remote_full.on_reported(receivers, now.mono);
     }
@@ -897,7 +898,7 @@ impl Proposer {
             let lost = state.images().lost_record_of(image);
             let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
             let has_capacity = self.proposals() < PROPOSALS_MAX - PROPOSALS_RESERVED;
-            // Otherwise the core tells again.
+            // Without capacity, the core reports the copy again later.
             if has_capacity && let Some(index) = found {
                 self.propose(None, RecordBody::Found(HolderCopies { holder, records: vec![index] }));
             }
@@ -936,7 +937,7 @@ impl Proposer {
         }
     }
 
-    /// A tick: forgets images that nobody asks for, and refuses those that others wait for.
+    /// Forgets abandoned undecided images, and refuses those that block later ones. Call it on every tick.
     pub fn sweep_undecided(&mut self, state: &State, now: Now) {
         self.propose_deferred_acks();
         if now.mono < self.sweep_due {
@@ -953,7 +954,7 @@ impl Proposer {
         }
     }
 
-    /// Adds the figures of the leader.
+    /// Adds the leader's counters to `load`.
     pub fn load(&self, load: ShardUsage) -> ShardUsage {
         ShardUsage { proposals: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
     }

@@ -31,7 +31,7 @@ fn send(out: &mut Vec<Effect>, to: CoreAddress, message: PeerMessage) {
     out.push(Effect::Send { to, lane: Lane::Control, message, body: None });
 }
 
-/// The accepted images that their ingests were not told yet.
+/// Acceptances that have not been sent yet, by ingest.
 #[derive(Debug, Default)]
 pub(crate) struct Acceptances(SmallMap<CoreAddress, Vec<AcceptedBatch>>);
 
@@ -57,7 +57,7 @@ impl Acceptances {
         }
     }
 
-    /// Sends what was gathered.
+    /// Sends the queued acceptances.
     pub fn flush(&mut self, out: &mut Vec<Effect>) {
         for (to, messages) in std::mem::take(&mut self.0) {
             for accepted in messages {

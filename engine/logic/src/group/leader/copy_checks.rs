@@ -1,7 +1,7 @@
 //! Checks that other nodes can read their copies, before the leader lets one node's copies go.
 //!
-//! The log says who should have an image; only that node can say whether it reads it. So the leader asks each node that
-//! a decision depends on, for as long as it does.
+//! The log says who should have an image; only that node knows whether it can read it. So the leader polls each node
+//! for as long as a decision depends on it.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::io::limits::{COPIES_TIMEOUT, COPIES_TTL, REQUEST_RETRY};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Nodes that a refusal names.
+/// The most nodes that a refusal names.
 const NODES_SHOWN: usize = 5;
 
 /// Asks nodes whether they can read their copies, before the leader frees any others. It has at most one entry for each
@@ -30,9 +30,9 @@ pub(crate) struct CopyChecks {
 
 #[derive(Debug, Default)]
 struct NodeCheck {
-    /// When a decision last depended on it.
+    /// When a decision last depended on this node.
     needed_at: Timestamp,
-    /// When it is asked again.
+    /// When the node is asked again.
     next_query: Timestamp,
     /// Answers to earlier queries do not count.
     replies_since: Timestamp,
@@ -47,7 +47,7 @@ struct CopiesReply {
 }
 
 impl CopyChecks {
-    /// The last copies on a node. `None` while that depends on an answer which has not come.
+    /// The images whose last copy is on `node`. `None` while that depends on a missing reply.
     pub fn last_copies(&mut self, state: &State, node: NodeId, now: Now) -> Option<LastCopies> {
         let last =
             LastCopies::count(node, &state.holder_sets(), |other| self.reads_all(state, other, now) == Some(true));
@@ -71,7 +71,7 @@ impl CopyChecks {
         Some(reply.reads_all)
     }
 
-    /// Time passes.
+    /// Sends the queries that are due, and forgets nodes that no decision needs.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         let now = cx.now.mono;
         self.checks.retain(|_, check| now < check.needed_at + COPIES_TTL);

@@ -1,7 +1,7 @@
 //! Fencing for reports of new copies: rejects one that is older than the last order to free that copy.
 //!
 //! A core can be told to make a copy, to free it, and to make it again. Its report of the first copy must not count for
-//! the second, or another holder would free the only bytes. So a report says how much of the log its core had heard of.
+//! the second, or another holder would free the only bytes. So a report carries the applied index that its core knew.
 
 use proto::ids::{CoreAddress, LogIndex};
 
@@ -11,9 +11,9 @@ use crate::io::small_map::SmallMap;
 /// Rejects a core's report of a copy if it predates the last order to free that copy.
 #[derive(Debug, Default)]
 pub(super) struct CopyFence {
-    /// Earlier records may have freed any copy.
+    /// The applied index when this node became the leader. Earlier records may have freed any copy.
     since: Option<LogIndex>,
-    /// The last record that took a copy from a core, while its image stayed.
+    /// For each core, the last record that freed its copy of an image that still exists.
     freed: SmallMap<CoreAddress, LogIndex>,
 }
 
@@ -30,7 +30,7 @@ impl CopyFence {
         }
     }
 
-    /// Whether a core still has the bytes that it reported.
+    /// Whether a core that reported at index `as_of` is certain to still have the bytes.
     pub fn admits(&self, core: CoreAddress, as_of: LogIndex) -> bool {
         self.freed.get(&core).or(self.since.as_ref()).is_some_and(|last| as_of >= *last)
     }

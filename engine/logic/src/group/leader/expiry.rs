@@ -1,8 +1,8 @@
 //! Schedules the records that end expired leases, and delete images that are too old or over a limit. Each record
 //! checks again, by the log time that it carries.
 //!
-//! An ordered inbox that drops loses the very image that is being delivered. So that a slow receiver gets any, the next
-//! one is spared until it is acknowledged, or for `EVICTION_GRACE`.
+//! An ordered inbox that overflows drops its oldest image, which is the one being delivered. So that a slow receiver
+//! still gets some, the next image is spared until it is acknowledged, or for `EVICTION_GRACE`.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +21,12 @@ pub(super) struct ExpiryScheduler {
     receiving: BTreeMap<InboxId, Timestamp>,
     /// Records under way, and when they count as lost.
     proposed: BTreeMap<InboxId, Timestamp>,
-    /// Of `receiving`: the last place that was dropped, and until when.
+    /// For inboxes in `receiving`: the last dropped place, and until when the next image is spared.
     spared: BTreeMap<InboxId, (InboxSeq, Timestamp)>,
     /// The first tick as leader.
     leading_since: Option<Timestamp>,
     cursor: InboxId,
-    /// Log time of the last record that only let the time pass.
+    /// The log time of the last record that was proposed only to advance log time.
     stepped_at: LogTime,
 }
 
@@ -77,7 +77,7 @@ impl ExpiryScheduler {
         ))
     }
 
-    /// Looks at the next inboxes.
+    /// Scans the next inboxes in turn, and returns the records that are due.
     pub fn on_tick(&mut self, state: &State, now: Timestamp, log_time: LogTime) -> Vec<RecordBody> {
         self.leading_since.get_or_insert(now);
         self.receiving.retain(|_, until| now < *until);

@@ -13,8 +13,8 @@ use crate::io::mutant::Mutant;
 use crate::io::replies::{Rejection, ReplyTo};
 
 impl Admitter<'_> {
-    /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have
-    /// come.
+    /// Proposes a forward for each place that the session has not passed. A final `OpenSession` record then reports the
+    /// progress.
     pub(super) fn forward_images(&mut self, asker: ReplyTo, forwarding: ForwardRequest) -> Result<(), Rejection> {
         let ForwardRequest { sender, key, name, inbox, mut places, receivers, is_send_only } = forwarding;
         let state = self.state;
@@ -27,13 +27,13 @@ impl Admitter<'_> {
             return Err(Rejection::new(Refusal::NotPermitted, "another sender uses this key for its images"));
         }
         let Forwarded { session, upto, .. } = forwarded;
-        // First: the source of an accepted forward may be gone by now.
+        // Skip passed places first: the source of an accepted forward may be gone by now.
         places.retain(|place| {
             *place > upto || Mutant::SourceBeforeSession.is_planted() && state.source_at((inbox, *place)).is_none()
         });
         if let Some(&first) = places.first() {
             state.check_inbox(&name, inbox)?;
-            // Such a place is not missing: this leader may be deposed.
+            // A place past the end must not be reported as missing: this leader may be deposed.
             if let Some(place) = places.last().filter(|place| Some(**place) > state.inboxes().last_of(inbox)) {
                 return Err(Rejection::new(
                     Refusal::BadRequest,

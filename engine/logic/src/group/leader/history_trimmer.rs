@@ -12,11 +12,11 @@ use proto::time::{LogTime, Timestamp};
 use crate::group::state::State;
 use crate::io::limits::{REQUEST_RETRY, UNDECIDED_MAX};
 
-/// For so long an image waits for space that history gives up.
+/// How long an image waits for history to free space.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(20);
-/// By then the holders have freed what a record has trimmed.
+/// How long holders take to free what a record has trimmed.
 const FREEING_TIME: Duration = Duration::from_secs(2);
-/// What each node frees at least for an image.
+/// The least that each node frees for an image.
 const STEP_BYTES: u64 = 1 << 20;
 
 /// Schedules the records that trim history.
@@ -32,7 +32,8 @@ pub(super) struct HistoryTrimmer {
 }
 
 impl HistoryTrimmer {
-    /// No node has space for an image. Returns whether its sender should wait, since history gives way.
+    /// Requests space for an image that no node can store. Returns whether its sender should wait for history to be
+    /// trimmed.
     pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now: Timestamp) -> bool {
         let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
         if !can_fit || !state.history().has_default() && now >= self.freeing_until {
@@ -46,7 +47,8 @@ impl HistoryTrimmer {
         self.waiting.get(&image).is_none_or(|since| now < *since + SPACE_TIMEOUT)
     }
 
-    /// A holder has no space to repair an image. While other nodes have some, it leaves the image to them.
+    /// Requests space for a holder's repair, but only if the whole cluster is short: otherwise another node takes the
+    /// image.
     pub fn on_repair(&mut self, state: &State, length: u64) {
         if state.cluster().is_short_of_space() {
             self.wanted_bytes = self.wanted_bytes.saturating_add(length);
@@ -68,7 +70,7 @@ impl HistoryTrimmer {
         Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
     }
 
-    /// A record was applied that has freed at least so many bytes, or all that it could.
+    /// Notes an applied trim, which freed at least `freed_bytes`, or all that it could.
     pub fn on_trimmed(&mut self, freed_bytes: u64) {
         self.retry_due = Timestamp::ZERO;
         self.wanted_bytes = self.wanted_bytes.saturating_sub(freed_bytes);

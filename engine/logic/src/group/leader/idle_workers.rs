@@ -1,8 +1,8 @@
 //! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an
 //! image is available, so idle workers cost none.
 //!
-//! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks
-//! again.
+//! A waiting worker may have left, and a lease for it would cost the image an attempt. So the worker is only *called*:
+//! told to ask again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,16 +23,16 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Queues of idle workers that wait for an image.
 #[derive(Debug, Default)]
 pub(super) struct IdleWorkers {
-    /// By their number of arrival.
+    /// By pool and arrival number.
     idle: BTreeMap<(InboxId, u64), IdleWorker>,
-    /// The same numbers by lease.
+    /// The arrival numbers, by pool and lease.
     arrivals: BTreeMap<(InboxId, u64), u64>,
     arrived: u64,
-    /// Leases in records that are not applied yet.
+    /// For each pool, the number of leases that are proposed and not yet applied.
     promised: BTreeMap<InboxId, usize>,
-    /// The same by lease, with the log's time of each.
+    /// The same leases by id, with the log time of each proposal.
     proposed: BTreeMap<(InboxId, u64), LogTime>,
-    /// Workers that should ask again in a moment.
+    /// For each pool, the number of called workers that have not asked again yet.
     called: BTreeMap<InboxId, usize>,
     pub roster: WorkerRoster,
 }
@@ -44,13 +44,13 @@ pub(super) struct IdleWorker {
     pub change: InboxChange,
     pub worker: Option<Box<WorkerInfo>>,
     pub lease: u64,
-    /// It is answered then.
+    /// When the worker is answered, even without an image.
     pub deadline: Timestamp,
     pub heard_at: Timestamp,
 }
 
 impl IdleWorkers {
-    /// A worker asks, perhaps again. Returns false if too many wait.
+    /// Queues a worker, or updates its request. Returns false if too many wait.
     pub fn add(&mut self, idle: IdleWorker) -> bool {
         let inbox = idle.change.inbox;
         if let Some(known) = self.arrivals.get(&(inbox, idle.lease)).and_then(|&at| self.idle.get_mut(&(inbox, at))) {
@@ -66,7 +66,8 @@ impl IdleWorkers {
         true
     }
 
-    /// A node repeats its request each second. Returns false unless this very request waits here.
+    /// Refreshes a waiting request, which its node repeats each second. Returns false if that request does not wait
+    /// here.
     pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: ReplyTo, now: Timestamp) -> bool {
         let known = self.arrivals.get(&(inbox, lease)).and_then(|&at| self.idle.get_mut(&(inbox, at)));
         let Some(idle) = known.filter(|idle| idle.asker == asker) else { return false };
@@ -111,7 +112,8 @@ impl IdleWorkers {
         Some(idle)
     }
 
-    /// Those whose time is up. Those that no node asks for any more are forgotten.
+    /// Removes and returns the workers whose deadline has passed. Drops those whose node has stopped repeating the
+    /// request.
     pub fn take_due(&mut self, now: Timestamp) -> Vec<IdleWorker> {
         let is_over = |_: &_, idle: &mut IdleWorker| now >= idle.deadline.min(idle.heard_at + IDLE_WORKER_TTL);
         let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
@@ -147,15 +149,15 @@ impl IdleWorkers {
         }
     }
 
-    /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record
-    /// that leases nothing.
+    /// Resets the counts, since proposals may have failed and called workers may have left. Forgetting a proposal in
+    /// flight costs at most one record that leases nothing.
     pub fn forget_promises(&mut self, log_time: LogTime) {
         self.proposed.retain(|_, proposed_at| log_time < *proposed_at + PROPOSAL_TIMEOUT);
         self.promised.clear();
         self.called.clear();
     }
 
-    /// How many wait for each pool.
+    /// The number of idle workers in each pool.
     pub fn counts(&self) -> BTreeMap<InboxId, u64> {
         let mut counts = BTreeMap::new();
         for (inbox, _) in self.idle.keys() {

@@ -26,7 +26,7 @@ use crate::io::mutant::Mutant;
 use crate::io::replies::{Rejection, ReplyTo};
 
 impl Admitter<'_> {
-    /// Proposes a change unless it would change nothing. A worker waits until there is an image.
+    /// Proposes a change of an inbox, unless it would change nothing. A lease request may wait for an image.
     pub(super) fn change_inbox(
         &mut self,
         asker: ReplyTo,
@@ -74,7 +74,7 @@ impl Admitter<'_> {
             InboxAction::EnforceLimits { .. } => {
                 return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies");
             }
-            // The answer "no image" would hide the one that the first request is about to get.
+            // Answering "no image" would hide the image that the first request is about to get.
             InboxAction::Lease { lease, .. } if self.proposer.workers.is_proposed(inbox, lease) => None,
             InboxAction::Lease { lease, .. }
                 if state.leases().knows(inbox, lease) || state.leases().has_lapsed(inbox, lease) =>
@@ -93,14 +93,14 @@ impl Admitter<'_> {
                     Some(nothing)
                 }
             }
-            // It may have been called, so it does not queue again.
+            // This may be a called worker that asks again, so it is not queued again.
             InboxAction::Lease { lease, .. }
                 if has_image && worker.is_some() && !self.proposer.workers.has(inbox, lease) =>
             {
                 None
             }
             InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
-                // In a busy pool the next image comes in a moment, and one record does for both.
+                // In a busy pool the next image comes in a moment, and one record then carries both `Done` and lease.
                 let wait = if state.leases().is_dispatched((inbox, done)) {
                     DONE_WAIT
                 } else {
@@ -117,7 +117,7 @@ impl Admitter<'_> {
             InboxAction::Lease { .. } => Some(nothing),
             InboxAction::Renew { lease, lease_ms } => {
                 let wanted_ms = if lease_ms == 0 { state.inboxes().rules_of(inbox).lease_ms() } else { lease_ms };
-                // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
+                // Renewing a fresh lease proposes nothing, so a worker cannot fill the log with renewals.
                 let held = state.leases().held_by(inbox, lease, worker.as_ref().map_or(0, |worker| worker.batch));
                 let left_ms = held.map(|out| out.until_ms.saturating_sub(log_time.as_millis())).min();
                 match left_ms {
@@ -138,8 +138,8 @@ impl Admitter<'_> {
         }
     }
 
-    /// A repeat never begins a lease. The worker may have heard "no image" from this leader or a former one. Then
-    /// nobody would hear of the lease, and its image would lose an attempt.
+    /// Handles a retransmitted request, which never begins a lease. The worker may already have been told "no image" by
+    /// this leader or a former one. Then nobody would learn of the lease, and its image would lose an attempt.
     pub(super) fn repeat_inbox_change(&mut self, asker: ReplyTo, change: InboxChange, worker: Option<Box<WorkerInfo>>) {
         let InboxAction::Lease { lease, .. } = change.body else { return self.change_inbox(asker, change, worker) };
         let inbox = change.inbox;
@@ -170,10 +170,11 @@ impl Admitter<'_> {
         answer(self.out, asker, LeaderReply::Activity(page));
     }
 
-    /// An idle worker asks again soon, and a busy one renews after a quarter of its lease.
+    /// Notes a worker in the roster until its next expected request: an idle worker asks again soon, and a busy one
+    /// renews after a quarter of its lease.
     fn note_worker(&mut self, change: &InboxChange, worker: &WorkerInfo, node: NodeId, has_image: bool) {
         let is_busy = match change.body {
-            // These come from beside a running job.
+            // Such a request is made while a job is running.
             _ if worker.is_waiting => true,
             InboxAction::GiveBack { .. } => worker.batch > 0,
             InboxAction::Lease { .. } => has_image,
@@ -188,7 +189,7 @@ impl Admitter<'_> {
         self.proposer.workers.roster.note_worker(change.inbox, worker, node, self.now.mono + busy + IDLE_WORKER_TTL);
     }
 
-    /// Why the input of a result is not the image that its worker has had.
+    /// Why a result is refused, if its input is not the image that the worker was given.
     pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<Rejection> {
         let input = intent.input.as_ref()?;
         if self.state.inboxes().name_of(input.inbox) != Some(&input.name) {
@@ -206,7 +207,7 @@ impl Admitter<'_> {
 }
 
 impl Proposer {
-    /// Time passes: serves and answers workers, ends leases, and keeps limits.
+    /// Serves and answers idle workers, expires leases, and enforces limits. Call it on every tick.
     pub fn tick_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
         for idle in self.workers.take_due(now.mono) {
             if finishes(&idle.change) {
@@ -313,7 +314,7 @@ fn answer_without_image(out: &mut Vec<Effect>, idle: &IdleWorker) {
     answer(out, idle.asker, LeaderReply::InboxChanged(nothing));
 }
 
-/// Takes these places out of those that an action finishes. Returns whether it still does anything.
+/// Removes the contradicted places from those that an action finishes. Returns whether the action still does anything.
 fn exclude_places(action: &mut InboxAction, contradicted: &[ImageProof]) -> bool {
     let is_other = |place: &InboxSeq| contradicted.iter().any(|proof| proof.place == *place);
     match action {

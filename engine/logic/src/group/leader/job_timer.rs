@@ -1,9 +1,9 @@
 //! Times the jobs of one worker from its leases alone, since workers report no times.
 //!
 //! The time from a lease to the end of its image would include the wait behind other images. So a worker has *slots*,
-//! one for each job that it runs at once, and a job lasts from the former end in its slot to its own.
+//! one for each concurrent job, and a job lasts from the previous end in its slot to its own.
 //!
-//! - A request with empty hands opens a slot. A request ahead only adds images for the slots that are open.
+//! - A request of an idle worker opens a slot. A prefetch only adds images for the slots that are open.
 //! - There are never more slots than requests whose images the worker still has.
 //! - Nobody says in which slot a job ran, so it is taken to be the oldest. That keeps the sum of the times right.
 
@@ -15,7 +15,7 @@ use proto::time::{LogTime, micros, millis};
 
 use super::sliding_window::{JobCounts, MINUTE, SlidingWindow};
 
-/// How a worker loses an image.
+/// How a job ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JobEnd {
     Done,
@@ -28,7 +28,7 @@ pub(super) enum JobEnd {
     Untouched,
 }
 
-/// The images that one request has got.
+/// The images that one lease request got.
 #[derive(Debug, Default)]
 struct LeaseRequest {
     images: u64,
@@ -38,9 +38,9 @@ struct LeaseRequest {
 /// Estimates the duration of one worker's jobs from its leases. Time must not run backwards.
 #[derive(Debug)]
 pub(super) struct JobTimer {
-    /// By their first lease.
+    /// The open requests, by their first lease.
     requests: BTreeMap<u64, LeaseRequest>,
-    /// Since when each runs its job; ascending.
+    /// When the current job of each slot began; ascending.
     slots: VecDeque<LogTime>,
     minute: SlidingWindow,
     /// The mean when the last job ended, for jobs that take longer than a minute.
@@ -63,7 +63,7 @@ impl JobTimer {
         }
     }
 
-    /// A request has got one more image at `since`.
+    /// Adds an image that `request` got at `since`. `is_ahead` marks a prefetch.
     pub fn begin(&mut self, request: u64, is_ahead: bool, since: LogTime) {
         let images = &mut self.requests.entry(request).or_default().images;
         *images += 1;
@@ -107,12 +107,12 @@ impl JobTimer {
         added
     }
 
-    /// Whether it has finished a batch a moment ago, and has not asked for another.
+    /// Whether the worker has just finished a batch, and has not asked for another.
     pub fn is_resting(&self, now: LogTime) -> bool {
         self.requests.is_empty() && now < self.rests_until
     }
 
-    /// Whether it has no image, and nothing of it is left in the last minute.
+    /// Whether the worker has no image, and no activity in the last minute.
     pub fn is_gone(&self, now: LogTime) -> bool {
         self.requests.is_empty() && now >= self.heard_at + MINUTE && self.minute.total(now).0.failures == 0
     }
@@ -122,7 +122,7 @@ impl JobTimer {
         mean_job_time(self.minute.total(now).0).unwrap_or(self.last_job_time)
     }
 
-    /// Its figures.
+    /// The worker's statistics.
     pub fn activity(&self, name: &str, now: LogTime) -> WorkerActivity {
         let (sums, span) = self.minute.total(now);
         let mut activity = WorkerActivity::default();
@@ -139,7 +139,7 @@ impl JobTimer {
     }
 }
 
-/// Never zero, which stands for no job.
+/// The mean time of a job. Never zero, which stands for no job.
 fn mean_job_time(sums: JobCounts) -> Option<Duration> {
     let mean_us = micros(sums.job_time).checked_div(sums.jobs)?;
     Some(Duration::from_micros(mean_us.max(1)))

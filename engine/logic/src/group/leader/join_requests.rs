@@ -18,7 +18,7 @@ use crate::io::context::Context;
 use crate::io::events::{Effect, Now};
 use crate::io::mutant::Mutant;
 
-/// What the leader knows when it judges.
+/// What the leader consults to answer a join request.
 pub(crate) struct JoinContext<'a> {
     pub state: &'a State,
     pub manager: &'a RaftManager,
@@ -57,7 +57,7 @@ pub(super) fn answer_join_request(
     let known = state.members().incarnation_of(node);
     let next = Incarnation(known.0 + 1);
     if state.ring().member(node).is_none_or(|member| !member.up && !joins) {
-        // For the answer.
+        // The answer needs the node's address.
         cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
     }
     let enabled = state.enabled();
@@ -66,7 +66,7 @@ pub(super) fn answer_join_request(
     };
     let deferred = |text| denial(text, false);
     if is_introduced {
-        // Only its own request admits a node.
+        // A request that another member passed on never admits a node.
         return cx.send(group_address(node), deferred(String::new()));
     }
     if versions.min_version < enabled && !Mutant::AdmitOlder.is_planted() {
@@ -107,7 +107,7 @@ pub(super) fn answer_join_request(
     cx.send(from, deferred(String::new()));
 }
 
-/// Why the members do not allow it now.
+/// Why the current membership does not allow the join, if it does not.
 fn obstacle(state: &State, node: NodeId, joins: bool, has_just_run: bool) -> Option<String> {
     Some(match state.ring().member(node) {
         None if !joins => format!("the cluster has no node {node}: start it with --join, and not with --rejoin"),
@@ -126,7 +126,7 @@ fn obstacle(state: &State, node: NodeId, joins: bool, has_just_run: bool) -> Opt
     })
 }
 
-/// The last copies that a node has at the end of the log, where its record would go. `None` if that is not known yet.
+/// The last copies that a node will have at the end of the log, where its admission would go. `None` if not known yet.
 fn last_copies(context: &JoinContext<'_>, proposer: &mut Proposer, node: NodeId, now: Now) -> Option<LastCopies> {
     let last = proposer.copy_checks.last_copies(context.state, node, now)?;
     let mut proposed =

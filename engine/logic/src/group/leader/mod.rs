@@ -8,11 +8,11 @@
 //! | `rules` | what every request must pass |
 //! | `admission`, `undecided` | turns requests into records; images that wait for their bytes or their turn |
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
-//! | `inboxes`, `expiry` | judges changes of inboxes; when leases end and limits delete images |
+//! | `inboxes`, `expiry` | admits changes of inboxes; when leases end and limits delete images |
 //! | `idle_workers`, `roster` | workers that wait for an image; how well each does |
 //! | `activity`, `job_timer`, `sliding_window` | how fast pools are; the job time of one worker; sums over a minute |
-//! | `forwards`, `history_trimmer` | judges forwards; when history is trimmed, and gives way to new images |
-//! | `remote_full` | clients of other clusters for whom no new images are accepted |
+//! | `forwards`, `history_trimmer` | admits forwards; when history is trimmed, and gives way to new images |
+//! | `remote_full` | backpressure for remote receivers whose inbox is full |
 //! | `rereplication`, `replacements` | which nodes are gone, and who gets new copies; holders to be replaced |
 //! | `copy_fence` | which reports of new copies are outdated |
 //! | `join_requests`, `copy_checks` | admits new and rejoining nodes; whose copies can be relied on |
@@ -76,11 +76,11 @@ use crate::io::start::ShardConfig;
 #[derive(Default)]
 pub(super) struct LeaderDuties {
     pub proposer: Proposer,
-    /// As of the last turn.
+    /// `Some` if this node led and served at the last turn.
     leadership: Option<Leadership>,
     /// Nodes that were removed, and until when they still get the log.
     departing: Vec<(NodeId, Timestamp)>,
-    /// No node that asks to be admitted is named to the leader before then.
+    /// Until then, no further join request is passed on to the leader.
     next_introduction: Timestamp,
 }
 
@@ -88,7 +88,7 @@ pub(super) struct LeaderDuties {
 #[derive(Default)]
 struct Leadership {
     since: Timestamp,
-    /// The same moment in log time.
+    /// `since` in log time.
     log_time_then: LogTime,
     /// A genesis was proposed.
     is_founded: bool,
@@ -97,12 +97,12 @@ struct Leadership {
     has_found_superfluous: bool,
     rereplicator: Rereplicator,
     slow_nodes: SlowNodeDetector,
-    /// When to look again at who votes and who leaves.
+    /// When to check next for changes of voters, and for members to remove.
     members_check_due: Timestamp,
 }
 
 impl LeaderDuties {
-    /// A turn ends. Notes whether this node leads and serves.
+    /// Notes at the end of a turn whether this node leads and serves.
     pub fn update_leadership(&mut self, state: &State, is_serving: bool, now: Now) {
         if is_serving && self.leadership.is_none() {
             let since = now.mono;
@@ -119,7 +119,7 @@ impl LeaderDuties {
     /// Proposes the records that must come before all others: the genesis of a new cluster, and then the one that
     /// enables `Version::BASE`. This node must serve.
     ///
-    /// That needs no gate, since a majority has elected this node, and no older program can talk to it.
+    /// That needs no version gate, since a majority has elected this node, and no older program can talk to it.
     pub fn open_log(&mut self, state: &State, membership: &Membership, config: &ShardConfig, now: Now) {
         self.update_leadership(state, true, now);
         let leadership = self.leadership.as_mut().expect("it was noted above");
@@ -182,13 +182,13 @@ impl LeaderDuties {
         if *outcome == ApplyOutcome::RingChanged {
             leadership.release_cursor = Some(LogIndex(0));
         } else if matches!(record, RecordBody::Lost(lost) if state.members().is_living(&lost.holder)) {
-            // A new copy that has failed may have been all that kept a former holder.
+            // A former holder may have been kept only for this failed new copy.
             leadership.has_found_superfluous = true;
             leadership.release_cursor.get_or_insert(LogIndex(0));
         }
     }
 
-    /// Time passes.
+    /// Runs the leader's background jobs.
     pub fn on_tick(
         &mut self,
         cx: &mut Context<'_>,
@@ -244,7 +244,7 @@ impl LeaderDuties {
         }
     }
 
-    /// A node says how long it is held up.
+    /// Notes the lag that a node reports.
     pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
         if let Some(leadership) = &mut self.leadership {
             leadership.slow_nodes.on_lag(node, lag, now);
@@ -297,9 +297,9 @@ impl LeaderDuties {
         }
     }
 
-    /// The oldest incarnation of a node whose messages count: by the state, and by what this node proposed.
+    /// The oldest incarnation of a node whose messages count, according to the state and this node's proposals.
     pub fn incarnation_min(&self, state: &State, node: NodeId) -> Incarnation {
-        // A node that was removed still has to learn it from the log.
+        // A removed node must still learn of its removal from the log.
         let is_over =
             state.members().is_removed(node) && self.departing.iter().all(|(departing, _)| *departing != node);
         Incarnation(state.members().incarnation_of(node).0 + u32::from(is_over))
@@ -341,7 +341,7 @@ impl Leadership {
         }
     }
 
-    /// Takes the next step towards the right voters, and removes members from which nothing is needed any more.
+    /// Takes the next step towards the desired voters, and removes leaving members that are no longer needed.
     fn check_members(
         &mut self,
         cx: &Context<'_>,
@@ -358,7 +358,7 @@ impl Leadership {
         if leaving().next().is_some() {
             self.release_cursor.get_or_insert(LogIndex(0));
         }
-        // Nothing else may be proposed about who votes or belongs to the cluster until all this is applied.
+        // No change of voters or members may be proposed until the pending one is applied.
         if manager.is_changing_voters() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Backpressure across links: refuses new images for remote receivers whose cluster has reported a full inbox.
 //!
-//! Now and then one image is let through. If nobody complains about it, there is space again. All of this is memory: a
-//! new leader hears of it with the next image.
+//! Like a half-open circuit breaker, it now and then lets one image through. If no new report follows, there is space
+//! again. Nothing is persisted: a new leader gets a report with the next image.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ struct FullReport {
 }
 
 impl RemoteFullInboxes {
-    /// Another cluster has no space for more images for these.
+    /// Notes that another cluster has no space for these receivers.
     pub fn on_reported(&mut self, receivers: Vec<String>, now: Timestamp) {
         for name in receivers {
             if self.clients.len() >= REMOTE_FULL_MAX {
@@ -35,7 +35,8 @@ impl RemoteFullInboxes {
         }
     }
 
-    /// Who of `receivers` gets no new image. If nobody is returned, the image must be let through.
+    /// The first of `receivers` whose inbox is full. On `None` the image must be let through, since it may count as the
+    /// probe.
     pub fn find<'a>(&mut self, receivers: &'a [String], now: Timestamp) -> Option<&'a str> {
         let is_full = |name: &&String| self.clients.get(*name).is_some_and(|report| now < report.until);
         if let Some(name) = receivers.iter().find(is_full) {

@@ -1,7 +1,7 @@
 //! Holders that have asked to be replaced, because they have no space for a repair.
 //!
-//! Only the leader's memory has them, and they ask again until they are replaced. If one is forgotten, its successor's
-//! copy is superfluous and freed, so nothing is lost but the work.
+//! The requests are only in the leader's memory, and holders repeat them until they are replaced. If one is forgotten,
+//! the successor's copy is superfluous and freed, so only work is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use crate::io::small_map::SmallMap;
 /// Holders that lack the space for a repair, and have asked to be replaced.
 #[derive(Debug, Default)]
 pub(super) struct ReplacementRequests {
-    /// At most `REPAIR_QUEUE_MAX`.
+    /// The holder to replace, by the image's record. At most `REPAIR_QUEUE_MAX`.
     by_record: BTreeMap<LogIndex, Holder>,
-    /// Of these: since the last look.
+    /// The records requested since the last `take_needs`.
     asked: BTreeSet<LogIndex>,
 }
 
@@ -35,7 +35,7 @@ impl ReplacementRequests {
         }
     }
 
-    /// The images that were asked for since the last call, and get no new copy yet.
+    /// The images requested since the last call that are not getting a new copy yet.
     pub fn take_needs(&mut self, state: &State) -> Vec<CopyNeed> {
         let asked = std::mem::take(&mut self.asked);
         asked.into_iter().filter_map(|index| state.replacement_need(index, self.by_record[&index])).collect()

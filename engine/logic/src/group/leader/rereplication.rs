@@ -2,11 +2,11 @@
 //! same for images whose copies are all in one zone, for those on a full node while another one has space, and for
 //! those whose holder asks to be replaced.
 //!
-//! Everything that matters is in the records. Each urgency has a search of its own, and the most urgent one
-//! gives its orders first. A new leader begins them anew.
+//! Everything that matters is in the records. Each repair priority has its own scan, and the most urgent one orders its
+//! copies first. A new leader restarts the scans.
 //!
-//! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed
-//! rate, because those that it has may wait for a node that never returns.
+//! A new holder sets its own pace, so it gets orders at once until it has `COMING_MAX`. Further orders are
+//! rate-limited, not withheld, because the pending ones may wait for a node that never returns.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,37 +24,37 @@ use crate::io::limits::{COPY_AVOID_TIME, COPY_BYTES_PER_SECOND, COPY_SCAN_IMAGES
 use crate::io::small_map::SmallMap;
 use crate::io::view::{FillLevel, counterpart, fill_level, next_holder_with_space};
 
-/// Images that a node is told to fetch ahead.
+/// Pending copies that a node is given without throttling.
 const COMING_MAX: u64 = 2048;
-/// The same for those that only relieve a full node.
+/// The most pending copies of a node at which it still gets some that only relieve a full node.
 const RELIEVING_MAX: u64 = 256;
 /// A node that is avoided and not full gets a missing copy after this long, if no other one can take it.
 const AVOIDED_RETRY: Duration = Duration::from_secs(2);
 /// A node counts as loading for this long after it said so. That covers catching up with the log afterwards.
 const LOADING_TTL: Duration = Duration::from_secs(60);
-/// It becomes gone so much later. Without a bound, a start that hangs or fails again and again would prevent all
-/// copies.
+/// How much longer a loading node may be down before it is gone. Without a bound, a start that hangs or keeps failing
+/// would prevent all copies.
 const LOADING_GRACE: Duration = Duration::from_secs(3600);
 
 /// Re-replicates images that lack a copy, or whose copies are badly placed.
 #[derive(Debug, Default)]
 pub(super) struct Rereplicator {
-    /// Where each continues.
+    /// The cursor of each priority's scan.
     searches: SmallMap<RepairPriority, [u64; 2]>,
     /// When nodes last said that they are loading.
     loading: SmallMap<NodeId, Timestamp>,
-    /// When to look again whether any does.
+    /// When to check next for gone nodes and for images that need copies.
     scan_due: Timestamp,
-    /// The copies ordered so far may take until then.
+    /// The rate limit: when the copies ordered so far should be done.
     throttled_until: Timestamp,
     /// Nodes that get only the copies that no other takes, and since when.
     avoided: SmallMap<NodeId, Timestamp>,
-    /// How often each was avoided since no image lacked a copy.
+    /// How often each node was avoided since the last time that no image lacked a copy.
     failures: SmallMap<NodeId, u16>,
 }
 
 impl Rereplicator {
-    /// Time passes.
+    /// Marks nodes as gone, and orders the copies that are due.
     pub fn on_tick(&mut self, state: &State, proposer: &mut Proposer, now: Now, log_time: LogTime) {
         if now.mono >= self.scan_due {
             self.scan_due = now.mono + COPY_SCAN_INTERVAL;
@@ -82,7 +82,7 @@ impl Rereplicator {
             return;
         }
         let replacing = proposer.replacements.take_needs(state);
-        self.order_copies(state, proposer, now, &replacing); // Those for which there is no time are asked for again.
+        self.order_copies(state, proposer, now, &replacing); // Throttled ones are requested again.
         let mut seen = BTreeSet::new();
         for (urgency, from) in std::mem::take(&mut self.searches) {
             let (mut needs, next) = if urgency.is_received {
@@ -98,8 +98,8 @@ impl Rereplicator {
         }
     }
 
-    /// Gives images new holders: the first node on the ring that has no copy. Returns the first one for which there was
-    /// no time.
+    /// Gives images new holders: the first node on the ring that has no copy. Returns the cursor of the first image
+    /// that the throttle left out.
     fn order_copies(
         &mut self,
         state: &State,
@@ -138,7 +138,7 @@ impl Rereplicator {
                     ring.next_holder(receiver, served, |member| member.up && self.may_try_again(state, member, now));
             }
             let Some(member) = member else { continue };
-            // Not far ahead, since the full node may soon have enough space.
+            // Order only a few ahead, since the full node may soon have enough space.
             if *is_rebalancing && coming.get(&member.node).is_some_and(|coming| *coming >= RELIEVING_MAX) {
                 if is_urgent {
                     continue;
@@ -146,7 +146,7 @@ impl Rereplicator {
                 late = Some(*at);
                 break;
             }
-            // One core may be full while another has space. So each failure leads to the next one.
+            // One core may be full while another has space, so each failure moves on to the next core.
             let mut address = counterpart(member, *core);
             let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);
             address.core.0 = (address.core.0 + failures) % member.cores;
@@ -192,8 +192,8 @@ impl Rereplicator {
     }
 }
 
-/// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this
-/// node.
+/// A node that has been down for too long. No node is gone while many are down: then the network or this node is at
+/// fault.
 fn find_gone_node(state: &State, log_time: LogTime, loading: &SmallMap<NodeId, Timestamp>) -> Option<NodeId> {
     let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();

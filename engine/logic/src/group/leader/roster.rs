@@ -1,4 +1,4 @@
-//! The workers that the leader has lately heard of, where, and how well they do. It decides who gets an image's next
+//! The roster of recently active workers, with their nodes and failure streaks. It decides who gets an image's next
 //! attempt, and whether a lease prefers the images of its node.
 
 use std::collections::BTreeMap;
@@ -11,21 +11,20 @@ use proto::workers::{RetryPolicy, WorkerInfo};
 
 use crate::io::limits::IDLE_WORKERS_MAX;
 
-/// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken
-/// one.
+/// Longer failure streaks all rank alike. Otherwise many bad images would put a healthy worker behind a broken one.
 const RANK_MAX: u32 = 3;
 
-/// The recently active workers, with their nodes and their success.
+/// The recently active workers, with their nodes and failure streaks.
 #[derive(Debug, Default)]
 pub(super) struct WorkerRoster {
-    /// By pool, rank and hash of the name: until when.
+    /// When each worker's entry expires, by pool, rank and hash of its name.
     present: BTreeMap<(InboxId, u32, u64), Timestamp>,
-    /// The hash of the name that last asked there, and until when.
+    /// By pool and node: the name hash of the worker that last asked there, and when the entry expires.
     nodes: BTreeMap<(InboxId, NodeId), (u64, Timestamp)>,
 }
 
 impl WorkerRoster {
-    /// A worker counts as present until then.
+    /// Counts a worker as present until `until`.
     pub fn note_worker(&mut self, inbox: InboxId, worker: &WorkerInfo, node: NodeId, until: Timestamp) {
         let (rank, name) = key_of(worker);
         for former in 0..=RANK_MAX {
@@ -47,18 +46,18 @@ impl WorkerRoster {
         all.any(|((_, at), (other, _))| *at != node && *other != name)
     }
 
-    /// How many a pool has, up to `PLACES_MAX`.
+    /// The number of workers that a pool has, up to `PLACES_MAX`.
     pub fn count(&self, inbox: InboxId) -> usize {
         self.present.range((inbox, 0, 0)..=(inbox, RANK_MAX, u64::MAX)).take(PLACES_MAX).count()
     }
 
-    /// Forgets those whose time is over.
+    /// Forgets expired workers.
     pub fn on_tick(&mut self, now: Timestamp) {
         self.present.retain(|_, until| now < *until);
         self.nodes.retain(|_, (_, until)| now < *until);
     }
 
-    /// Which retries no other worker should get first.
+    /// Which retries this worker may take, given that better-ranked workers get them first.
     pub fn retries_for(&self, inbox: InboxId, worker: &WorkerInfo) -> RetryPolicy {
         let (rank, name) = key_of(worker);
         let mut as_good = self.present.range((inbox, 0, 0)..=(inbox, rank, u64::MAX)).map(|(key, _)| key);

@@ -1,10 +1,10 @@
 //! The rules that a request must pass before the leader takes it up.
 //!
-//! A rule changes nothing, and relies on no other one. Their order only decides which refusal a request hears if it
+//! A rule changes nothing, and relies on no other one. Their order only decides which refusal a request gets if it
 //! breaks several.
 //!
-//! A key is judged by the name in a request. So a rule looks at the inbox with the request's id only if it has that
-//! name, or its refusal would tell of any inbox.
+//! A key's rights are checked against the name in a request. So a rule looks at the inbox with the request's id only if
+//! it has that name; otherwise its refusal could reveal any inbox.
 
 use proto::history::{HistoryAction, HistoryChange};
 use proto::inboxes::InboxDrop;
@@ -26,7 +26,7 @@ pub(super) const TEXT_OF_RESTORED: &str =
 
 type RuleResult = Result<(), Rejection>;
 
-/// `proposals` are the records that are not applied yet.
+/// Checks a request against all rules. `proposals` is the number of records that are not applied yet.
 pub(super) fn check(state: &State, proposals: usize, request: &RoutedRequest) -> RuleResult {
     let body = &request.body;
     log_keeps_up(proposals, body)?;

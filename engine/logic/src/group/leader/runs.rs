@@ -1,8 +1,8 @@
 //! The fast path for a *run*, which is consecutive images of one session in a batch. If it is their turn and they have
 //! their copies, they become records at once, and never wait among the undecided images.
 //!
-//! That only saves work: whatever is in doubt is taken apart, and so is an image whose record did not count. The state
-//! judges each record again.
+//! This is only an optimization: a doubtful run is admitted image by image, and so is an image whose record was
+//! ignored. The state checks each record again.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ pub(super) struct RunImage {
     pub admitted_at: Timestamp,
 }
 
-/// An intent that is as hard to accept as any of the run. `None` unless the state knows nothing of these images, they
-/// are in the window of their session, and all their holders count.
+/// An intent that is as hard to accept as any of the run. `None` unless all its images are new to the state, lie in
+/// their session's window, and have enough live holders.
 pub(super) fn worst_case_intent(state: &State, run: &IntentRun) -> Option<Intent> {
     let Intent { image: first, low_water, key, .. } = run.intent;
     let session = state.sessions().get(first.session)?;

@@ -6,9 +6,9 @@ use proto::time::{LogTime, millis};
 
 const STEP: Duration = Duration::from_secs(10);
 const STEPS: usize = 6;
-/// The longest time that the sums cover. Just after a step has begun, they cover one step less.
+/// The longest time that the sums cover. Just after a bucket (`STEP`) has begun, they cover one bucket less.
 pub(super) const MINUTE: Duration = STEP.saturating_mul(STEPS as u32);
-/// A first image must not look like a thousand a second.
+/// The shortest span for a rate, so that a first image does not look like a thousand a second.
 const SPAN_MIN: Duration = Duration::from_secs(1);
 
 /// What is counted for a pool or a worker.
@@ -17,7 +17,7 @@ pub(super) struct JobCounts {
     pub arrived: u64,
     pub finished: u64,
     pub failures: u64,
-    /// That were timed.
+    /// The jobs that were timed.
     pub jobs: u64,
     pub job_time: Duration,
 }
@@ -36,7 +36,7 @@ impl JobCounts {
 #[derive(Debug)]
 pub(super) struct SlidingWindow {
     since: LogTime,
-    /// Each with its number, at that number modulo `STEPS`.
+    /// A ring of buckets, each with its step number, stored at that number modulo `STEPS`.
     steps: [(u64, JobCounts); STEPS],
 }
 
@@ -45,7 +45,7 @@ impl SlidingWindow {
         SlidingWindow { since: now, steps: Default::default() }
     }
 
-    /// The sums to which this moment adds.
+    /// The bucket for `now`.
     pub fn at(&mut self, now: LogTime) -> &mut JobCounts {
         let number = step_number(now);
         let step = &mut self.steps[(number % STEPS as u64) as usize];

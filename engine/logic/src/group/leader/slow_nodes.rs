@@ -6,7 +6,7 @@
 //! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once
 //! they get none. So each relapse doubles the probation. Only a minority is ever marked.
 //!
-//! Only the verdicts are records. A new leader begins every probation anew.
+//! Only the verdicts are records. A new leader restarts every probation.
 
 use std::time::Duration;
 
@@ -28,9 +28,9 @@ use crate::io::small_map::SmallMap;
 pub(super) struct SlowNodeDetector {
     /// The last report, and when it came; nodes without one have no lag.
     lags: SmallMap<NodeId, (Duration, Timestamp)>,
-    /// The verdict that is due instead of the ring's, and since when.
+    /// For nodes whose measured speed contradicts the ring: whether they seem slow, and since when.
     pending_verdicts: SmallMap<NodeId, (bool, Timestamp)>,
-    /// Its last probation, and when that ended.
+    /// Each node's last probation, and when that ended.
     recovered: SmallMap<NodeId, (Duration, Timestamp)>,
     check_due: Timestamp,
     /// When the next probe is due.
@@ -38,12 +38,12 @@ pub(super) struct SlowNodeDetector {
 }
 
 impl SlowNodeDetector {
-    /// A node reports.
+    /// Notes the lag that a node reports.
     pub fn on_lag(&mut self, node: NodeId, lag: Duration, now: Now) {
         self.lags.insert(node, (lag, now.mono));
     }
 
-    /// Time passes. Returns the records to propose.
+    /// Compares the lags when that is due. Returns the records to propose.
     pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
         let now = now.mono;
         let mut records = Vec::new();
@@ -95,7 +95,7 @@ impl SlowNodeDetector {
         self.lags.get(&node).map_or(Duration::ZERO, |(lag, _)| *lag)
     }
 
-    /// `lags`: of all nodes that are up, ascending.
+    /// Whether a member is slow compared with `lags`: those of all nodes that are up, ascending.
     fn seems_slow(&self, member: &Member, lags: &[Duration]) -> bool {
         let lag = self.lag(member.node);
         // To become slow, it is compared with more than half of all nodes; to stay slow, with half of the others.

@@ -30,19 +30,19 @@ use crate::io::replies::{Rejection, ReplyTo};
 #[derive(Debug, Default)]
 pub(super) struct UndecidedImages {
     images: BTreeMap<ImageId, OpenImage>,
-    /// Of the sessions in `images`.
+    /// The queue of each session that occurs in `images`.
     queues: BTreeMap<SessionId, SessionQueue>,
-    /// An image, and a session in which one is to come after it.
+    /// Pairs of an image and a session in which another image must follow it.
     followers: BTreeSet<(ImageId, SessionId)>,
 }
 
 #[derive(Debug, Default)]
 struct SessionQueue {
-    /// The highest that an intent had.
+    /// The highest low-water mark of any intent.
     low_water: Sequence,
     /// Everything below is decided or proposed.
     next: Sequence,
-    /// Since when nobody asks for `next`, though later images wait; zero if that is not so.
+    /// Since when later images have waited for `next` without an intent for it; otherwise zero.
     stuck_since: Timestamp,
 }
 
@@ -57,7 +57,7 @@ struct OpenImage {
     is_proposed: bool,
 }
 
-/// What ingests ask for. Others may ask for something else under the same id; the first that is whole wins.
+/// One intent for an image, with its askers. Intents for the same id may differ; the first with enough copies wins.
 #[derive(Debug)]
 struct PendingIntent {
     intent: Intent,
@@ -72,7 +72,7 @@ impl UndecidedImages {
         self.images.len()
     }
 
-    /// An ingest asks for an image that is open. Returns false if there is no space for it.
+    /// Adds an ingest's intent for an undecided image. Returns false if the table is full.
     pub fn add_intent(
         &mut self,
         state: &State,
@@ -83,7 +83,7 @@ impl UndecidedImages {
     ) -> bool {
         let image = intent.image;
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
-            // The next image of a session must not wait for its later ones.
+            // The next image of a session must not be blocked by its later ones, so it evicts one.
             let last = ImageId { sequence: Sequence(u64::MAX), ..image };
             let later = self.images.range(image..=last).next_back().map(|(&later, _)| later);
             let is_next = state.sessions().next_of(image.session) == Some(image.sequence);
@@ -117,7 +117,7 @@ impl UndecidedImages {
         true
     }
 
-    /// A node has all bytes of an image. Returns false if there is no space to note that.
+    /// Notes that a holder has stored the whole image. Returns false if the table is full.
     pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now: Timestamp) -> bool {
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
             return false;
@@ -162,7 +162,7 @@ impl UndecidedImages {
         !std::mem::replace(&mut open.is_proposed, true)
     }
 
-    /// Records for the images of a session whose turn it is, and for those that waited for them.
+    /// Adds the records for a session's images whose turn it is, and for images that waited for those.
     pub fn advance(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
         let mut looked = out.len();
         self.advance_session(state, session, out);
@@ -221,13 +221,13 @@ impl UndecidedImages {
         open.intents.into_iter().flat_map(answer).collect()
     }
 
-    /// Whoever asked for an image is to be told to try again.
+    /// Removes and returns the askers of an image. The caller tells them to try again.
     pub fn take_askers(&mut self, image: ImageId) -> Vec<ReplyTo> {
         let pending = self.images.get_mut(&image).map(|open| std::mem::take(&mut open.intents));
         pending.into_iter().flatten().flat_map(|pending| pending.askers).collect()
     }
 
-    /// A record for the image did not count when it was applied: another one is proposed.
+    /// A record for the image was ignored or not logged, so another may be proposed.
     pub fn on_ignored(&mut self, image: ImageId) {
         if let Some(open) = self.images.get_mut(&image) {
             open.is_proposed = false;
@@ -237,8 +237,8 @@ impl UndecidedImages {
         }
     }
 
-    /// Forgets what nobody repeats. Returns images that nobody asks for any more and that later ones wait for, with the
-    /// low-water marks of their sessions: they are to be refused.
+    /// Forgets intents that are no longer repeated. Returns abandoned images that block later ones, with the low-water
+    /// marks of their sessions, for the caller to refuse.
     pub fn sweep(&mut self, state: &State, now: Timestamp) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
             open.intents.retain(|pending| now < pending.heard_at + INTENT_TTL);
@@ -272,9 +272,9 @@ impl UndecidedImages {
 }
 
 impl OpenImage {
-    /// The record that accepts what is whole first, or refuses it.
+    /// The record that accepts or refuses the first intent that has enough copies.
     fn record(&self, state: &State, low_water: Sequence, may_follow: impl Fn(ImageId) -> bool) -> Option<RecordBody> {
-        // Who only wants the image refused names no receivers.
+        // An intent without receivers only withdraws the image.
         let mut pending = self.intents.iter().filter(|pending| !pending.intent.receivers.is_empty());
         pending.find_map(|pending| {
             let Intent { image, fingerprint, ref description, ref origin, after, reuses_input, .. } = pending.intent;
@@ -285,7 +285,7 @@ impl OpenImage {
             if holders.len() < copies || !after.is_none_or(&may_follow) {
                 return None;
             }
-            holders.truncate(copies); // The others free theirs.
+            holders.truncate(copies); // Surplus holders free their copies.
             let input = pending.intent.finishes();
             match state.resolve_recipients_again(&pending.intent, pending.choice.as_ref()) {
                 Ok(Recipients { inboxes: receivers, routed, .. }) => {
@@ -316,10 +316,10 @@ impl OpenImage {
     }
 }
 
-/// What to tell whoever wants this image, if it is decided. `reason` explains a refusal of this moment.
+/// The answer to an intent, if its image is decided. `reason` is the text of a refusal that was just applied.
 pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderReply> {
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
-    // Who only wants it refused does not name them.
+    // A withdrawal names no receivers, so its content is not compared.
     let names = || receivers.iter().map(String::as_str);
     let content = if receivers.is_empty() {
         None
@@ -367,7 +367,7 @@ fn earlier_contents(intent: &Intent) -> Vec<u64> {
     contents
 }
 
-/// What is equal in all intents for one image.
+/// The fields that must be equal for two intents to count as the same.
 fn identity_of(intent: &Intent) -> impl PartialEq {
     let Intent {
         key: _,

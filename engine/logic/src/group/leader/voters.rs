@@ -1,7 +1,7 @@
 //! Chooses the voters: as many as configured, up, and in different zones.
 //!
-//! One voter changes at a time. A dead one goes first, and another node gets its vote then; one that lives stays until
-//! then. So a majority of those that vote is up at any moment, as long as it was before.
+//! One voter changes at a time. A dead voter is removed before its successor is added; a live one only afterwards. So a
+//! majority of the voters is up at any moment, provided that it was before.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,10 +14,10 @@ use proto::time::LogTime;
 use crate::group::state::State;
 use crate::io::limits::VOTER_AWAY_TIMEOUT;
 
-/// The next step towards the right voters.
+/// The next step towards the desired voters.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum VoterChange {
-    /// They are right, or nothing can be done now.
+    /// The voters are as desired, or nothing can be done now.
     Keep,
     /// From now on these nodes vote.
     SetVoters(BTreeSet<NodeId>),
@@ -25,7 +25,7 @@ pub(super) enum VoterChange {
     Retire,
 }
 
-/// What the leader knows.
+/// Plans the next change of voters from what the leader knows.
 pub(super) struct VoterPlanner<'a> {
     pub node: NodeId,
     pub state: &'a State,
@@ -38,11 +38,11 @@ pub(super) struct VoterPlanner<'a> {
 /// How good a node is as a voter, the best last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum VoterGrade {
-    /// It votes, and is down for long or gone.
+    /// A voter that is gone, or has been down for long.
     Dead,
-    /// It votes, and is to be left.
+    /// A voter that is leaving, or has no weight.
     Leaving,
-    /// It votes and stays, or could vote at once.
+    /// A voter that stays, or a node that could vote at once.
     Good,
 }
 
@@ -59,12 +59,12 @@ impl VoterPlanner<'_> {
         let chosen = self.choose();
         let without =
             |node: NodeId| VoterChange::SetVoters(self.voters.iter().copied().filter(|other| *other != node).collect());
-        // An even number of voters survives no more losses than one voter fewer, so it is never begun in vain.
+        // An even number of voters survives no more losses than one fewer, so start only if the target can be reached.
         if chosen.len() < self.state.cluster().voters_wanted() && self.voters.len() % 2 == 1 {
             return VoterChange::Keep;
         }
         let over: Vec<NodeId> = self.voters.iter().copied().filter(|node| !chosen.contains(node)).collect();
-        // One that is away for a moment may be needed soon: perhaps the next one is lost with all its data.
+        // Keep a voter that is only briefly down: it is needed if another one is lost with all its data.
         let is_dead = |node: NodeId| {
             let member = self.state.ring().member(node);
             member.is_none_or(|member| self.grade(member) == Some(VoterGrade::Dead))
@@ -73,7 +73,7 @@ impl VoterPlanner<'_> {
             return without(*dead);
         }
         if let Some(new) = chosen.iter().find(|node| !self.voters.contains(node)) {
-            // The newcomer may fail, too. A voter that is away comes back soon, or goes first.
+            // The newcomer may fail, too. So wait until a voter that is down returns or is removed.
             if !self.voters.iter().all(|node| self.is_up(*node)) {
                 return VoterChange::Keep;
             }
@@ -90,7 +90,7 @@ impl VoterPlanner<'_> {
         self.state.ring().member(node).is_some_and(|member| member.up)
     }
 
-    /// Whether these voters could go on at once.
+    /// Whether a majority of these voters could vote at once.
     fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
         let can_vote = |node: &&NodeId| **node == self.node || self.is_up(**node) && (self.is_in_step)(**node);
         2 * voters.iter().filter(can_vote).count() > voters.len()
@@ -116,7 +116,7 @@ impl VoterPlanner<'_> {
         chosen
     }
 
-    /// `None` for a node that does not vote and cannot at once. One that votes may be away for a moment.
+    /// Grades a member. `None` for a non-voter that could not vote at once. A voter may be briefly down.
     fn grade(&self, member: &Member) -> Option<VoterGrade> {
         let stays = member.weight > 0 && member.leaving == LeaveMode::No;
         if !self.voters.contains(&member.node) {

@@ -48,7 +48,7 @@ pub struct DiskModel {
     pub segments: BTreeMap<u64, Vec<u8>>,
     pub rounds: Vec<u8>,
     pub segment_bytes: u32,
-    /// Of the disk: 512 or 4096.
+    /// The disk's sector size: 512 or 4096.
     pub sector_bytes: usize,
 }
 

@@ -25,7 +25,7 @@ struct Anchor {
 #[derive(Clone, Debug)]
 struct EntryRun {
     segment: SegmentId,
-    /// first <= last; the first anchor may belong to an earlier entry that is no longer in the log
+    /// `first <= last`. The first anchor may belong to an earlier entry that is no longer in the log.
     first: u64,
     last: u64,
     /// Where the last entry written in this run ends. Entries above `last` were cut off.
@@ -42,7 +42,7 @@ pub(super) struct EntrySpan {
     pub offset: u32,
     pub length: u32,
     pub first: u64,
-    /// Entries above this one do not count, even if the stretch has some.
+    /// Entries above this one do not count, even if the span has some.
     pub last: u64,
 }
 
@@ -102,8 +102,9 @@ impl EntryIndex {
         }
     }
 
-    /// The first segment that a start needs after a snapshot at `index`; it forgets the others. That is the segment
-    /// of the next entry, unless it begins with a later one that was replaced: a start would take that for a gap.
+    /// The first segment that a start needs after a snapshot at `index`. Forgets the earlier ones. It is the segment of
+    /// the next entry, unless that segment begins with a later entry that was replaced: a start would take that for a
+    /// gap.
     pub fn take_first_needed(&mut self, index: u64, active: SegmentId) -> SegmentId {
         let of_next = self.runs.first().map_or(active, |run| run.segment);
         let upto = self.first_entries.partition_point(|(segment, _)| *segment <= of_next);
@@ -136,7 +137,7 @@ impl EntryIndex {
         self.runs[from..].iter().find_map(of)
     }
 
-    /// The stretch that has entry `index`, about `bytes_max` long at most.
+    /// The span that has entry `index`, about `bytes_max` long at most.
     pub fn span(&self, index: u64, bytes_max: u32) -> Option<EntrySpan> {
         let run = &self.runs[..self.runs.partition_point(|run| run.first <= index)].last()?;
         if index > run.last {

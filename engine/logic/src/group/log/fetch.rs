@@ -1,7 +1,7 @@
 //! Reads old entries from a segment for raft.
 //!
 //! When a follower lags, raft asks for entries that are no longer in memory. The answer is "not now", and the request
-//! is noted here. Once the shell has read the entries, raft asks again. A request that does not fit is dropped: raft
+//! is noted here. Once the node has read the entries, raft asks again. A request that does not fit is dropped: raft
 //! repeats it with the follower's next heartbeat.
 
 use std::cell::RefCell;
@@ -16,7 +16,7 @@ use crate::group::log::layout::{EntryCodec, EntryError, EntryKind, LogPosition};
 use crate::group::log::segments::Segments;
 use crate::io::events::{DiskError, SegmentId};
 
-/// Reads at the same time.
+/// The most concurrent reads.
 pub const FETCHES_RUNNING_MAX: usize = 4;
 /// Reads that wait: about one for each lagging follower.
 pub const FETCHES_WAITING_MAX: usize = 64;
@@ -34,13 +34,13 @@ pub struct FetchId(pub u64);
 /// A part of a segment to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogFetch {
-    /// Pass it to `Log::on_fetched`.
+    /// Pass it to `LogStore::on_fetched`.
     pub id: FetchId,
-    /// Which segment.
+    /// The segment to read.
     pub segment: SegmentId,
-    /// From where.
+    /// The byte offset in it.
     pub offset: u32,
-    /// How much.
+    /// The number of bytes.
     pub length: u32,
 }
 
@@ -52,7 +52,7 @@ pub enum FetchError {
     Device {
         /// Where the read began.
         at: LogPosition,
-        /// Its bytes.
+        /// The length of the read.
         length: u32,
         /// What the device said.
         error: DiskError,
@@ -60,7 +60,7 @@ pub enum FetchError {
     /// The bytes are not those that were written.
     #[error("entry at {at} is corrupt ({reason})")]
     Entry {
-        /// Where.
+        /// The entry's position.
         at: LogPosition,
         /// Why it is not an entry.
         reason: EntryError,
@@ -68,7 +68,7 @@ pub enum FetchError {
     /// An intact entry, but not the expected one.
     #[error("{at} holds entry {found}, expected {expected}")]
     Index {
-        /// Where.
+        /// The entry's position.
         at: LogPosition,
         /// What was expected.
         expected: LogIndex,
@@ -78,7 +78,7 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// Where.
+    /// The position at which the read failed.
     pub fn at(self) -> LogPosition {
         match self {
             FetchError::Device { at, .. } | FetchError::Entry { at, .. } | FetchError::Index { at, .. } => at,
@@ -146,7 +146,7 @@ impl Fetches {
         }
     }
 
-    /// The next stretch to read, of entries below `end`.
+    /// The next span to read, of entries below `end`.
     pub fn take(&mut self, segments: &Segments, end: u64) -> Option<LogFetch> {
         let running = self.running.get_mut();
         if running.len() >= FETCHES_RUNNING_MAX {
@@ -216,8 +216,7 @@ fn decode(span: EntrySpan, bytes: &[u8], codec: EntryCodec, low: u64) -> Result<
         expected += 1;
         offset = found.next;
     }
-    // The stretch extends past `low` (`EntryIndex::span`), so fewer entries mean that the device returned too few
-    // bytes.
+    // The span extends past `low` (`EntryIndex::span`), so fewer entries mean that the device returned too few bytes.
     if expected <= low {
         let at = LogPosition { segment: span.segment, offset: span.offset + offset };
         return Err(FetchError::Entry { at, reason: EntryError::DoesNotFit { bytes: u64::from(span.length) } });

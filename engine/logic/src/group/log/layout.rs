@@ -84,7 +84,7 @@ pub const fn entry_bytes(payload_bytes: u32) -> u32 {
 /// A position in the log. Positions are ordered as written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct LogPosition {
-    /// Which segment.
+    /// The segment.
     pub segment: SegmentId,
     /// Byte offset in it.
     pub offset: u32,
@@ -126,7 +126,7 @@ pub struct LogConfig {
 pub struct SegmentHeader {
     /// Bytes of the file.
     pub segment_bytes: u32,
-    /// Which segment.
+    /// The segment's number.
     pub segment: SegmentId,
     /// Present in every entry of this segment. No other segment ever had the same one.
     pub signature: u64,
@@ -516,9 +516,9 @@ pub struct SegmentEntries<'a> {
 /// A position where an entry was expected but not found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadEntry {
-    /// Where.
+    /// The byte offset in the segment.
     pub offset: u32,
-    /// Why.
+    /// What was found instead.
     pub reason: EntryError,
 }
 

@@ -42,7 +42,7 @@ pub struct AppendSeq(pub u64);
 /// What a finished flush made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Flushed {
-    /// Everything appended up to this call is durable (or was replaced by something durable).
+    /// Everything up to this append is durable (or was replaced by something durable).
     pub upto: AppendSeq,
     /// The last durable entry.
     pub index: LogIndex,
@@ -75,7 +75,7 @@ pub struct LogStore {
     unflushed_appends: VecDeque<(AppendSeq, u64)>,
     /// Everything appended up to this is durable. durable_seq <= append_seq
     durable_seq: AppendSeq,
-    /// To be flushed before anything else.
+    /// Recovery's repairs, to be flushed before anything else.
     fixup: Option<LogFlush>,
     pending_flush: Option<PendingFlush>,
     /// Nodes that lack entries which were deleted here. raft only has a shared reference to the log while it asks.
@@ -151,7 +151,7 @@ impl LogStore {
                     on_committed(LogIndex(index), term, found.payload);
                 }
                 if index + CACHE_ENTRIES_MAX < self.commit {
-                    self.tail = Tail::after(index); // Later entries would push a copy out again.
+                    self.tail = Tail::after(index); // Caching it is useless: later entries would evict it.
                     continue;
                 }
                 let data = found.payload.to_vec().into();
@@ -375,7 +375,7 @@ impl LogStore {
         self.scrub.budget = bytes;
     }
 
-    /// Time passes for a part that is to be read again.
+    /// Advances the timer that retries a failed read.
     pub fn tick_scrub(&mut self) {
         self.scrub.on_tick();
     }
@@ -434,12 +434,12 @@ impl LogStore {
         self.segments.bytes_after(index)
     }
 
-    /// A node lacks entries that were deleted.
+    /// Notes that a node needs a snapshot, because it lacks deleted entries.
     pub fn want_snapshot(&mut self, node: NodeId) {
         self.snapshot_wanted_by.get_mut().insert(node.0);
     }
 
-    /// Nodes that lack entries which were deleted.
+    /// Takes the nodes that need a snapshot.
     pub fn take_snapshot_requests(&mut self) -> BTreeSet<u64> {
         std::mem::take(self.snapshot_wanted_by.get_mut())
     }

@@ -171,9 +171,9 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<ExaminedLog<'a>, RecoverE
 /// Whether the segments are left over from a log that the snapshot was replacing. Then any of them may be gone.
 fn is_replaced(scan: &LogScan, slots: &[SegmentSlot<'_>], rounds: &Rounds<'_>) -> bool {
     let is_voided = slots.last().is_some_and(|last| rounds.begins_after(last.segment));
-    // Otherwise the ring is older than the entries, or has lost their identifiers.
+    // If not, the ring is older than the entries, or has lost their identifiers.
     let is_current = scan.round == 0 || rounds.has_reached(scan.round);
-    // Otherwise the snapshot that replaced them is gone.
+    // If not, the snapshot that replaced them is gone.
     let is_covered = scan.snapshot.index.0 > 0 && scan.commit <= scan.snapshot.index.0;
     is_voided && is_current && is_covered && !Mutant::ReplacedIsLost.is_planted()
 }

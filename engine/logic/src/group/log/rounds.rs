@@ -47,7 +47,7 @@ const CRC_AT: usize = SECTOR_BYTES - 4;
 /// The identifier of one flush round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RoundRecord {
-    /// Which round.
+    /// The round's number.
     pub round: u64,
     /// Last round known durable when it was written.
     pub durable: u64,

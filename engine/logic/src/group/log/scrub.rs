@@ -21,17 +21,17 @@ use crate::io::limits::SCRUB_LOG_BYTES;
 use crate::io::mutant::Mutant;
 use crate::io::read_retry::ReadRetry;
 
-/// How often a part that the system refuses is tried again, before the pass goes on with the next segment.
+/// How often a read that the system refuses is retried, before the pass goes on with the next segment.
 const REFUSALS_MAX: u32 = 16;
 
 /// A part of a segment to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogRead {
-    /// Which segment.
+    /// The segment to read.
     pub segment: SegmentId,
-    /// From where.
+    /// The byte offset in it.
     pub offset: u32,
-    /// How much.
+    /// The number of bytes.
     pub length: u32,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct LogScrub {
     /// Size of the entry at `at`, if it is known.
     entry_bytes: u32,
     in_flight: Option<LogRead>,
-    /// Of the part at `at`.
+    /// How often the read at `at` was refused.
     refusals: u32,
     /// Bytes that may still be read; the last read may exceed them.
     pub budget: u32,
@@ -198,7 +198,7 @@ impl LogScrub {
                 self.refusals += 1;
                 return;
             }
-            // This file is forbidden, or a read of it never ends. The next pass tries it again.
+            // Access to this file is denied, or its reads hang. The next pass tries it again.
             Err(DiskError::Refused) => {
                 self.refusals = 0;
                 return self.skip(segments, end_of(read.segment));
@@ -215,7 +215,7 @@ impl LogScrub {
         }
     }
 
-    /// Whoever wanted the bytes asks for them again, and checks them.
+    /// Handles the retry of a failed read. The bytes are not checked here: whoever wanted them asks again.
     fn on_reread(&mut self, segments: &Segments, read: LogRead, mut reread: ReadRetry, result: Result<(), DiskError>) {
         // Any of its sectors may be the bad one.
         let offset = if read.offset == 0 { 0 } else { read.offset + read.length - 1 };
@@ -244,7 +244,7 @@ impl LogScrub {
         self.entry_bytes = 0;
     }
 
-    /// Returns where the next part begins.
+    /// Checks the bytes of a read, and returns where the next one begins.
     fn judge_read(
         &mut self,
         segments: &Segments,

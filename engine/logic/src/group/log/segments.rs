@@ -143,7 +143,7 @@ impl Segments {
             signature_next: self.signature_next,
             entry_bytes: 0,
         };
-        // Also those before the first header, which are damaged or being retired.
+        // This also drops segments before the first header, which are damaged or being retired.
         (segments, LogFlush { round: 0, drop_from: Some(SEGMENT_FIRST), writes })
     }
 
@@ -321,7 +321,7 @@ impl Segments {
         u64::from(self.active_free_bytes().unwrap_or(0)) + u64::from(self.next_free_bytes().unwrap_or(0))
     }
 
-    /// See `Log::reserve_bytes`.
+    /// See `LogStore::reserve_bytes`.
     pub fn reserve_bytes(&self) -> u64 {
         u64::from(self.config.segment_bytes) / 4
     }
@@ -402,7 +402,7 @@ impl Segments {
             .saturating_sub(u64::from(span.offset))
     }
 
-    /// The stretch that has entry `index`, about `bytes_max` long at most.
+    /// The span that has entry `index`, about `bytes_max` long at most.
     pub fn span(&self, index: u64, bytes_max: u32) -> Option<EntrySpan> {
         self.runs.span(index, bytes_max)
     }

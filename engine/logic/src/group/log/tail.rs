@@ -9,7 +9,7 @@ use raft::eraftpb::Entry;
 pub const CACHE_BYTES_MAX: usize = 16 << 20;
 /// Memory that an entry takes in addition to its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 160;
-/// No more applied entries fit, however small they are.
+/// The most applied entries that fit into the cache, however small they are.
 pub(super) const CACHE_ENTRIES_MAX: u64 = (CACHE_BYTES_MAX / ENTRY_OVERHEAD_BYTES) as u64;
 
 /// Consecutive entries up to the last one of the log.
@@ -41,7 +41,7 @@ impl Tail {
         self.bytes
     }
 
-    /// Appends one.
+    /// Appends the next entry.
     pub fn push(&mut self, entry: Entry) {
         assert_eq!(entry.index, self.last + 1, "entries must have no gap");
         self.last = entry.index;

@@ -119,12 +119,12 @@ pub enum DurabilityProof {
     },
     /// The identifier of a later round.
     Identifier {
-        /// Which.
+        /// The later round.
         round: u64,
     },
     /// The header of a segment that was made later.
     Segment {
-        /// Which.
+        /// The later segment.
         segment: SegmentId,
     },
     /// The segment before it is sealed, which happens only once this one is durable; or there are segments after it.
@@ -133,7 +133,7 @@ pub enum DurabilityProof {
     Intact,
     /// A damaged snapshot, which covered more entries.
     Snapshot {
-        /// Up to which entry.
+        /// The last entry that it covered.
         index: LogIndex,
     },
 }
@@ -145,12 +145,12 @@ pub enum IdentifierStatus {
     Absent,
     /// It is there.
     Present {
-        /// Which round.
+        /// The missing round.
         round: u64,
     },
     /// Its slot cannot be read.
     Unreadable {
-        /// Which round.
+        /// The missing round.
         round: u64,
     },
 }
@@ -170,7 +170,7 @@ pub enum RecoverError {
         index = .index.0, entry_term = .entry_term.0, vote_term = .vote_term.0
     )]
     VoteLost {
-        /// Which entry.
+        /// The entry's index.
         index: LogIndex,
         /// Its term.
         entry_term: Term,
@@ -190,17 +190,17 @@ pub enum RecoverError {
         .segment.0, .found.cluster
     )]
     Foreign {
-        /// Which segment.
+        /// The foreign segment.
         segment: SegmentId,
-        /// Whose it is.
+        /// The data directory that it belongs to.
         found: StoreId,
     },
     /// A segment was made by another version.
     #[error("log segment {} has format version {found}: start the program that made it", .segment.0)]
     Version {
-        /// Which segment.
+        /// The segment.
         segment: SegmentId,
-        /// What it says.
+        /// Its format version.
         found: u16,
     },
 }

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! empty, nonce durable --"I am empty, nonce N"--> every initial member, until answered
-//! heard that from all   --> cluster id = hash of all (node, nonce): every member mints the same
-//! member                --"minted from these nonces"--> every node that says it is empty
-//! empty, hears "minted" --> own nonce among them: it is a member. Otherwise its directory was emptied: it stays out.
+//! heard that from all   --> cluster id = hash of all (node, nonce): every member derives the same
+//! member                --"formed from these nonces"--> every node that says it is empty
+//! empty, hears "formed" --> own nonce among them: it is a member. Otherwise its directory was emptied: it stays out.
 //! ```
 //! The nonce is drawn once for a data directory, and is durable before it is sent. So an emptied directory can never
 //! pass for the one that the member had (an emptied node never silently rejoins).
@@ -16,7 +16,7 @@ use crate::group::membership::identity::{MemberIdentity, Membership};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Seed of the hash that mints the cluster's identity.
+/// Seed of the hash from which the cluster's id is derived.
 const CLUSTER_ID_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"
 
 /// The result: the cluster exists.
@@ -109,7 +109,7 @@ impl Bootstrapper {
 }
 
 impl FormedCluster {
-    /// What another node says about the cluster; `None` if the cluster is not minted from these members.
+    /// Builds it from another node's message. `None` if the cluster's id is not derived from these members.
     pub fn from_message(cluster: ClusterId, members: &[(NodeId, u128, u16)]) -> Option<FormedCluster> {
         let founders: Vec<_> =
             members.iter().map(|&(node, nonce, cores)| MemberIdentity { node, nonce, cores }).collect();

@@ -1,4 +1,4 @@
-//! Tells the leader this node's memory and how full its drives are, whenever the state says something else.
+//! Reports this node's memory and disk usage to the leader, whenever they differ from the replicated state.
 
 use proto::capacity::NodeCapacity;
 use proto::peer::PeerMessage;
@@ -12,10 +12,10 @@ use crate::io::limits::REPORT_INTERVAL;
 use crate::io::mutant::sized;
 use crate::io::usage::DiskUsage;
 
-/// Percent of its space from which a node is filling, and from which it is full.
+/// The disk usage, in percent, from which a node is filling, and from which it is full.
 const FILLING_PERCENT: u64 = 70;
 const FULL_PERCENT: u64 = 90;
-/// It stays so until it is this much below.
+/// Hysteresis: a node stays filling or full until its usage is this far below the threshold.
 const MARGIN_PERCENT: u64 = 10;
 
 /// Reports this node's memory and free disk space to the leader.
@@ -25,7 +25,7 @@ pub(crate) struct CapacityReporter {
 }
 
 impl CapacityReporter {
-    /// Time passes. `drives`: the bytes that images take, and the space for more, once they are known.
+    /// Sends a report if one is due. `drives` is `None` until the disk usage is known.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<DiskUsage>) {
         if cx.now.mono < self.due || !cx.view.has_leader || state.enabled() < Version::BASE {
             return;

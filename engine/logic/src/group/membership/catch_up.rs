@@ -15,16 +15,16 @@ use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 /// Whether this node has passed a read barrier since it started or was cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
-    /// It asks for a barrier at this time, or once it has a leader.
+    /// The node requests a barrier at this time, or once it has a leader.
     Due(Timestamp),
     Asked,
-    /// It has to apply this record.
+    /// The node must apply the log up to this index.
     Until(LogIndex),
     Done,
 }
 
 impl CatchUp {
-    /// Time passes. A leader that serves has applied all that was committed.
+    /// Requests a barrier when one is due. A leader that serves needs none: it has applied all that was committed.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, is_serving: bool, is_leaderless: bool) {
         match *self {
             CatchUp::Asked => {} // The request is repeated until it has an answer.

@@ -19,24 +19,24 @@ pub(crate) struct CopiesQuery {
     pub asked_us: u64,
 }
 
-/// One query at a time. Leaders repeat theirs.
+/// Answers one query at a time. Leaders repeat theirs.
 #[derive(Debug, Default)]
 pub(crate) struct CopySampler {
     query: Option<CopiesQuery>,
-    /// Cores.
+    /// The number of cores that are still reading their sample.
     reading: u16,
     have_all_read: bool,
 }
 
 impl CopySampler {
-    /// A leader's later query does not replace its first one, or a node that lags would never answer.
+    /// Accepts a query. A leader's later query does not replace its first one, or a node that lags would never answer.
     pub fn on_query(&mut self, query: CopiesQuery) {
         if self.reading == 0 && self.query.as_ref().is_none_or(|first| first.from != query.from) {
             self.query = Some(query);
         }
     }
 
-    /// Time passes. The cores were told the claims of all records up to `applied`.
+    /// Starts sampling once the query's records are applied. The cores must know the claims up to `applied`.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, applied: LogIndex, cores: u16) {
         if self.reading == 0 && self.query.as_ref().is_some_and(|query| query.applied <= applied) {
             self.reading = cores;

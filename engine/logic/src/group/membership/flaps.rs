@@ -1,7 +1,7 @@
 //! Flap detection: whether this node keeps losing its network. Each return gives it inboxes and images, and each loss
-//! then holds them up.
+//! then delays them.
 //!
-//! The node counts that itself. So restarts are exempt, and a new leader hears of it like the last one.
+//! The node counts the losses itself, so restarts are exempt, and a change of leader forgets nothing.
 
 use std::time::Duration;
 
@@ -12,17 +12,18 @@ use crate::io::mutant::Mutant;
 
 /// A node flaps if it was marked as down twice within this time.
 const FLAPS_APART_MAX: Duration = Duration::from_secs(60);
-/// It then flaps for twice the time between the two, but at least for this long.
+/// It then counts as flapping for twice the time between the two, but at least this long.
 const FLAPPING_MIN: Duration = Duration::from_secs(5);
 /// A node that is down within this time after a pause of its process does not blame its network.
 const AFTER_PAUSE: Duration = Duration::from_secs(2);
-/// It does only within this time after hearing no node at all. On a full network, some bytes always arrive.
+/// A node blames its network only within this time after total silence. On a congested network, some bytes always
+/// arrive.
 const AFTER_SILENCE: Duration = Duration::from_secs(5);
 
 /// Counts how often this node has lost its connection to the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct FlapDetector {
-    /// Up and caught up, since it was last down.
+    /// Whether the node has been up and caught up since it was last down.
     was_serving: bool,
     down_at: Option<Timestamp>,
     flapping_until: Timestamp,
@@ -34,8 +35,8 @@ impl FlapDetector {
         self.was_serving = true;
     }
 
-    /// The log says that it is down. Its process has run without a pause since `awake_since`, and its port was last
-    /// silent at `silent_at`.
+    /// Notes that the ring marks this node as down. Its process has run without a pause since `awake_since`, and its
+    /// port was last silent at `silent_at`.
     pub fn on_down(&mut self, now: Now, awake_since: Timestamp, silent_at: Timestamp) {
         let blames_network = now.mono >= awake_since + AFTER_PAUSE && now.mono < silent_at + AFTER_SILENCE;
         let is_new_loss = self.down_at.is_none_or(|down_at| down_at < silent_at);

@@ -86,7 +86,7 @@ impl Membership {
 /// An initial member as it announced itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberIdentity {
-    /// Which node.
+    /// The member's id.
     pub node: NodeId,
     /// The nonce of its data directory.
     pub nonce: u128,
@@ -128,7 +128,7 @@ pub enum IdentityError {
     /// The checksum is right, but a value is impossible.
     #[error("the identity file has an impossible value at byte {at}")]
     Value {
-        /// Where.
+        /// The byte offset of the value.
         at: u32,
     },
 }

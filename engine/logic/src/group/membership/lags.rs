@@ -22,16 +22,16 @@ use crate::io::small_map::SmallMap;
 pub(crate) struct LagReporter {
     pub port: PortMonitor,
     pub flaps: FlapDetector,
-    /// Their last reports.
+    /// The last report of each core.
     of_cores: SmallMap<CoreId, CoreLag>,
     reported_lag: Duration,
-    // These two last as long as the node is marked as slow.
+    // Both flags stay set as long as the node is marked as slow.
     had_slow_port: bool,
     has_flapped: bool,
 }
 
 impl LagReporter {
-    /// A core reports. The leader hears of all cores when core 0 does. See `PortMonitor::sample` for `is_near`.
+    /// Notes a core's lag. Core 0's report triggers the one to the leader. See `PortMonitor::sample` for `is_near`.
     pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, is_near: Option<bool>) {
         self.of_cores.insert(core, lag);
         if core != CoreId(0) {
@@ -48,7 +48,7 @@ impl LagReporter {
         }
         let network_lag = if has_slow_port || is_flapping { NETWORK_LAG } else { Duration::ZERO };
         let lag = node_lag(self.of_cores.values().copied()).max(network_lag);
-        // One more report says that it is over.
+        // Also report the first lag below the threshold, so that the leader learns of the recovery.
         if lag.max(std::mem::replace(&mut self.reported_lag, lag)) >= LAG_MIN {
             cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us: micros(lag) });
         }

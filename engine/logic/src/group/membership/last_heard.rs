@@ -7,7 +7,7 @@ use crate::io::events::Now;
 use crate::io::limits::TICK;
 use crate::io::small_map::SmallMap;
 
-/// All times are on this process's clock.
+/// When each peer was last heard, on this process's monotonic clock.
 #[derive(Debug)]
 pub(crate) struct LastHeard {
     /// Bootstrap messages do not count.
@@ -23,7 +23,7 @@ impl LastHeard {
         LastHeard { last_message_at: SmallMap::new(), awake_since: now.mono, last_tick: now.mono }
     }
 
-    /// Time passes.
+    /// Detects a pause of this process. Call it on every tick.
     pub fn on_tick(&mut self, now: Now) {
         if now.mono > self.last_tick + 4 * TICK {
             self.awake_since = now.mono; // The process was paused: silence during that time proves nothing.

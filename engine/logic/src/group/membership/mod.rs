@@ -5,7 +5,7 @@
 //! | `bootstrap`, `identity` | forms a cluster; the file that says who this node is |
 //! | `rejoin` | asks to be admitted as a new member, or after losing the data |
 //! | `restore_detector` | whether a start in a copy of the directory is a move or a restore |
-//! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead across a cut |
+//! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead in a partial partition |
 //! | `paths` | when connections are renewed, and who gets small packets |
 //! | `port`, `flaps` | whether this node's network port is slow; whether its network keeps failing |
 //! | `catch_up` | whether this node's state is current |

@@ -1,8 +1,8 @@
 //! Reacts to stalled connections: a firewall may have forgotten them, or the path may be an MTU black hole.
 //!
-//! One stall renews the idle connections of all cores to that node, since they would each take seconds to find out. It
-//! also starts a test on connections of its own. Packets get small only if that test shows a need, and large again when
-//! it passes.
+//! One stall makes all cores reconnect their idle connections to that node, since each would take seconds to find out.
+//! It also starts a packet-size test on separate connections. Packets get small only if that test shows a need, and
+//! large again when it passes.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ impl PathMonitor {
         }
     }
 
-    /// Time passes.
+    /// Starts the retests that are due.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.to.retain(|node, path| {
             if path.small.is_some_and(|retest| cx.now.mono >= retest.due) {
@@ -96,7 +96,7 @@ impl PathMonitor {
         });
     }
 
-    /// The nodes that still get small packets after a second test. On a full network, one test may fail by chance.
+    /// The nodes that still get small packets after a second test. On a congested network, one test may fail by chance.
     pub fn small_packet_nodes(&self) -> Vec<NodeId> {
         let is_confirmed = |path: &PathState| path.small.is_some_and(|retest| retest.wait > RETEST_MIN);
         self.to.iter().filter(|(_, path)| is_confirmed(path)).map(|(node, _)| *node).collect()

@@ -1,5 +1,5 @@
-//! Whether this node's network port is slow: images queue up with most of its peers, while it carries far less than it
-//! has shown that it can, or than they have.
+//! Detects that this node's network port is slow: images queue up with most of its peers, while its throughput is far
+//! below its own peak, or theirs.
 //!
 //! Queues alone prove nothing, since all paths of a busy home share its port. Neither does a peak from clients alone:
 //! the network between all nodes may be slow. And far from other nodes, the rate of TCP says little about the port.
@@ -16,17 +16,17 @@ use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
 
-/// A rate is taken over so many samples.
+/// The number of samples over which a rate is averaged.
 const SAMPLES: usize = 4;
 /// Samples that are kept.
 const SAMPLES_MAX: usize = 2 * SAMPLES;
-/// A slow port carries less than this part of its peak,
+/// A slow port carries less than its peak divided by this.
 const PEAK_PART: u64 = 4;
-/// and less than this part of the most that it has received from nodes.
+/// A slow port also carries less than its peak from nodes divided by this.
 const NODES_PEAK_PART: u64 = 2;
-/// Each sample takes this part off the peaks, which halves them in about an hour.
+/// Each sample reduces the peaks by one part in this many, which halves them in about an hour.
 const FADING_PART: u64 = 10_000;
-/// A port that gets no images shows nothing, and each new try holds up other cameras. So a finding lasts this long.
+/// How long a port counts as slow. Without images it cannot be measured, and each new try delays other senders.
 const FINDING_TTL: Duration = Duration::from_secs(30);
 
 /// The most bytes a second that a port has carried.
@@ -39,19 +39,19 @@ pub(crate) struct PeakRates {
 /// Detects that this node's own network port has become slow.
 #[derive(Debug, Default)]
 pub(crate) struct PortMonitor {
-    /// Of all cores, for the next sample.
+    /// The traffic of all cores since the last sample.
     gathered: CoreTraffic,
     sampled_at: Option<Timestamp>,
     /// The newest first.
     samples: VecDeque<PortSample>,
-    /// Within `LANE_MOVING_WINDOW`.
+    /// When each peer last had traffic, within `LANE_MOVING_WINDOW`.
     active_at: SmallMap<NodeId, Timestamp>,
-    /// Likewise.
+    /// When each peer last had a backlog, within `LANE_MOVING_WINDOW`.
     queued_at: SmallMap<NodeId, Timestamp>,
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
-    /// From the other nodes, when nothing queued last; a queue looks like distance. A port that is slow from the start
-    /// has a queue until its node is marked.
+    /// Whether this node was far from the others when it last had no backlog, since a backlog looks like distance. A
+    /// port that is slow from the start has a backlog until its node is marked.
     is_far: bool,
     slow_until: Timestamp,
     last_silent_at: Timestamp,
@@ -65,22 +65,23 @@ struct PortSample {
 }
 
 impl PortMonitor {
-    /// A core reports.
+    /// Adds a core's traffic.
     pub fn add(&mut self, traffic: CoreTraffic) {
         self.gathered += traffic;
     }
 
-    /// What this port itself has shown.
+    /// This port's own peak rates.
     pub fn peaks(&self) -> PeakRates {
         self.peaks
     }
 
-    /// A peer tells its own. They count while images pass to or from it.
+    /// Notes a peer's peak rates. They count while images pass to or from it.
     pub fn on_peaks(&mut self, peer: NodeId, peaks: PeakRates) {
         self.of_peers.insert(peer, peaks);
     }
 
-    /// Called every `REPORT_INTERVAL`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
+    /// Takes a sample; call it every `REPORT_INTERVAL`. `is_near` is unknown without a leader. The peaks of a node that
+    /// is marked as slow do not decay.
     pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked_slow: bool) {
         let CoreTraffic { bytes, mut active, queued } = std::mem::take(&mut self.gathered);
         active.extend(&queued);

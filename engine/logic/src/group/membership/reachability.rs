@@ -1,7 +1,7 @@
 //! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the
 //! cluster is idle, so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
 //!
-//! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
+//! In a small cluster each node pings all others. In a large one it pings only those that it suspects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use crate::io::small_map::SmallMap;
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has answered none of this many pings is unreached.
 const MISSED_MIN: u8 = 3;
-/// Rounds for which a doubt lasts.
+/// Rounds for which a node stays suspected.
 const SUSPECT_ROUNDS: u8 = 2 * MISSED_MIN;
-/// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody
-/// first.
+/// A node should lead once this many pongs in a row show it better connected. One is not enough: a returning node
+/// always reaches some peer first.
 const BETTER_MIN: u8 = 2;
 /// Up to this many members, all are pinged.
 const ALL_PAIRS_MAX: usize = 16;
-/// Nodes that one node pings.
+/// The most nodes that one node pings.
 const PROBES_MAX: usize = 64;
 
 /// Pings other nodes, to detect partial partitions.
@@ -54,14 +54,14 @@ impl Reachability {
         &self.unreached
     }
 
-    /// Something from or for this node is late.
+    /// Starts pinging a node, because something from or for it is late.
     pub fn suspect(&mut self, node: NodeId) {
         if self.probes.len() < PROBES_MAX || self.probes.contains_key(&node) {
             self.probes.entry(node).or_default().suspect_rounds = SUSPECT_ROUNDS;
         }
     }
 
-    /// Time passes.
+    /// Sends a round of pings when one is due.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         if cx.now.mono < self.round_due {
             return;
@@ -106,7 +106,7 @@ impl Reachability {
         }
     }
 
-    /// Answers a ping. `missing`: whom the sender does not reach, if it leads.
+    /// Answers a ping. If the sender leads, `missing` has the nodes that it does not reach.
     pub fn on_ping(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,7 +132,7 @@ impl Reachability {
         }
     }
 
-    /// Returns whether the sender would be a leader that more nodes hear.
+    /// Handles a pong. Returns whether its sender should lead, because it reaches more nodes.
     pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId]) -> bool {
         self.on_answer(from);
         let Some(probe) = self.probes.get_mut(&from) else { return false };

@@ -34,15 +34,15 @@ use crate::io::start::{ShardConfig, StartMode};
 #[derive(Debug)]
 pub(crate) struct JoinRequester {
     nonce: u128,
-    /// 0 until a leader has told it.
+    /// The incarnation to replace; 0 until a leader has named it.
     replaces: Incarnation,
-    /// Of the vote file, if it was written before.
+    /// The counter of the vote file, if an interrupted admission wrote one.
     counter: u64,
-    /// By the leader, for the operator.
+    /// The leader's last reason for deferring, so that it is logged only once.
     last_reason: String,
-    /// That answered last; the configuration may lack it.
+    /// The leader that answered last; the configuration may lack it.
     leader: Option<NodeId>,
-    /// When it was first refused.
+    /// When the request was first refused.
     refused_since: Option<Timestamp>,
 }
 

@@ -1,5 +1,5 @@
 //! Tells a moved data directory from a restored one, when a node starts in a copy. If it first follows a leader, the
-//! copy was a move. If it leads first, the cluster may have gone back, and its timeline says so. See
+//! copy was a move. If it leads first, the cluster may have been rolled back, and its timeline says so. See
 //! `docs/design/restores.md#clients-without-proof`.
 
 use std::time::Duration;
@@ -19,10 +19,10 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreDetector {
-    /// `ShardConfig::directory`; 0 once the log has told.
+    /// `ShardConfig::directory`; 0 once the log has settled the question.
     directory: u64,
     started_at: Option<Timestamp>,
-    /// Since when an entry of the present leader is applied.
+    /// Since when this node has had an applied entry of the current leader's term.
     led_since: Option<Timestamp>,
     takes_clients: bool,
 }
@@ -42,12 +42,12 @@ impl RestoreDetector {
         self.directory != 0
     }
 
-    /// Without a leader it takes them after a while, so that operators get its status.
+    /// Whether this node accepts clients. Without a leader it does after a while, so that operators get its status.
     pub fn takes_clients(&self) -> bool {
         self.takes_clients || !self.is_unsettled()
     }
 
-    /// A client of this node must not finish places while they may be those of a lost past.
+    /// Refuses requests that name inbox places while a restore may have given those places to other images.
     pub fn refusal_of(&self, request: &LeaderRequest) -> Option<Rejection> {
         let names_places = match request {
             LeaderRequest::Drop(..) | LeaderRequest::ChangeInbox(..) | LeaderRequest::ChangeHistory(_) => true,
@@ -61,7 +61,7 @@ impl RestoreDetector {
         Some(Rejection::new(Refusal::NoLeader, "this node was copied, and has had no leader since"))
     }
 
-    /// A turn ends. Returns whether anything has changed.
+    /// Updates the verdict at the end of a turn. Returns whether anything has changed.
     pub fn turn(&mut self, state: &State, manager: &RaftManager, now: Now) -> bool {
         if !self.is_unsettled() {
             return false;

@@ -1,4 +1,4 @@
-//! Revocations that a node must not forget by starting again.
+//! Revocations that a node must not forget when it restarts.
 //!
 //! The log on disk does not tell how many of its last entries were committed. A node applies those only once it has a
 //! leader. Until then, it admits none of the keys that they revoke.
@@ -34,7 +34,7 @@ impl PendingRevocations {
         PendingRevocations { keys: Arc::new(keys), upto }
     }
 
-    /// Another set after each change.
+    /// The revoked keys. Each change makes a new `Arc`, so callers can compare pointers.
     pub fn keys(&self) -> &Arc<BTreeSet<KeyId>> {
         &self.keys
     }

@@ -24,13 +24,13 @@ use crate::io::limits::{REQUEST_HOPS, VERSION_REPORT_INTERVAL};
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
 
-/// Nodes that a refusal names.
+/// The most nodes that a refusal names.
 const NODES_SHOWN: usize = 20;
 
 /// A member's part in the gate.
 #[derive(Debug)]
 pub(crate) struct VersionGate {
-    /// Its minimum version is durable.
+    /// This node's versions. The minimum version in it is durable.
     own: VersionRange,
     /// When `own` was reported last.
     reported_at: Option<Timestamp>,
@@ -89,7 +89,7 @@ impl VersionGate {
     }
 
     /// The minimum version that this node should have. A member that is down may come back with an older program, so
-    /// until it is up, the others keep that choice, too.
+    /// until it is up, the others stay able to downgrade, too.
     pub fn due_min_version(&self, state: &State) -> Version {
         if self.own.min_version == self.own.running {
             return self.own.min_version;
@@ -120,7 +120,7 @@ impl VersionGate {
         if exceeds_provisional_limits(state, request) {
             return Some(Rejection::new(Refusal::Busy, "the cluster is still choosing its default limits; try again"));
         }
-        // A script makes its first route a moment after a new cluster has formed. Its rules would briefly mind case.
+        // A script may add its first route just after a cluster has formed, when rules would still be case-sensitive.
         if matches!(request, LeaderRequest::ChangeRoute(_))
             && state.routes().rules().is_empty()
             && let Some(busy @ Rejection { refusal: Refusal::Busy, .. }) =
@@ -128,7 +128,7 @@ impl VersionGate {
         {
             return Some(busy);
         }
-        // The leader judges these. One of 0.6.0 needs reports and returns to get there.
+        // These pass to the leader: one of 0.6.0 needs version reports and `MarkUp` requests to enable the base.
         if request.min_version() <= Version::BASE {
             return None;
         }

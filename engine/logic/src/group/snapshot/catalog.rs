@@ -14,12 +14,12 @@ use crate::io::events::PageFile;
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) rows: BTreeMap<PageId, PageRef>,
-    /// What its pages would take if they were written again.
+    /// For each file, the bytes that its pages in use would take if they were written again.
     pub(super) used_bytes: BTreeMap<PageFile, u64>,
 }
 
 impl Catalog {
-    /// The root lists a page, and needs so many of its bytes.
+    /// Counts `bytes` of a page that the root lists as in use.
     pub(super) fn count(&mut self, page: &PageRef, bytes: u64) {
         *self.used_bytes.entry(PageFile::from_page(page)).or_default() += piece_bytes(bytes as usize) as u64;
     }

@@ -39,20 +39,20 @@ pub(super) struct SnapshotDownload {
     /// This node has the descriptions up to here.
     own_upto: LogIndex,
     first_part: u32,
-    /// Of the root's next part.
+    /// The offset of the root's next part.
     offset: u64,
     loader: Option<SnapshotLoader>,
-    /// Once the rows have arrived.
+    /// The local write of the snapshot, which begins once the rows have arrived.
     job: Option<(State, SnapshotJob)>,
     is_durable: bool,
     wanted: VecDeque<PageRef>,
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_at: Timestamp,
-    /// While an answer was late.
+    /// Timeouts since data last arrived.
     asks: u32,
     /// When the last part or page came, even a duplicate.
     last_data_at: Timestamp,
-    /// The time between two of them; a peak that fades.
+    /// A decaying maximum of the time between two arrivals.
     gap: Duration,
 }
 
@@ -80,7 +80,7 @@ impl SnapshotDownload {
         download
     }
 
-    /// Past the end of the root, this only makes the source keep it, and the log after it.
+    /// Requests the root's next part. Past the end, this only makes the source keep the snapshot, and the log after it.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let SnapshotId { index, term } = self.id;
         self.asked_at = cx.now.mono;
@@ -95,7 +95,7 @@ impl SnapshotDownload {
         self.asked.iter().filter(|(_, bytes)| bytes.is_none()).map(|(page, _)| *page)
     }
 
-    /// Time passes.
+    /// Repeats late requests with exponential backoff, and gives up after too many timeouts.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
         if cx.now.mono < self.asked_at + SNAPSHOT_REQUEST_TIMEOUT {
             return Ok(());
@@ -120,7 +120,7 @@ impl SnapshotDownload {
         Ok(())
     }
 
-    /// Bytes of the snapshot have come from this node.
+    /// Notes that data has arrived, if `from` is the source.
     fn note_progress(&mut self, from: CoreAddress, now: Now) {
         if from == self.from {
             let gap = now.mono - std::mem::replace(&mut self.last_data_at, now.mono);
@@ -247,7 +247,7 @@ impl SnapshotDownload {
         }
     }
 
-    /// The snapshot must be durable.
+    /// The downloaded state and its files. The snapshot must be durable.
     pub fn into_state(self) -> (State, WrittenSnapshot) {
         assert!(self.is_durable);
         let (mut state, job) = self.job.expect("a durable snapshot was written by a job");

@@ -1,4 +1,4 @@
-//! What tools read of the page files beyond a start: descriptions, and the copies that it does not need.
+//! Reads, for tools, the parts of page files that a start does not: descriptions, and the second copies.
 
 use std::ops::RangeInclusive;
 

@@ -14,9 +14,9 @@ pub(super) struct SnapshotJob {
     pub in_flight: Option<Ticket>,
 }
 
-/// What it waits for.
+/// What a job waits for.
 pub(super) enum JobWait {
-    /// An effect, which this call has begun if it has bytes.
+    /// A disk operation, with the bytes that this call began to write.
     Disk(u64),
     Page(LogIndex, PageRef),
     Nothing,
@@ -41,7 +41,7 @@ impl SnapshotJob {
         JobWait::Disk(length as u64)
     }
 
-    /// Whether it waited for this completion, and not one that was given up.
+    /// Consumes a completion. Returns false if the job does not wait for it, as when it belongs to an abandoned job.
     pub fn take_done(&mut self, ticket: Ticket) -> bool {
         self.in_flight.take_if(|in_flight| *in_flight == ticket).is_some()
     }

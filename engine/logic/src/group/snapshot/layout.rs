@@ -93,7 +93,7 @@ pub enum SnapshotFormatError {
     /// A piece is damaged, or belongs to another position.
     #[error("checksum of piece {number} is {found:08x}, expected {expected:08x}")]
     Piece {
-        /// Which.
+        /// The piece's number.
         number: u64,
         /// Computed.
         expected: u32,
@@ -168,7 +168,7 @@ pub fn seed_of(header: &[u8; HEADER_BYTES]) -> u32 {
     u32_at(header, CRC_AT)
 }
 
-/// What a piece with so many bytes of payload takes in its file.
+/// The size in the file of a piece with `payload` bytes.
 pub(super) fn piece_bytes(payload: usize) -> usize {
     (PIECE_HEADER_BYTES + payload).next_multiple_of(SECTOR_BYTES)
 }

@@ -23,18 +23,18 @@ pub enum LoadError {
     /// A piece cannot be decoded.
     #[error("piece {number}: {error}")]
     Decode {
-        /// Which.
+        /// The piece's number.
         number: u64,
-        /// Why.
+        /// The decoder's error.
         #[source]
         error: DecodeError,
     },
     /// A piece contradicts earlier ones.
     #[error("piece {number}: {error}")]
     State {
-        /// Which.
+        /// The piece's number.
         number: u64,
-        /// Why.
+        /// The contradiction.
         #[source]
         error: BadSnapshot,
     },
@@ -66,7 +66,7 @@ pub struct SnapshotChecker {
     expected: [u8; HEADER_BYTES],
     seed: u32,
     has_header: bool,
-    /// Of the next piece.
+    /// The number of the next piece.
     number: u64,
     /// The start of an incomplete piece.
     rest: Vec<u8>,
@@ -181,7 +181,7 @@ impl SnapshotLoader {
         }
     }
 
-    /// The same for a node that keeps the descriptions of its earlier state.
+    /// Like `new`, for a node that keeps the descriptions of its earlier state.
     pub(super) fn after(header: SnapshotHeader, earlier: &State) -> SnapshotLoader {
         let mut loader = SnapshotLoader::new(header);
         loader.rebuild.keep_descriptions(earlier);
@@ -214,7 +214,7 @@ impl SnapshotLoader {
         &self.pages
     }
 
-    /// Takes the first of them.
+    /// Takes the bytes of the first page in `pages`.
     pub(super) fn feed_page(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
         let id =
             self.rebuild.add_page(bytes).map_err(|error| LoadError::State { number: self.checker.number, error })?;
@@ -226,7 +226,7 @@ impl SnapshotLoader {
         self.rebuild.finish().map_err(|error| LoadError::State { number: self.checker.number, error })
     }
 
-    /// The root has no more bytes: reads its rows from this node's own files. It is usable even if descriptions are
+    /// Ends the root, and reads its rows from this node's own files. The result is usable even if descriptions are
     /// missing.
     pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<LoadedSnapshot, LoadError> {
         self.checker.finish()?;
@@ -241,11 +241,11 @@ impl SnapshotLoader {
 /// recovery still decides which snapshot counts, and reports damage.
 #[derive(Debug)]
 pub struct LoadedSnapshot {
-    /// Of its root.
+    /// The header of its root.
     pub header: SnapshotHeader,
-    /// Its descriptions are still on disk, if it has pages.
+    /// The state. If the snapshot has pages, the descriptions are still on disk.
     pub state: State,
-    /// For the next snapshot.
+    /// The stored pages, on which the next snapshot builds.
     pub catalog: Catalog,
 }
 
@@ -301,7 +301,7 @@ pub fn files_of(bytes: &[u8]) -> BTreeSet<PageFile> {
     files
 }
 
-/// From whichever copy has it.
+/// Reads a page from whichever copy is intact.
 pub(super) fn read_page(pages: &dyn PageSource, page: &PageRef) -> Result<Vec<u8>, LoadError> {
     let file = PageFile::from_page(page);
     let mut error = LoadError::Page(file);

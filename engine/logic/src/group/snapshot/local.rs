@@ -30,14 +30,14 @@ use crate::io::limits::{
 };
 use crate::io::read_retry::ReadRetry;
 
-/// The ballast changes in such steps.
+/// The step in which the ballast, the disk space reserved for the next snapshot, changes.
 const BALLAST_STEP_BYTES: u64 = 16 << 20;
 
 /// A snapshot that is durable here.
 #[derive(Debug)]
 pub(crate) struct KeptSnapshot {
     pub id: SnapshotId,
-    /// Of its root.
+    /// The size of its root.
     pub bytes: u64,
     pub files: BTreeSet<PageFile>,
     /// When another node last asked for a part of it.
@@ -64,7 +64,7 @@ struct FailedRead {
 pub(super) struct LocalSnapshots {
     /// Ascending.
     kept: Vec<KeptSnapshot>,
-    /// Damaged, but still on disk.
+    /// Snapshots that are damaged, but still on disk.
     bad: Vec<LogIndex>,
     /// A kept snapshot was found damaged, and no new one was made since.
     is_one_missing: bool,
@@ -72,17 +72,17 @@ pub(super) struct LocalSnapshots {
     failed: Option<FailedRead>,
     /// Bytes that may still be written in this tick.
     budget: u64,
-    /// Of log after the newest snapshot, before another is made.
+    /// The least growth of the log after the newest snapshot before another is made.
     log_bytes_min: u64,
-    /// After a failure, none is begun earlier.
+    /// After a failure, no snapshot begins before this time.
     retry_after: Timestamp,
     reads: BTreeMap<Ticket, PeerRead>,
     pub files: PageFiles,
-    /// The most that the state has had since the last snapshot began.
+    /// The most rows that the state has had since the last snapshot began.
     rows: u64,
-    /// The most descriptions that were only in memory.
+    /// The peak size of the descriptions that were only in memory.
     unstored_bytes: u64,
-    /// As last asked for.
+    /// The size of the ballast, as last requested.
     ballast_bytes: u64,
     /// No snapshot is made only for compaction before then.
     compact_after: Timestamp,
@@ -114,7 +114,7 @@ impl LocalSnapshots {
         (SNAPSHOTS_KEPT as u64 + 1) * (newest + newest / 4)
     }
 
-    /// What further page files may need before any goes: each kept snapshot may rewrite all rows, in two copies.
+    /// Upper bound for new page files before any is removed: each kept snapshot may rewrite all rows, in two copies.
     pub fn pages_bound(&self, state: &State) -> u64 {
         let rows = SNAPSHOTS_KEPT as u64 * state.rows() * ROW_BYTES;
         2 * (rows + self.unstored_bytes) + self.files.carried_bytes_max()
@@ -135,7 +135,7 @@ impl LocalSnapshots {
         self.kept.last()
     }
 
-    /// Time passes: begins a snapshot if one is due, and continues the one that is being made.
+    /// Begins a snapshot if one is due, and continues the one that is being made.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager, may_compact: bool) {
         // Pages are written twice.
         self.budget = 2 * SNAPSHOT_TICK_BYTES;
@@ -151,7 +151,7 @@ impl LocalSnapshots {
         self.advance(cx, state, manager.log_mut());
     }
 
-    /// Has the space for the pages of one whole snapshot allocated.
+    /// Reserves disk space for the pages of one whole snapshot.
     fn keep_ballast(&mut self, cx: &mut Context<'_>, state: &State) {
         let bytes = (2 * (state.rows() * ROW_BYTES + self.unstored_bytes)).max(1).next_multiple_of(BALLAST_STEP_BYTES);
         if self.job.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
@@ -160,8 +160,8 @@ impl LocalSnapshots {
         }
     }
 
-    /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in
-    /// an idle cluster.
+    /// Whether a snapshot is due in order to compact the page files. A snapshot needs a new log index, so in an idle
+    /// cluster this requests a probe record.
     fn request_compaction(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
         if cx.now.mono < self.compact_after || !has_pages(state) || !self.files.needs_compaction(has_shrunk) {
@@ -180,8 +180,8 @@ impl LocalSnapshots {
         false
     }
 
-    /// A snapshot is worth its bytes once the log after the newest one is as large as the next one will be. On a full
-    /// disk one is also made to free a segment for new entries.
+    /// Whether a snapshot is due: normally once the log after the newest one is as large as the next one will be. On a
+    /// full disk one is also made to free a segment for new entries.
     fn is_due(&self, state: &State, log: &LogStore) -> bool {
         let newest = self.newest().map_or(LogIndex(0), |kept| kept.id.index);
         if state.cluster().id() == ClusterId::UNKNOWN || state.applied() <= newest {
@@ -238,12 +238,12 @@ impl LocalSnapshots {
         self.failed.is_some()
     }
 
-    /// The snapshot that the next one should replace.
+    /// The snapshot whose read keeps failing. The next one replaces it.
     pub fn lastingly_unreadable(&self) -> Option<SnapshotId> {
         self.failed.as_ref().filter(|failed| failed.reread.is_permanent()).map(|failed| failed.id)
     }
 
-    /// Time passes: tries that part again.
+    /// Retries the failed read when that is due. Call it on every tick.
     pub fn reread(&mut self, cx: &mut Context<'_>) {
         self.failed.take_if(|failed| self.kept.iter().all(|kept| kept.id != failed.id));
         let Some(failed) = self.failed.as_mut().filter(|failed| failed.in_flight.is_none()) else { return };
@@ -359,7 +359,7 @@ impl LocalSnapshots {
         self.is_one_missing = false;
         let is_read =
             |kept: &KeptSnapshot| kept.last_read_at.is_some_and(|read_at| cx.now.mono < read_at + SNAPSHOT_PIN_TTL);
-        // A transfer must not stop the log.
+        // Keep snapshots that a peer is downloading, unless the log is full: a transfer must not stop the log.
         let older = ..self.kept.len().saturating_sub(SNAPSHOTS_KEPT);
         for kept in self.kept.extract_if(older, |kept| !is_read(kept) || log.is_full()) {
             cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(kept.id.index) });
@@ -421,7 +421,7 @@ impl LocalSnapshots {
             }
             return;
         }
-        // Otherwise it was such an attempt, and its snapshot was replaced meanwhile.
+        // An unknown ticket is a retry whose snapshot was replaced meanwhile.
         let Some(PeerRead { to, id, offset }) = self.reads.remove(&ticket) else { return };
         let SnapshotId { index, term } = id;
         match result {

@@ -21,7 +21,7 @@ const ATTEMPTS: usize = 6;
 /// Pages of descriptions that are unreadable in both copies, and are being retried.
 #[derive(Debug, Default)]
 pub(super) struct LostPages {
-    /// By their first record.
+    /// The pages, by their first record.
     pages: BTreeMap<LogIndex, PageSearch>,
     /// Where the next round begins.
     next: LogIndex,

@@ -82,7 +82,7 @@ impl SnapshotManager {
         }
     }
 
-    /// Time passes: deletes corrupt log entries that a snapshot covers, and looks for more corruption.
+    /// Deletes corrupt log entries that a snapshot covers, and looks for more corruption. Call it on every tick.
     pub fn scrub(&mut self, cx: &mut Context<'_>, log: &mut LogStore) {
         self.local.cover_corruption(cx, log);
         self.local.reread(cx);
@@ -90,7 +90,7 @@ impl SnapshotManager {
         self.scrub.on_tick(cx, log, &self.local);
     }
 
-    /// For the bookmark; `None` before the first tick.
+    /// The scrub's progress, to be saved for the next start; `None` before the first tick.
     pub fn scrub_progress(&self) -> Option<ScrubProgress<LogIndex>> {
         self.scrub.progress()
     }
@@ -100,7 +100,7 @@ impl SnapshotManager {
         self.scrub.resume(progress, now);
     }
 
-    /// Adds what cannot be read.
+    /// Adds unreadable snapshots and pages to the node's condition.
     pub fn report(&self, state: &State, condition: &mut NodeCondition) {
         condition.is_log_unreadable |= self.local.is_unreadable();
         self.lost.report(state, condition);
@@ -123,7 +123,7 @@ impl SnapshotManager {
         !self.lost.has(first)
     }
 
-    /// Time passes: continues to receive a snapshot, or to make one.
+    /// Continues to receive a snapshot, or to make one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager) {
         self.lost.on_tick(cx, state, &mut self.local.files);
         match self.download {
@@ -238,7 +238,7 @@ impl SnapshotManager {
             }
             PageReadPurpose::Describe(first) | PageReadPurpose::Carry(first, _) => first,
         };
-        // Otherwise the page has moved meanwhile, or is gone.
+        // Ignore the bytes if the page has moved meanwhile, or is gone.
         if state.descriptions().page_of(first).is_some_and(|(_, known)| known.stored == Some(page)) {
             match bytes.as_deref().and_then(decode_descriptions) {
                 Some(texts) if self.lost.has(first) => self.lost.on_found(cx, state, &texts, None),

@@ -16,9 +16,9 @@ use crate::io::mutant::{Mutant, sized};
 
 /// A smaller file counts as one of this size, so that small ones do not pile up.
 const FILE_BYTES_MIN: u64 = 256 << 10;
-/// Files that one snapshot carries over.
+/// The most files whose pages one snapshot carries over.
 const CARRIED_MAX: usize = 16;
-/// It takes no further one when it has so many bytes to write.
+/// A snapshot carries over no further file once it has this many bytes to write.
 const CARRIED_BYTES: u64 = PAGE_FILE_BYTES / 4;
 
 /// Why a page is read.
@@ -26,7 +26,7 @@ const CARRIED_BYTES: u64 = PAGE_FILE_BYTES / 4;
 pub(super) enum PageReadPurpose {
     /// For a query; the descriptions begin at this record.
     Describe(LogIndex),
-    /// The same for the snapshot that waits for this ticket.
+    /// For the snapshot job that waits for this ticket; the descriptions begin at this record.
     Carry(LogIndex, Ticket),
     /// For a node that receives a snapshot.
     Send(CoreAddress),
@@ -39,13 +39,13 @@ pub(super) type PageRead = (PageReadPurpose, PageRef, Option<Vec<u8>>);
 #[derive(Debug, Default)]
 pub(super) struct PageFiles {
     lengths: BTreeMap<PageFile, u64>,
-    /// Their sum.
+    /// The sum of `lengths`.
     bytes: u64,
-    /// Of that, by `catalog`.
+    /// How many of those bytes `catalog` uses.
     used_bytes: u64,
-    /// In at least one copy.
+    /// Files of which at least one copy is damaged or missing.
     damaged: BTreeSet<PageFile>,
-    /// Of the state, even if its root is damaged.
+    /// The catalog of the current state, even if its root is damaged.
     catalog: Arc<Catalog>,
     reads: BTreeMap<Ticket, (PageReadPurpose, PageRef, u8)>,
 }
@@ -71,7 +71,7 @@ impl PageFiles {
         files
     }
 
-    /// A snapshot of the state has written these.
+    /// Adds the files that a new snapshot has written, and adopts its catalog.
     pub fn add(&mut self, lengths: BTreeMap<PageFile, u64>, catalog: Catalog) {
         self.bytes += lengths.values().sum::<u64>();
         self.lengths.extend(lengths);
@@ -79,7 +79,7 @@ impl PageFiles {
         self.catalog = Arc::new(catalog);
     }
 
-    /// On disk, with their copies.
+    /// The size of all page files on disk, counting both copies.
     pub fn bytes(&self) -> u64 {
         2 * self.bytes
     }
@@ -108,14 +108,14 @@ impl PageFiles {
         }
     }
 
-    /// Whether further snapshots would replace a damaged file, or give much space back. `has_shrunk`: the state since
-    /// the last one.
+    /// Whether further snapshots would replace a damaged file, or free much space. `has_shrunk`: whether the state has
+    /// halved since the last snapshot.
     pub fn needs_compaction(&self, has_shrunk: bool) -> bool {
         let needed = if has_shrunk { 0 } else { 2 * self.used_bytes };
         !self.damaged.is_empty() || self.bytes > needed + sized(CARRIED_BYTES, 32 << 10)
     }
 
-    /// For the state's snapshot at this index.
+    /// The base for a snapshot at `index`. Damaged files are carried over first, then the sparsest.
     pub fn base(&self, index: LogIndex) -> SnapshotBase {
         let mut candidates = Vec::new();
         for (&file, &used) in &self.catalog.used_bytes {
@@ -142,7 +142,8 @@ impl PageFiles {
         }
     }
 
-    /// A damaged root is made again under its index, while its page files are still in use.
+    /// The first unused part number at `index`. A damaged root is rewritten under its index, while its page files are
+    /// still in use.
     pub fn first_part(&self, index: LogIndex) -> u32 {
         self.files_from(PageFile { index, part: 0 })
             .filter(|file| file.index == index)
@@ -172,14 +173,14 @@ impl PageFiles {
         self.reads.contains_key(&ticket)
     }
 
-    /// Does nothing if the same read is under way.
+    /// Starts to read a page, unless the same read is under way.
     pub fn read(&mut self, cx: &mut Context<'_>, purpose: PageReadPurpose, page: PageRef) {
         if !self.reads.values().any(|read| (read.0, read.1) == (purpose, page)) {
             self.read_copy(cx, purpose, page, 0);
         }
     }
 
-    /// `None` while the other copy is tried.
+    /// Completes a read. Returns `None` while the other copy is tried.
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,

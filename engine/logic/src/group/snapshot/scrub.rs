@@ -1,6 +1,5 @@
-//! Reads the log and the snapshots again, pass after pass, at a bounded rate. `log::scrub` handles corruption in the
-//! log. A corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page
-//! file.
+//! Scrubs the log and the snapshots, pass after pass, at a bounded rate. `log::scrub` handles corruption in the log. A
+//! corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page file.
 //!
 //! ```text
 //! idle -- pass_interval --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
@@ -27,24 +26,24 @@ pub(super) struct GroupScrub {
     cluster: ClusterId,
     /// Least time between the starts of two passes; zero for no passes.
     pass_interval: Duration,
-    /// When the next pass begins; drawn with the first tick.
+    /// When the next pass begins; set at the first tick.
     next: Option<Now>,
     phase: ScrubPhase,
-    /// Of snapshots that may still be read in this tick.
+    /// Bytes of snapshots that may still be read in this tick.
     bytes: u32,
 }
 
 enum ScrubPhase {
     Idle,
     Log,
-    Snapshots(SnapshotFile), // all up to this one were read, in the order of `rank`
+    Snapshots(SnapshotFile), // All files up to this one were read, in the order of `rank`.
     Snapshot(Box<FileScrub>),
 }
 
 /// A file that is good up to `offset`.
 struct FileScrub {
     file: SnapshotFile,
-    /// Of a root.
+    /// The snapshot's id, if the file is a root.
     id: Option<SnapshotId>,
     offset: u64,
     checker: SnapshotChecker,
@@ -74,7 +73,7 @@ impl GroupScrub {
         };
     }
 
-    /// Time passes: continues a pass, or begins one.
+    /// Continues a pass, or begins one when it is due.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut LogStore, snapshots: &LocalSnapshots) {
         let due = self.next.get_or_insert(cx.now + self.pass_interval).mono;
         if matches!(self.phase, ScrubPhase::Idle) {

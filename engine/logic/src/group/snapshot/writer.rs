@@ -42,13 +42,13 @@ pub enum WriteStep {
 /// What a snapshot builds on.
 #[derive(Debug, Default)]
 pub struct SnapshotBase {
-    /// That of the state's last snapshot.
+    /// The catalog of the state's last snapshot.
     pub catalog: Arc<Catalog>,
     /// Files whose pages are to be written again.
     pub carried: BTreeSet<PageFile>,
     /// The stored descriptions after this record are in the files of another node.
     pub foreign_after: Option<LogIndex>,
-    /// Earlier parts of this index are in use.
+    /// The number of the first page file to write. Earlier numbers at this index are in use.
     pub first_part: u32,
 }
 
@@ -57,11 +57,11 @@ pub struct SnapshotBase {
 pub struct WrittenSnapshot {
     /// Its place in the log.
     pub id: SnapshotId,
-    /// Of its root.
+    /// The size of its root.
     pub bytes: u64,
     /// The page files that it has written, with their lengths.
     pub files: BTreeMap<PageFile, u64>,
-    /// For the next one.
+    /// The stored pages, on which the next snapshot builds.
     pub catalog: Catalog,
 }
 
@@ -86,9 +86,9 @@ pub struct SnapshotWriter {
 struct PieceBuffer {
     files: Vec<SnapshotFile>,
     seed: u32,
-    /// Of the next piece.
+    /// The number of the next piece.
     number: u64,
-    /// Of `gathered`.
+    /// The file offset at which `gathered` begins.
     offset: u64,
     gathered: Vec<u8>,
 }
@@ -266,7 +266,7 @@ impl PieceBuffer {
         }
     }
 
-    /// Returns the length of the file.
+    /// Writes the end piece, finishes the file, and returns its length.
     fn end(&mut self, steps: &mut VecDeque<WriteStep>) -> u64 {
         self.put(None, steps);
         steps.extend(self.files.iter().copied().map(WriteStep::Finish));
