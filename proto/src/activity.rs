@@ -11,9 +11,9 @@ use crate::ids::InboxId;
 pub const ACTIVITY_PAGE: usize = 1024;
 /// Named workers that the leader tells apart in one pool.
 pub const POOL_WORKERS_MAX: usize = 1000;
-/// After it has finished a batch, a worker counts for so long without asking for the next one.
+/// After it has finished a batch, a worker counts as present for this long without asking for the next one.
 pub const BATCH_GRACE_MS: u64 = 3000;
-/// An idle worker is heard each second. One that has no image and was silent for so long is absent.
+/// An idle worker polls each second. One that has no image and was silent for this long is absent.
 const ABSENT_MS: u64 = 5000;
 
 /// The images that have passed a pool lately, and its workers.
@@ -39,7 +39,7 @@ pub struct PoolActivity {
     pub failures_total: u64,
     /// The highest `WorkerActivity::job_us`.
     pub slowest_job_us: u64,
-    /// Those that have an image, or were heard in the last minute. The slowest comes first.
+    /// The workers that have an image, or were heard in the last minute. The slowest comes first.
     pub workers: Vec<WorkerActivity>,
 }
 
@@ -69,7 +69,7 @@ pub struct WorkerActivity {
     pub finished: u64,
     /// Attempts that failed, were rejected or ran out. A batch that fails as a whole counts once.
     pub failures: u64,
-    /// The same since the leader first heard of it.
+    /// All its failures since the leader first heard of the worker.
     pub failures_total: u64,
     /// See `job_time`; 0 for none.
     pub job_us: u64,

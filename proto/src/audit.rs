@@ -19,7 +19,7 @@ pub const ANONYMOUS_NAME: &str = "anonymous";
 /// The name for what nodes do by themselves.
 pub const CLUSTER_NAME: &str = "cluster";
 
-/// Who asks for something. The client's node vouches for that.
+/// The identity behind a request, as authenticated by the client's node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Author)]
 #[non_exhaustive]
@@ -32,12 +32,12 @@ pub struct Author {
 }
 
 impl Author {
-    /// With this name and these digits.
+    /// An author with this name and these first digits of a key's id.
     pub fn new(name: &str, key: &str) -> Author {
         Author { name: name.to_owned(), key: key.to_owned() }
     }
 
-    /// Whether this is its name, or the id of its key.
+    /// Whether `name_or_id` is the author's name, or the id of its key.
     pub fn is(&self, name_or_id: &str) -> bool {
         self.name == name_or_id || !self.key.is_empty() && name_or_id.starts_with(&self.key)
     }
@@ -54,7 +54,7 @@ pub struct AuditEvent {
     pub time_ms: u64,
     /// The record of its last step.
     pub last_record: LogIndex,
-    /// When that was.
+    /// When the last step was, likewise.
     pub last_ms: u64,
     /// Who did it.
     pub by: Author,
@@ -121,7 +121,7 @@ pub enum AuditAction {
 }
 
 impl AuditAction {
-    /// All of them.
+    /// All kinds of events.
     pub const ALL: &[AuditAction] = &[
         AuditAction::Erase,
         AuditAction::Drop,

@@ -8,7 +8,7 @@ use crate::ids::NodeId;
 /// list of holders or receivers.
 pub const ITEM_COST_BYTES: u64 = 400;
 
-/// What a node says about itself. It is recorded only when it has changed much.
+/// The memory and disk capacity that a node reports. It is recorded only when it has changed much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Capacity)]
 pub struct NodeCapacity {
@@ -17,9 +17,9 @@ pub struct NodeCapacity {
     pub memory_bytes: u64,
     /// What it stores of images, and its free space.
     pub disk_bytes: u64,
-    /// Most of that is used: new copies prefer other nodes.
+    /// Most of its disk space is used: new copies prefer other nodes.
     pub is_filling: bool,
-    /// Nearly all is: its copies move to nodes that are not filling.
+    /// Nearly all its disk space is used: its copies move to nodes that are not filling.
     pub is_full: bool,
 }
 
@@ -32,11 +32,11 @@ pub struct MemoryUsage {
     pub node: NodeId,
     /// What waiting images and their inboxes take.
     pub image_bytes: u64,
-    /// From here on, new images get "no space".
+    /// Above this limit, new images get "no space".
     pub image_bytes_max: u64,
     /// What sessions and idempotency keys take.
     pub key_bytes: u64,
-    /// From here on, new idempotency keys get "no space".
+    /// Above this limit, new idempotency keys get "no space".
     pub key_bytes_max: u64,
 }
 
@@ -46,7 +46,7 @@ impl MemoryUsage {
         self.image_bytes.saturating_mul(100) / self.image_bytes_max.max(1)
     }
 
-    /// The same for the keys.
+    /// How much of their share the sessions and keys use, rounded down.
     pub fn key_percent(&self) -> u64 {
         self.key_bytes.saturating_mul(100) / self.key_bytes_max.max(1)
     }

@@ -41,25 +41,25 @@ pub enum CheckError {
     /// A list or a string of bytes is too long or too short.
     #[error("{field} has length {found}, expected {min} to {max}")]
     Length {
-        /// Which field.
+        /// The name of the field.
         field: &'static str,
         /// Its length.
         found: usize,
-        /// Shortest.
+        /// The minimum length.
         min: usize,
-        /// Longest.
+        /// The maximum length.
         max: usize,
     },
     /// A number is out of its range.
     #[error("{field} is {found}, expected {min} to {max}")]
     Range {
-        /// Which field.
+        /// The name of the field.
         field: &'static str,
         /// Its value.
         found: u64,
-        /// Least.
+        /// The minimum.
         min: u64,
-        /// Greatest.
+        /// The maximum.
         max: u64,
     },
     /// The offset of a chunk must be a multiple of `CHUNK_BYTES_MAX`.
@@ -86,7 +86,7 @@ pub enum CheckError {
     /// A list has an item twice.
     #[error("{field}: item {second} repeats item {first}")]
     Twice {
-        /// Which field.
+        /// The name of the field.
         field: &'static str,
         /// Position of the first of the two, counted from 0.
         first: usize,
@@ -96,7 +96,7 @@ pub enum CheckError {
     /// A client name or file name breaks its rules.
     #[error("{field}: {error}")]
     Name {
-        /// Which field.
+        /// The name of the field.
         field: &'static str,
         /// Which rule it breaks.
         error: NameError,
@@ -144,7 +144,7 @@ fn client_name(field: &'static str, name: &str) -> Result<(), CheckError> {
     check_name(name).map_err(|error| CheckError::Name { field, error })
 }
 
-/// Also the names that only nodes use.
+/// As `client_name`, but also allows the names that only nodes use.
 fn internal_name(field: &'static str, name: &str) -> Result<(), CheckError> {
     check_internal_name(name).map_err(|error| CheckError::Name { field, error })
 }
@@ -218,7 +218,7 @@ fn pattern(field: &'static str, pattern: &str) -> Result<(), CheckError> {
     pattern.split('*').try_for_each(check_prefix).map_err(|error| CheckError::Name { field, error })
 }
 
-/// A node that is to stay after all gets a seat.
+/// Checks a request to leave. `LeaveMode::No` is invalid: a leave is cancelled by a `SeatChange`.
 fn leaves(id: NodeId, leaving: LeaveMode) -> Result<(), CheckError> {
     node("node", id)?;
     at_least_one("leaving", leaving as u64)

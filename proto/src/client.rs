@@ -209,7 +209,7 @@ pub enum ClientRequest {
     Links {
         /// Echoed in the reply.
         request: RequestId,
-        /// The node first applies everything that was committed before the question. It needs a leader for that.
+        /// The node first applies everything that was committed before the request. It needs a leader for that.
         is_fresh: bool,
     },
     /// Changes the cluster. Answered by `Done`.
@@ -238,7 +238,7 @@ pub enum ClientRequest {
         name: String,
         /// Only images at later places.
         after: InboxSeq,
-        /// The node first applies everything that was committed before the question. It needs a leader for that.
+        /// The node first applies everything that was committed before the request. It needs a leader for that.
         is_fresh: bool,
         /// If no image is past `after`, the node waits this many milliseconds for a change of the inbox; more than
         /// `RECEIVED_WAIT_MS_MAX` has no effect.
@@ -254,13 +254,13 @@ pub enum ClientRequest {
         name: String,
         /// The image's place in the inbox.
         seq: InboxSeq,
-        /// Of the first byte; a multiple of `CHUNK_BYTES_MAX`.
+        /// The offset of the first byte; a multiple of `CHUNK_BYTES_MAX`.
         offset: u64,
         /// The image may be a retained one.
         with_history: bool,
     },
     /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was
-    /// committed before the question.
+    /// committed before the request.
     #[wire(kind = 0x0118)]
     Seals {
         /// Echoed in the reply.
@@ -280,7 +280,8 @@ pub enum ClientRequest {
         /// Echoed in the reply.
         request: RequestId,
         change: InboxChange,
-        /// Who. With it, a `Lease` that has waited is answered without an image when one comes: ask again.
+        /// The worker that asks. If it is set, a `Lease` that has waited is answered without an image when one comes:
+        /// ask again.
         worker: Option<Box<WorkerInfo>>,
     },
     /// Asks for the dedup record of an image, when everything is applied that was committed before.
@@ -300,7 +301,7 @@ pub enum ClientRequest {
     Search {
         /// Echoed in the reply.
         request: RequestId,
-        /// For what.
+        /// The conditions of the search.
         search: crate::search::InboxSearch,
     },
     /// Counts the images that a change of limits would delete. Answered by `Previewed`.
@@ -320,7 +321,7 @@ pub enum ClientRequest {
     Postpone {
         /// Echoed in the reply.
         request: RequestId,
-        /// What, and when.
+        /// The change and its delay.
         postponement: Postponement,
     },
     /// Lists the changes that have not begun.
@@ -352,9 +353,9 @@ pub enum ClientRequest {
     SignIn {
         /// Echoed in the reply.
         request: RequestId,
-        /// What happens to it.
+        /// What happens to the derived key.
         step: SignInStep,
-        /// That key.
+        /// The derived key's token.
         secret: Secret,
     },
     /// Finds images that wait or are retained. Answered by `Findings`.
@@ -386,7 +387,7 @@ pub enum ClientRequest {
     Forward {
         /// Echoed in the reply.
         request: RequestId,
-        /// Which, and to whom.
+        /// The images and their receivers.
         forwarding: ForwardRequest,
     },
     /// Lists routes.
@@ -396,7 +397,7 @@ pub enum ClientRequest {
         request: RequestId,
         /// From this name on.
         first: String,
-        /// The node first applies everything that was committed before the question. It needs a leader for that.
+        /// The node first applies everything that was committed before the request. It needs a leader for that.
         is_fresh: bool,
     },
     /// Changes a route. Answered by `InboxChanged`.
@@ -442,11 +443,11 @@ pub enum ClientRequest {
         request: RequestId,
         /// The last one of the previous page.
         after: ImageId,
-        /// Those that are stranded on this core, instead of the cluster's damaged ones.
+        /// Lists the images that are stranded on this core, instead of the cluster's damaged ones.
         is_stranded: bool,
     },
-    /// Gives this core a chunk of such an image; the body of the frame. `Done` says that it is being written.
-    /// The image is back once `Missing` leaves it out.
+    /// Gives this core a chunk of an image that `Missing` lists; the body of the frame. `Done` says that it is being
+    /// written. The image is back once `Missing` leaves it out.
     #[wire(kind = 0x012c, body)]
     TakeBack {
         /// Echoed in the reply.
@@ -454,7 +455,7 @@ pub enum ClientRequest {
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
-        /// Of the first byte; a multiple of the chunk size.
+        /// The offset of the first byte; a multiple of the chunk size.
         offset: u64,
         /// CRC-32 of the body.
         crc32: u32,
@@ -468,11 +469,11 @@ pub enum ClientRequest {
         bytes_per_second: u64,
     },
     /// A sender or a gateway has refused images without offering them. The node counts them among
-    /// `Condition::refused_lately`, and does not answer.
+    /// `NodeCondition::recent_refusals`, and does not answer.
     #[wire(kind = 0x012e)]
     CountRefusals {
         refusal: Refusal,
-        /// How many.
+        /// The number of refused images.
         times: u16,
     },
     /// Asks the leader how fast pools and their workers are.
@@ -515,7 +516,7 @@ pub struct Begin {
     pub resumes: bool,
     /// Only in the session of a link: the image's id in the cluster where `sender` is.
     pub origin: Option<ImageId>,
-    /// For which public keys its bytes are sealed: see `seals::number_of`.
+    /// For which public keys its bytes are sealed: see `seals::digest`.
     pub seals: u64,
     /// An image of another session that must be accepted first. If that one fails, this one waits until it is announced
     /// again without it.
@@ -526,9 +527,9 @@ pub struct Begin {
     /// The result shares the bytes of its `input`, so none follow.
     #[wire(name = passes)]
     pub reuses_input: bool,
-    /// Unless it is 0, this is no result, but that further output of `input`, which stays. It is `Repeated` if the last
-    /// output of that number, from any sender, had the same bytes, description and receivers; before version 14,
-    /// whatever it had. A number that skips another is `Withdrawn`.
+    /// If not 0, the image is not the result of `input` but its further output with this number, and `input` stays in
+    /// its pool. It is `Repeated` if the last output of that number, from any sender, had the same bytes, description
+    /// and receivers; before version 14, whatever it had. A number that skips another is `Withdrawn`.
     pub output: u32,
     /// Unless 0, the `ImageProof::digest` of `input`. With another image at that place, this one is refused.
     #[wire(name = witness)]
@@ -539,7 +540,7 @@ pub struct Begin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkHead {
     pub image: ImageId,
-    /// Of the first byte; a multiple of `CHUNK_BYTES_MAX`.
+    /// The offset of the first byte; a multiple of `CHUNK_BYTES_MAX`.
     pub offset: u64,
     /// CRC-32 of the body.
     pub crc32: u32,
@@ -627,7 +628,7 @@ pub enum ClientReply {
     Refused {
         image: ImageId,
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
     },
@@ -656,7 +657,7 @@ pub enum ClientReply {
         /// Place in the inbox.
         #[wire(name = place)]
         seq: InboxSeq,
-        /// Of the first byte.
+        /// The offset of the first byte.
         offset: u64,
         /// CRC-32 of the body.
         crc32: u32,
@@ -743,7 +744,7 @@ pub enum ClientReply {
         /// The grants.
         #[wire(flat(grants, more))]
         page: GrantPage,
-        /// Of those that have any.
+        /// The restrictions of those keys that have any.
         #[wire(with = sparse, name = terms)]
         restrictions: Vec<KeyRestrictions>,
     },
@@ -761,7 +762,7 @@ pub enum ClientReply {
     Seals {
         /// From the request.
         request: RequestId,
-        /// The public key of each receiver, in the order of the question; empty if it has none, or is unknown.
+        /// The public key of each receiver, in the order of the request; empty if it has none, or is unknown.
         seals: Vec<String>,
     },
     /// Answers `Peek`: the bytes from `offset` on, up to the next multiple of `CHUNK_BYTES_MAX`, are the frame's body.
@@ -783,7 +784,7 @@ pub enum ClientReply {
         /// The failed request, if there was one.
         request: Option<RequestId>,
         refusal: Refusal,
-        /// For people, with the remedy.
+        /// A human-readable explanation, with the remedy.
         #[wire(with = text)]
         text: String,
     },
@@ -792,7 +793,7 @@ pub enum ClientReply {
     DedupRecord {
         /// From the request.
         request: RequestId,
-        /// If there is one.
+        /// The dedup record, if there is one.
         #[wire(name = slip)]
         dedup_record: Option<crate::dedup::DedupRecord>,
     },
@@ -817,7 +818,7 @@ pub enum ClientReply {
     Previewed {
         /// From the request.
         request: RequestId,
-        /// It includes what was counted before.
+        /// The running total, which includes what was counted before.
         tally: DeletionPreview,
     },
     /// Answers `Postponed`.
@@ -870,39 +871,39 @@ pub enum ClientReply {
         /// The images.
         leases: BatchLeases,
     },
-    /// To `Timelines`.
+    /// Answers `Timelines`.
     #[wire(kind = 0x0225)]
     Timelines {
-        /// Of the request.
+        /// From the request.
         request: RequestId,
         /// Ascending.
         timelines: Vec<Timeline>,
         /// The last entry that the node has applied.
         applied: LogIndex,
     },
-    /// To `Audit`.
+    /// Answers `Audit`.
     #[wire(kind = 0x0226)]
     Audit {
-        /// Of the request.
+        /// From the request.
         request: RequestId,
         /// The events.
         page: crate::audit::AuditPage,
     },
-    /// To `Missing`.
+    /// Answers `Missing`.
     #[wire(kind = 0x0227)]
     Missing {
-        /// Of the request.
+        /// From the request.
         request: RequestId,
         /// Ascending. More may follow if there are `MISSING_PAGE`.
         objects: Vec<ObjectId>,
-        /// Images that have lost all holders, but are not called damaged yet: a new copy may have been made in time.
+        /// Images that have lost all holders, but are not marked as damaged yet: a new copy may have been made in time.
         /// On the first page of stranded ones: the copies that the core still tries to repair.
         unconfirmed: u64,
     },
-    /// To `Activity`.
+    /// Answers `Activity`.
     #[wire(kind = 0x0228)]
     Activity {
-        /// Of the request.
+        /// From the request.
         request: RequestId,
         /// The pools.
         page: crate::activity::ActivityPage,
@@ -1051,7 +1052,7 @@ pub struct NodeStatus {
     pub copies_down: u64,
     /// Undelivered images whose bytes no node has any more.
     pub damaged: u64,
-    /// What the asker's key allows, unless it may do everything.
+    /// What the client's key allows, unless it may do everything.
     pub grant: Option<Grant>,
 }
 

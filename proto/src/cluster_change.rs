@@ -13,7 +13,7 @@ pub enum ClusterChange {
     Gone(NodeId),
     /// Other settings apply from now on.
     Set(ClusterSettings),
-    /// A member gets another place on the ring.
+    /// A member's weight or zone changes.
     Seat(SeatChange),
     /// A member leaves the cluster.
     Leave(NodeId, LeaveMode),

@@ -5,9 +5,8 @@
 //! decode:  meta --checksum--> --flatbuffers verifier--> --owned message--> --check--> message
 //! ```
 //!
-//! Decoding never panics, whatever the bytes are, and every message that it returns keeps the rules of `check`.
-//! Encoding a message that breaks a rule is our own mistake and panics: for log records always, for other messages in
-//! debug builds.
+//! Decoding never panics, whatever the bytes are, and every message that it returns passes `check`. Encoding a message
+//! that breaks a rule is our own mistake and panics: for log records always, for other messages in debug builds.
 //!
 //! One encoder per core or thread is enough. It keeps its memory, so encoding a small message does not allocate.
 
@@ -106,7 +105,7 @@ pub fn decode_credit_update(header: &FrameHeader, meta: &[u8]) -> Result<CreditU
     decode(header, meta, |_| Ok(()))
 }
 
-/// What the other end has kept of a body.
+/// The `BodyPrefix` in a frame: the part of a body that the other end already has.
 pub fn decode_body_prefix(header: &FrameHeader, meta: &[u8]) -> Result<BodyPrefix, DecodeError> {
     decode(header, meta, BodyPrefix::check)
 }

@@ -22,7 +22,7 @@ pub struct NodeCondition {
     pub failed_drives: Vec<FailedDrive>,
     /// Images that this node cannot read, and has not fetched from another node yet.
     pub unreadable: u64,
-    /// Those of them that no other node can supply. They wait for the drive, or for `ClientRequest::GiveUp`.
+    /// The unreadable images that no other node can supply. They wait for the drive, or for `ClientRequest::GiveUp`.
     pub stranded: u64,
     /// Whether reading its log or a snapshot fails.
     pub is_log_unreadable: bool,
@@ -34,7 +34,7 @@ pub struct NodeCondition {
     /// Of all waiting or retained images that are not damaged, the fewest copies on nodes that are up; 255 if there is
     /// no image.
     pub copies_min: u8,
-    /// Such images that only one node that is up stores, by that node.
+    /// For each node, the number of such images of which it has the only copy that is up.
     pub sole_copies: Vec<(NodeId, u64)>,
     /// Such images whose copies are all in one zone, if several zones are named.
     pub in_one_zone: u64,
@@ -44,9 +44,9 @@ pub struct NodeCondition {
     pub damaged_retained: u64,
     /// Uploads through this node that make no progress, although all nodes that they need are up.
     pub stalled_uploads: u64,
-    /// The same for deliveries, and for reads by workers and gateways.
+    /// Deliveries, and reads by workers and gateways, that are stalled likewise.
     pub stalled_deliveries: u64,
-    /// The same for outboxes that this node should send to other clusters.
+    /// Outboxes that this node should send to other clusters, and that are stalled likewise.
     pub stalled_relays: u64,
     /// Messages that this node has discarded since it started.
     #[wire(with = sparse)]
@@ -64,8 +64,8 @@ pub struct NodeCondition {
     pub missing_files: Vec<String>,
     /// Frames between its core 0 and other nodes since it started, in both directions.
     pub frames: u64,
-    /// Whether it knows of no fault in any copy that the log counts on it. New copies that it is still fetching are no
-    /// fault.
+    /// Whether the node knows of no fault in any copy that the log assigns to it. New copies that it is still fetching
+    /// are no fault.
     pub reads_all: Option<bool>,
     /// Where all images are. `None` if there are more than `HOLDER_SETS_MAX`.
     pub holder_sets: Option<Vec<HolderSet>>,
@@ -82,7 +82,7 @@ pub struct NodeCondition {
     pub small_packets: Vec<NodeId>,
     /// Whether it has found its network port to be slow. That lasts while it is marked as slow.
     pub has_slow_port: bool,
-    /// The same for a link that keeps failing.
+    /// Whether it has found that its network connection keeps failing.
     pub is_flapping: bool,
     /// Whether it has yet to pass a read barrier, after its start or a long time without a leader.
     pub is_catching_up: bool,
@@ -123,7 +123,7 @@ pub struct FailedDrive {
     /// One of its files that cannot be read; empty if none is known.
     #[wire(with = sparse)]
     pub file: String,
-    /// Whether a read of that file does not end.
+    /// Whether a read of that file hangs.
     pub is_late: bool,
     /// Whether the disk works, and the node's user may not open that file.
     pub is_forbidden: bool,

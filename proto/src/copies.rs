@@ -9,7 +9,7 @@ use wire_derive::Wire;
 
 use crate::ids::NodeId;
 
-/// Items of `Condition::holder_sets`.
+/// The most items of `NodeCondition::holder_sets`.
 pub const HOLDER_SETS_MAX: usize = 256;
 /// Objects in one `ClientReply::Missing`.
 pub const MISSING_PAGE: usize = 1024;
@@ -21,12 +21,12 @@ pub const MISSING_PAGE: usize = 1024;
 pub struct HolderSet {
     /// Ascending. Those that are down or gone are among them.
     pub nodes: Vec<NodeId>,
-    /// How many.
+    /// The number of images.
     pub images: u64,
 }
 
 impl HolderSet {
-    /// So many images are on these nodes.
+    /// A set of nodes that stores this many images.
     pub fn new(nodes: Vec<NodeId>, images: u64) -> HolderSet {
         HolderSet { nodes, images }
     }
@@ -41,14 +41,14 @@ pub fn is_last_copy(node: NodeId, holders: &[NodeId], mut reads_all: impl FnMut(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LastCopies {
-    /// How many.
+    /// The number of images.
     pub images: u64,
     /// The other nodes that should have some of them.
     pub unconfirmed_holders: BTreeSet<NodeId>,
 }
 
 impl LastCopies {
-    /// Counts them.
+    /// Counts the last copies on `node`. `reads_all` says whether another node is known to be able to read its copies.
     pub fn count(node: NodeId, sets: &[HolderSet], mut reads_all: impl FnMut(NodeId) -> bool) -> LastCopies {
         let mut last = LastCopies::default();
         for set in sets.iter().filter(|set| is_last_copy(node, &set.nodes, &mut reads_all)) {

@@ -25,7 +25,7 @@ impl Histogram {
         if bucket + 1 < HISTOGRAM_BUCKETS { Some(FIRST_BUCKET_US << bucket) } else { None }
     }
 
-    /// Counts one that took so long.
+    /// Records one duration, in microseconds.
     pub fn add(&mut self, us: u64) {
         let bucket = (0..HISTOGRAM_BUCKETS).find(|&bucket| Histogram::bound_us(bucket).is_none_or(|bound| us <= bound));
         self.buckets[bucket.expect("the last bucket has no bound")] += 1;
@@ -61,7 +61,7 @@ pub struct NodeCounters {
 }
 
 impl NodeCounters {
-    /// An image was refused.
+    /// Counts `times` refusals with this reason.
     pub fn count_refusals(&mut self, refusal: Refusal, times: u64) {
         match self.refused.iter_mut().find(|(known, _)| *known == refusal) {
             Some((_, count)) => *count += times,
@@ -69,7 +69,7 @@ impl NodeCounters {
         }
     }
 
-    /// Adds those of another core.
+    /// Adds the counts of another core.
     pub fn merge(&mut self, other: &NodeCounters) {
         self.accepted_images += other.accepted_images;
         self.accepted_bytes += other.accepted_bytes;

@@ -68,7 +68,7 @@ impl Description {
         }
     }
 
-    /// Appends it as a page of a snapshot has it: for each field a letter, its text, and a NUL.
+    /// Appends the description in the format of a snapshot's page: for each field a letter, its text, and a NUL.
     pub fn pack(&self, out: &mut Vec<u8>) {
         let mut put = |letter: u8, text: Option<&str>| {
             if let Some(text) = text {
@@ -150,7 +150,7 @@ impl Default for Description {
     }
 }
 
-/// What an image may carry beside its name. A value always keeps the rules of its fields. Cloning it allocates nothing.
+/// What an image may carry beside its name. Its fields are always valid. Cloning it allocates nothing.
 ///
 /// ```
 /// # use proto::description::{Description, Details, DetailsError};
@@ -225,7 +225,7 @@ pub enum DetailsError {
 }
 
 impl Details {
-    /// Whether nothing is said.
+    /// Whether no detail is set.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
@@ -253,7 +253,7 @@ impl Details {
         self.0.as_ref()?.modified_ns
     }
 
-    /// The same, as a time.
+    /// When the file was last modified, as a `SystemTime`.
     pub fn modified(&self) -> Option<SystemTime> {
         let ns = self.modified_ns()?;
         let distance = Duration::from_nanos(ns.unsigned_abs());
@@ -324,8 +324,8 @@ impl Details {
         renamed.unwrap_or_else(|| self.change(|fields| fields.path = None))
     }
 
-    /// Appends what tells this image from another with the same bytes and name, and must therefore be equal in a retry.
-    /// The state keeps checksums of it, so it never changes for details that exist.
+    /// Appends what distinguishes this image from another with the same bytes and name, and must therefore be equal in
+    /// a retry. The state keeps checksums of it, so it never changes for details that exist.
     pub fn identify(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.path().unwrap_or_default().as_bytes());
         for label in self.0.iter().flat_map(|fields| &fields.labels) {
@@ -371,7 +371,7 @@ impl Details {
         self.0.as_ref().is_some_and(|fields| fields.is_withdrawn)
     }
 
-    /// With that flag. It is for nodes, which drop a sender's.
+    /// Sets the flag of `is_withdrawn`. Only nodes use it; they drop a flag that a sender has set.
     #[must_use]
     pub fn withdrawn(self) -> Details {
         self.change(|fields| fields.is_withdrawn = true)
@@ -401,7 +401,7 @@ impl Details {
         fields.labels.iter().try_fold(details, |details, label| details.with_stored_label(label))
     }
 
-    /// Whether they can belong to an image of this name.
+    /// Whether these details can belong to an image of this name.
     pub(crate) fn check_name(&self, name: &str) -> Result<(), DetailsError> {
         if self.file_name().is_some_and(|own| own != name) { Err(DetailsError::Name(name.to_owned())) } else { Ok(()) }
     }

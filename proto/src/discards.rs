@@ -27,7 +27,7 @@ pub enum DiscardReason {
 }
 
 impl DiscardReason {
-    /// All of them, each at the position of its code. New ones are appended.
+    /// All reasons, each at the position of its code. New ones are appended.
     pub const ALL: [DiscardReason; 10] = [
         DiscardReason::Unreachable,
         DiscardReason::QueueFull,
@@ -78,12 +78,12 @@ impl Discards {
         DiscardReason::ALL.into_iter().zip(self.0)
     }
 
-    /// Counts so many more.
+    /// Counts `messages` more discards with this reason.
     pub fn add(&mut self, reason: DiscardReason, messages: u64) {
         self.0[reason as usize] += messages;
     }
 
-    /// Adds those of another core.
+    /// Adds the counts of another core.
     pub fn merge(&mut self, other: &Discards) {
         for (reason, messages) in other.iter() {
             self.add(reason, messages);

@@ -6,7 +6,7 @@ use wire_derive::Wire;
 
 use crate::links::{is_link, is_outbox, is_remote};
 
-/// What others than administrators are told about a link that does not work.
+/// The text that non-administrators see instead of a link's error.
 pub const HIDDEN_LINK_ERROR_TEXT: &str = "images do not get through; `helio status` tells an administrator why";
 
 /// Begins an item of `Grant::receive` that only allows reading. No name begins with a slash, so for a node that does

@@ -18,14 +18,14 @@ pub const ORIGINALS_MAX: usize = 256;
 /// The content type of an erased image that keeps its place in an ordered inbox. It is delivered as damaged.
 pub const ERASED_TYPE: &str = "application/x-heliograph-erased";
 
-/// What an inbox was told to retain. It never gives way to new images.
+/// An inbox's own retention limits. Unlike the default history, what they retain is never evicted for new images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Retention)]
 #[non_exhaustive]
 pub struct Retention {
     /// For how long after it was received an image stays, by log time; `None` for no limit.
     pub for_ms: Option<u64>,
-    /// Beyond so many bytes, those go that were received first; `None` for no limit.
+    /// Beyond this many bytes, the images that were received first are deleted; `None` for no limit.
     pub bytes: Option<u64>,
 }
 
@@ -99,7 +99,7 @@ pub struct Histories {
     pub default_ms: u64,
     /// How many images they may retain together now.
     pub default_images_max: u64,
-    /// The same for their disk space, of one copy.
+    /// How much disk space one copy of them may take now.
     pub default_bytes_max: u64,
     /// Retained images of which no node has the bytes any more.
     pub damaged: u64,
@@ -130,7 +130,7 @@ impl HistoryChange {
         HistoryChange { name: String::new(), inbox: InboxId(0), body }
     }
 
-    /// The oldest version that can read it.
+    /// The oldest version that can read the change.
     pub fn min_version(&self) -> Version {
         match self.body {
             HistoryAction::NoteArchive { .. } | HistoryAction::ForgetArchive { .. } => Version::KNOWN_ARCHIVES,
@@ -172,27 +172,27 @@ pub enum HistoryAction {
         /// The last place.
         upto: InboxSeq,
     },
-    /// Removes an image from an inbox. Of the cluster: removes its bytes, and every image that shares them.
+    /// Removes an image from an inbox. For the whole cluster: removes its bytes, and every image that shares them.
     Erase {
         /// Its record.
         record: LogIndex,
         /// The id under which its bytes are stored.
         original: ImageId,
     },
-    /// Of the cluster: deletes retained images that are over a limit, and goes on erasing.
+    /// For the whole cluster: deletes retained images that are over a limit, and goes on erasing.
     Trim {
-        /// So much of the default history gives way besides.
+        /// Bytes of the default history to evict in addition.
         bytes: u64,
     },
-    /// As `Erase`, with an order. Of the cluster it takes several images, and the answer counts those, not places. Of
-    /// an inbox it takes one, by its own record.
+    /// As `Erase`, with the text of an erasure order. For the cluster it takes several images, and the answer counts
+    /// those, not places. For an inbox it takes one, by its own record.
     EraseAll {
         /// At most `ORIGINALS_MAX`.
         originals: Vec<OriginalImage>,
         /// Their results and outputs go first, and whatever was made of those.
         #[wire(name = derived)]
         takes_derived: bool,
-        /// What the audit trail says that was asked for; at most `audit::DETAIL_BYTES_MAX`.
+        /// The request as the audit trail shows it; at most `audit::DETAIL_BYTES_MAX`.
         order: String,
     },
     /// Takes back the decision with which a reviewer finished an image of a pool. The image leaves the pool's history
@@ -208,20 +208,20 @@ pub enum HistoryAction {
         #[wire(name = witness)]
         proof: u64,
     },
-    /// Of the cluster: enters an erasure in an archive into the audit trail, and changes nothing else.
+    /// For the whole cluster: enters an erasure in an archive into the audit trail, and changes nothing else.
     NoteErasure {
         /// As in `EraseAll`. Notes with one order are one event.
         order: String,
         /// All that the order has erased so far, so that a repetition adds nothing.
         images: u64,
     },
-    /// Of a pool: its images go to this archive.
+    /// Notes that a pool's images go to this archive.
     NoteArchive {
         /// See `KnownArchive`.
         address: String,
         id: u64,
     },
-    /// Of the cluster: the archives at this address are gone.
+    /// For the whole cluster: the archives at this address are gone.
     ForgetArchive {
         /// See `KnownArchive`.
         address: String,
@@ -279,7 +279,7 @@ pub struct Forwarded {
     pub images: u64,
 }
 
-/// The record of one forward. It is judged when it is applied, and changes nothing unless it counts.
+/// The record of one forward. It is validated when it is applied, and ignored if that fails.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Forward)]
 pub struct ForwardRecord {

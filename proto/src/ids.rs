@@ -127,7 +127,7 @@ impl fmt::Debug for ImageId {
     }
 }
 
-/// The address of a shard.
+/// The address of a core: its node, and its number there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct CoreAddress {
     pub node: NodeId,
@@ -147,10 +147,10 @@ impl fmt::Debug for CoreAddress {
     }
 }
 
-/// A shard that stores an image's complete bytes durably, and the incarnation of its node.
+/// A core that stores an image's complete bytes durably, and the incarnation of its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Holder {
-    /// The shard whose store has the bytes.
+    /// The core whose store has the bytes.
     pub address: CoreAddress,
     /// The incarnation of the node. After a rejoin with an empty data directory it no longer has these bytes.
     pub incarnation: Incarnation,

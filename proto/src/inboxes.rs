@@ -15,7 +15,8 @@ pub struct InboxStatus {
     pub name: String,
     /// Its id. A name that is unregistered and registered again gets a new one.
     pub inbox: InboxId,
-    /// Everything up to this place was received or dropped. A pool loses its images in any order: so many are gone.
+    /// Everything up to this place was received or dropped. A pool loses its images in any order, so there this is the
+    /// number that are gone.
     pub acked: InboxSeq,
     /// Images that wait: those at the places after `acked`.
     pub images: u64,
@@ -36,7 +37,7 @@ pub struct InboxStatus {
     /// Receivers that are connected to the node which answers. Of a pool, the leader counts all workers, and others
     /// none.
     pub receivers: u64,
-    /// If it is a pool.
+    /// The counts by stage, if the inbox is a pool.
     pub pool: Option<PoolStatus>,
     /// Whether its limits would refuse another image of its average size.
     pub is_full: bool,
@@ -63,7 +64,7 @@ impl InboxStatus {
 pub struct InboxDrop {
     /// The receiver's name.
     pub name: String,
-    /// The inbox that the asker means: if the name has got a new one meanwhile, nothing is deleted. For 0, see
+    /// The inbox that the client means: if the name has got a new one meanwhile, nothing is deleted. For 0, see
     /// `InboxRequest`.
     pub inbox: InboxId,
     /// The last place to be deleted; 0 for none.
@@ -142,7 +143,7 @@ pub struct WaitingImage {
     pub accepted_ms: u64,
     /// No node has its bytes any more.
     pub is_damaged: bool,
-    /// In a pool, unless it is fresh.
+    /// The stage and attempts of a pool's image, unless it is fresh.
     pub work: Option<WorkStatus>,
 }
 

@@ -13,9 +13,9 @@ pub const BATCH_IMAGES_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ask::Run)]
 pub struct IntentRun {
-    /// Of the first image. The others share all of it that `IntentRunImage` does not have.
+    /// The intent of the first image. The others share every field that `IntentRunImage` lacks.
     pub intent: Intent,
-    /// By which the first image is answered.
+    /// The id under which the first image is answered.
     pub request: RequestId,
     /// The cores that have all its bytes.
     pub holders: Vec<Holder>,
@@ -24,11 +24,11 @@ pub struct IntentRun {
     pub rest: Vec<IntentRunImage>,
 }
 
-/// What an image of a run has for itself.
+/// The fields that differ between the images of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ask::Further)]
 pub struct IntentRunImage {
-    /// By which it is answered.
+    /// The id under which the image is answered.
     pub request: RequestId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
@@ -62,7 +62,7 @@ impl IntentRun {
             && next.low_water <= first.image.sequence
     }
 
-    /// Adds an image by which it `is_continued_by`.
+    /// Appends an image for which `is_continued_by` holds.
     pub fn push(&mut self, request: RequestId, next: &Intent, holders: Vec<Holder>) {
         self.intent.low_water = self.intent.low_water.max(next.low_water);
         let fingerprint = next.fingerprint;
@@ -90,7 +90,7 @@ impl IntentRun {
 }
 
 impl IntentRunImage {
-    /// What the image would ask for alone.
+    /// The full intent of this image, as if it were sent alone.
     pub fn intent(&self, image: ImageId, shared: &Intent) -> Intent {
         Intent { image, fingerprint: self.fingerprint, description: self.description.clone(), ..shared.clone() }
     }
@@ -102,7 +102,7 @@ pub fn batch_weight(intent: &Intent) -> usize {
     1 + usize::from(!details.is_empty()) + details.labels().count() / 4 + intent.receivers.len() / 4
 }
 
-/// Answers `LeaderAnswer::Ready` to several requests of one core.
+/// Answers `LeaderReply::Ready` to several requests of one core.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = peer::Accepted)]
 pub struct AcceptedBatch {
@@ -110,14 +110,14 @@ pub struct AcceptedBatch {
     pub timeline: u64,
     /// At most `BATCH_IMAGES_MAX`.
     pub images: Vec<AcceptedEntry>,
-    /// Those of one image after the other.
+    /// The holders of all images, concatenated in the order of `images`.
     pub holders: Vec<Holder>,
 }
 
 /// One image of `AcceptedBatch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcceptedEntry {
-    /// What it answers.
+    /// The request that this entry answers.
     pub request: RequestId,
     /// The record.
     pub index: LogIndex,

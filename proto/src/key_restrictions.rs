@@ -20,7 +20,7 @@ pub const DERIVED_MAX: usize = 64;
 #[wire(table = ids::Terms)]
 pub struct KeyRestrictions {
     pub key: KeyId,
-    /// It lacks `Right::Manage`.
+    /// The key lacks `Right::Manage`.
     pub is_restricted: bool,
     /// The key from which it is derived. It ends when the grant of that one changes.
     #[wire(with = key)]
@@ -42,7 +42,7 @@ impl KeyRestrictions {
 pub struct Secret(pub [u8; 32]);
 
 impl Secret {
-    /// By what the cluster knows it.
+    /// The token's hash, by which the cluster knows it.
     pub fn id(&self) -> KeyId {
         KeyId(digest(&SHA256, &self.0).as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
@@ -57,22 +57,22 @@ impl fmt::Debug for Secret {
 /// What happens to a derived key. Each step may be repeated without harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignInStep {
-    /// It becomes a sign-in link for the caller's rights.
+    /// The key becomes a sign-in link for the caller's rights.
     Link,
-    /// It becomes a token with the caller's rights.
+    /// The key becomes a token with the caller's rights.
     Token,
-    /// It becomes the token for the caller's link, which is revoked.
+    /// The key becomes the token for the caller's link, which is revoked.
     Redeem,
-    /// It is revoked, and so is the token of a link. The caller is the key itself or its parent.
+    /// The key is revoked, and so is the token of a link. The caller is the key itself or its parent.
     End,
 }
 
 impl SignInStep {
-    /// All of them, in the order of their numbers.
+    /// All variants, in the order of their numbers.
     pub const ALL: [SignInStep; 4] = [SignInStep::Link, SignInStep::Token, SignInStep::Redeem, SignInStep::End];
 }
 
-/// A step, and who takes it. The client's node vouches for that.
+/// A sign-in step and its caller, as authenticated by the client's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::SignIn)]
 pub struct SignIn {
@@ -82,6 +82,6 @@ pub struct SignIn {
     pub key: KeyId,
     /// The caller's key.
     pub by: KeyId,
-    /// That is an administrator's certificate, which needs no grant.
+    /// Whether the caller has an administrator's certificate, which needs no grant.
     pub is_by_certificate: bool,
 }

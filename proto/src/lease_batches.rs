@@ -23,9 +23,9 @@ pub fn lease_ids(first: u64, count: u32) -> impl Iterator<Item = u64> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Leases)]
 pub struct BatchLeases {
-    /// Those that the batch has now.
+    /// The images that the batch holds now.
     pub images: Vec<LeasedImage>,
-    /// How long they last from now.
+    /// How long the leases last from now.
     pub lease_ms: u64,
     /// Its first lease has no image any more, and it never gets another.
     pub is_over: bool,

@@ -45,19 +45,19 @@ pub const OUTBOX_IMAGES_MAX: u64 = 65_536;
 pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// Bytes of the path of an image.
 pub const PATH_BYTES_MAX: usize = 1024;
-/// Bytes of its content type.
+/// Bytes of an image's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
-/// The labels that its sender gives.
+/// Labels that a sender may give an image.
 pub const LABELS_MAX: usize = 32;
 /// Bytes of all their keys and values.
 pub const LABEL_BYTES_MAX: usize = 2048;
-/// Its labels after workers have added theirs: as many again. Those of `description::OWN_LABELS` do not count.
+/// An image's labels after workers have added theirs: as many again. Those of `description::OWN_LABELS` do not count.
 pub const WORKED_LABELS_MAX: usize = 2 * LABELS_MAX;
 /// Bytes of all their keys and values.
 pub const WORKED_LABEL_BYTES_MAX: usize = 2 * LABEL_BYTES_MAX;
-/// The same with `description::OWN_LABELS`.
+/// Bytes of all labels, including `description::OWN_LABELS`.
 pub const ALL_LABEL_BYTES_MAX: usize = WORKED_LABEL_BYTES_MAX + 512;
-/// How many those are.
+/// The number of `description::OWN_LABELS`.
 pub(crate) const OWN_LABELS_MAX: usize = 3;
 /// Bytes of an ETag.
 pub const ETAG_BYTES_MAX: usize = 40;
@@ -102,7 +102,7 @@ pub const VOTERS_MAX: usize = 8;
 pub const WEIGHT_MAX: u8 = 16;
 /// Bytes of the name of a zone.
 pub const ZONE_BYTES_MAX: usize = 32;
-/// Nodes on the ring that a client is told besides the voters, in case that the first ones fail.
+/// Nodes on the ring that a client learns besides the voters, in case the first ones fail.
 pub const HOME_INFO_SUCCESSORS: usize = 4;
 /// Cores of one node.
 pub const CORES_MAX: usize = 256;

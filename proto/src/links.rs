@@ -42,10 +42,10 @@ pub struct Link {
 /// What happens to a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkAction {
-    /// It is new, or the other cluster has another address or largest image. A known link keeps its key.
+    /// The link is new, or the other cluster has another address or largest image. A known link keeps its key.
     Add,
-    /// It gets a new key, and perhaps leads to another cluster: one of the two was restored from an old copy, or formed
-    /// anew.
+    /// The link gets a new key, and perhaps leads to another cluster: one of the two was restored from an old copy, or
+    /// formed anew.
     Reset,
     /// No new images are accepted for it. Those that wait are still sent.
     Remove,
@@ -54,7 +54,7 @@ pub enum LinkAction {
 }
 
 impl LinkAction {
-    /// All of them, each at the position of its code.
+    /// All actions, each at the position of its code.
     pub const ALL: [LinkAction; 4] = [LinkAction::Add, LinkAction::Reset, LinkAction::Remove, LinkAction::Forget];
 
     /// The code on the wire and on disk.
@@ -94,7 +94,7 @@ pub struct RelayTask {
 }
 
 impl RelayTask {
-    /// By which the other cluster finds the session, whichever node sends. Each outbox has its own.
+    /// The key by which the other cluster finds the session, whichever node sends. Each outbox has its own.
     pub fn session_key(&self) -> u128 {
         let number = self.outbox.rsplit_once('/').and_then(|(_, number)| number.parse().ok()).unwrap_or(0);
         self.link.key.wrapping_add(number)

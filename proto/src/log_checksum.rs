@@ -17,7 +17,7 @@ pub struct Checkpoint {
     pub checksum: u64,
 }
 
-/// What a node knows about its history up to an entry that it has applied.
+/// What a node knows about its log up to an entry that it has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = peer::Compare)]
 pub struct LogComparison {
@@ -31,6 +31,6 @@ pub struct LogComparison {
     /// Whether the receiver is to answer with its own.
     #[wire(name = question)]
     pub is_query: bool,
-    /// In an answer: whether the node's log reaches the entry of the question.
+    /// In an answer: whether the node's log reaches the entry in the query.
     pub has_entry: bool,
 }

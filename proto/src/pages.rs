@@ -17,7 +17,7 @@ pub struct PageRef {
     pub index: LogIndex,
     /// Which of that snapshot's files.
     pub part: u32,
-    /// Of its first byte.
+    /// The offset of its first byte in the file.
     pub offset: u32,
     /// Its bytes.
     pub length: u32,
@@ -29,17 +29,17 @@ pub struct PageRef {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Described)]
 pub struct DescriptionPageItem {
-    /// The page has the description of every waiting image from this record on,
+    /// The first record that the page covers. It has the description of every waiting image in its range.
     pub first: LogIndex,
-    /// and up to this one.
+    /// The last record that the page covers.
     pub last: LogIndex,
-    /// How many it has in all.
+    /// The number of its descriptions.
     pub count: u32,
     /// Where it is.
     pub page: PageRef,
 }
 
-/// What a number in the rows of images or sessions stands for.
+/// An interned sender and its receivers, to which rows of images or sessions refer by number.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Parties)]
 pub struct PartiesItem {
@@ -51,16 +51,16 @@ pub struct PartiesItem {
     pub receivers: Vec<InboxId>,
 }
 
-/// The same for the holders of images.
+/// An interned list of holders, to which rows of images refer by number.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Holders)]
 pub struct HoldersItem {
     /// The number.
     pub number: u64,
-    /// The shards that have the bytes.
+    /// The cores that have the bytes.
     #[wire(name = whole)]
     pub complete: Vec<Holder>,
-    /// The shards that are getting them.
+    /// The cores that are getting them.
     #[wire(name = coming)]
     pub incoming: Vec<Holder>,
 }

@@ -65,7 +65,7 @@ pub struct PeerHello {
     pub source: CoreAddress,
     /// Its incarnation.
     pub incarnation: Incarnation,
-    /// Drawn at each start of the process. It tells a restarted peer from one that only reconnects.
+    /// Drawn at each start of the process. It distinguishes a restarted peer from one that only reconnects.
     #[wire(name = start)]
     pub boot_id: u64,
     /// The node that it expects to reach, and the core that it wants.
@@ -95,7 +95,7 @@ pub enum PeerWelcome {
     #[wire(kind = 0x0303)]
     Refused {
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
     },
@@ -209,7 +209,7 @@ pub enum PeerMessage {
         /// Its length and checksum.
         fingerprint: Fingerprint,
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
         /// With `NoSpace`: another core of this node that has free space. An ingest may ignore it.
@@ -232,7 +232,7 @@ pub enum PeerMessage {
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
-        /// Of the first byte; a multiple of the chunk size.
+        /// The offset of the first byte; a multiple of the chunk size.
         offset: u64,
     },
     /// Answers `Fetch`; the chunk is the body of the frame.
@@ -241,7 +241,7 @@ pub enum PeerMessage {
         /// From the request.
         request: RequestId,
         image: ImageId,
-        /// Of the first byte.
+        /// The offset of the first byte.
         offset: u64,
         /// CRC-32 of the body.
         crc32: u32,
@@ -252,13 +252,13 @@ pub enum PeerMessage {
     LogRepairQuery {
         /// Echoed in the reply. Drawn at each start.
         nonce: u64,
-        /// Last entry of the asker's log. A leader that expects the asker to have more sends again from here.
+        /// Last entry of the requester's log. A leader that expects it to have more sends again from here.
         last: LogIndex,
     },
     /// Answers `LogRepairQuery`.
     #[wire(kind = 0x0410, table = HealAnswer)]
     LogRepairReply {
-        /// From the question.
+        /// From the request.
         nonce: u64,
         /// The answering node's term.
         term: Term,
@@ -288,17 +288,17 @@ pub enum PeerMessage {
         index: LogIndex,
         /// As offered.
         term: Term,
-        /// Of the first byte in the file; a multiple of `SECTOR_BYTES`.
+        /// The offset of the first byte in the file; a multiple of `SECTOR_BYTES`.
         offset: u64,
     },
     /// Answers `SnapshotFetch`.
     #[wire(kind = 0x0413)]
     SnapshotPart {
-        /// From the question.
+        /// From the request.
         index: LogIndex,
-        /// From the question.
+        /// From the request.
         term: Term,
-        /// From the question.
+        /// From the request.
         offset: u64,
         /// Bytes of the file, at most `SNAPSHOT_PART_BYTES_MAX`, in whole sectors. Empty past the end of the file.
         #[wire(with = bytes)]
@@ -307,9 +307,9 @@ pub enum PeerMessage {
     /// Answers `SnapshotFetch`: this node does not have the snapshot.
     #[wire(kind = 0x0414)]
     SnapshotGone {
-        /// From the question.
+        /// From the request.
         index: LogIndex,
-        /// From the question.
+        /// From the request.
         term: Term,
     },
     /// Home of an outbox to another node: send its images for a while, since I cannot reach the other cluster.
@@ -318,13 +318,13 @@ pub enum PeerMessage {
         /// The outbox.
         outbox: String,
     },
-    /// Relay to the leader: another cluster says that too much waits for these clients.
+    /// Relay to the leader: another cluster has reported that the inboxes of these clients are full.
     #[wire(kind = 0x0419, table = FullThere)]
     RemoteInboxesFull {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
     },
-    /// To the leader: this node is held up by its disks or by pauses. Others say nothing.
+    /// To the leader: this node is held up by its disks or by pauses. Healthy nodes do not send it.
     #[wire(kind = 0x041a)]
     Lag {
         /// For how long, typically, since its last report.
@@ -357,11 +357,11 @@ pub enum PeerMessage {
     /// Answers `Ping`.
     #[wire(kind = 0x041e)]
     Pong {
-        /// Those of them that answer this node, if it can lead and reaches all that the leader does.
+        /// The members in `unreached` that answer this node, if it can lead and reaches all that the leader does.
         reached: Vec<NodeId>,
         /// The most bytes a second that its port has carried lately. It is only a hint.
         peak: u64,
-        /// The most that it has received from nodes, likewise.
+        /// The most bytes a second that it has received from other nodes lately; also a hint.
         nodes_peak: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
@@ -370,7 +370,7 @@ pub enum PeerMessage {
     /// Answers `PageFetch`.
     #[wire(kind = 0x0424)]
     Page {
-        /// From the question.
+        /// From the request.
         page: PageRef,
         /// Empty if it is gone, or cannot be read.
         #[wire(with = bytes)]
@@ -389,10 +389,10 @@ pub enum PeerMessage {
         #[wire(with = bytes)]
         data: Vec<u8>,
     },
-    /// To the leader: the state has other figures for this node.
+    /// To the leader: the capacity that the state has for this node is outdated.
     #[wire(kind = 0x0427)]
     Capacity {
-        /// The right ones.
+        /// The current capacity.
         capacity: NodeCapacity,
     },
     /// Holder to an ingest that wants it: as `Stored`, for all that a write has finished.
@@ -403,11 +403,10 @@ pub enum PeerMessage {
         /// The holder's incarnation.
         incarnation: Incarnation,
     },
-    /// Leader to an ingest.
+    /// Leader to an ingest: several images are accepted.
     #[wire(kind = 0x0429, table = Accepted)]
     AcceptedBatch(AcceptedBatch),
-    /// To the leader: a client waits here for new images, so their commits should
-    /// be told at once.
+    /// To the leader: a client waits here for new images, so their commits should be announced at once.
     #[wire(kind = 0x042a)]
     Listening {
         /// Of this inbox.
@@ -416,19 +415,19 @@ pub enum PeerMessage {
     /// Leader to core 0: can you read all your copies?
     #[wire(kind = 0x042b, table = CopiesAsk)]
     CopiesQuery {
-        /// Those that the records up to this one name.
+        /// The copies that the records up to this index name.
         applied: LogIndex,
-        /// By the leader's clock.
+        /// When the query was sent, by the leader's clock.
         asked_us: u64,
     },
     /// Answers `CopiesQuery`, after reading a sample from each drive.
     #[wire(kind = 0x042c, table = CopiesTold)]
     CopiesReply {
-        /// From the question.
+        /// From the request.
         applied: LogIndex,
-        /// From the question.
+        /// From the request.
         asked_us: u64,
-        /// See `Condition::reads_all`.
+        /// See `NodeCondition::reads_all`.
         reads_all: bool,
     },
 }
@@ -451,12 +450,12 @@ pub enum BootstrapMessage {
         /// Its cores.
         cores: u16,
     },
-    /// "The cluster exists; it was minted from these nonces." A node whose nonce is among them belongs to it.
+    /// "The cluster exists; it was derived from these nonces." A node whose nonce is among them belongs to it.
     #[wire(kind = 0x0402, table = BootstrapMinted)]
     Formed {
         /// The identity.
         cluster: ClusterId,
-        /// All initial members with the nonces it was minted from, and their cores then.
+        /// All initial members with the nonces it was derived from, and their cores then.
         members: Vec<(NodeId, u128, u16)>,
     },
     /// "I am a member whose data directory is gone for good: admit me again." Or: "I am new: admit me." Sent to every
@@ -492,7 +491,7 @@ pub enum BootstrapMessage {
         members: Vec<(NodeId, u128, u16)>,
         /// The incarnation that begins.
         incarnation: Incarnation,
-        /// From the question.
+        /// From the request.
         nonce: u128,
         /// The term that the answering node leads.
         term: Term,
@@ -550,7 +549,7 @@ pub enum LeaderRequest {
         /// Length and checksum.
         fingerprint: Fingerprint,
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
         /// The key of the image's session, if its sender gives up the image. A node without it asks for that because
@@ -647,9 +646,9 @@ impl LeaderRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(union = answer::LeaderAnswer, of = peer::Answer)]
 pub enum LeaderReply {
-    /// To `Register`.
+    /// Answers `Register`.
     Registered { inbox: InboxId },
-    /// To `OpenSession`.
+    /// Answers `OpenSession`.
     SessionOpened {
         /// The record's index.
         session: LogIndex,
@@ -658,11 +657,11 @@ pub enum LeaderReply {
         /// As in `ClientReply::SessionOpened`.
         accepted: Sequence,
     },
-    /// To `Intent` and `Withdraw`: the image is accepted.
+    /// Answers `Intent` and `Withdraw`: the image is accepted.
     Ready {
         /// The record that made it so.
         index: LogIndex,
-        /// Receivers for whom too much waits, if another cluster sent the image.
+        /// Receivers whose inboxes are full, if another cluster sent the image.
         #[wire(with = sparse)]
         full: Vec<String>,
         /// The nodes that have the bytes; none once all receivers have acknowledged the image.
@@ -670,7 +669,7 @@ pub enum LeaderReply {
         /// The timeline of the record; 0 if it has none.
         timeline: u64,
     },
-    /// To `Ack`: committed.
+    /// Answers `Ack`: committed.
     Acked {
         /// As asked, but not past the last image of the inbox.
         upto: Vec<(InboxId, InboxSeq)>,
@@ -681,24 +680,24 @@ pub enum LeaderReply {
         /// The index of the record.
         index: LogIndex,
     },
-    /// To `MarkUp` and `Lost`: received.
+    /// Answers `MarkUp` and `Lost`: received.
     Noted,
-    /// To `Drop`: committed.
+    /// Answers `Drop`: committed.
     Dropped(#[wire(flat(images, bytes, left))] InboxDropped),
     /// The request is refused.
     Refused {
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
     },
-    /// To `ChangeInbox`.
+    /// Answers `ChangeInbox`.
     InboxChanged(#[wire(name = changed)] InboxChanged),
-    /// To `Forward`.
+    /// Answers `Forward`.
     Forwarded(#[wire(name = forwarded)] Forwarded),
     /// See `ClientReply::Leased`.
     Leased(#[wire(name = leases)] BatchLeases),
-    /// To `Activity`.
+    /// Answers `Activity`.
     Activity(#[wire(name = page)] ActivityPage),
 }
 
@@ -714,27 +713,27 @@ pub struct RaftMessage {
     pub to: NodeId,
     /// Sender's term.
     pub term: Term,
-    /// See raft.
+    /// The term of the entry at `index`.
     pub log_term: Term,
-    /// See raft.
+    /// In an append, the index before the first entry; in a vote request, the candidate's last index.
     pub index: LogIndex,
     /// Entries, consecutive, the first at `index + 1`.
     #[wire(parts(entries, data))]
     pub entries: Vec<RaftEntry>,
-    /// See raft.
+    /// The sender's commit index.
     pub commit: LogIndex,
-    /// See raft.
+    /// The term of the entry at `commit`.
     pub commit_term: Term,
-    /// See raft.
+    /// The index at which a follower asks for a snapshot; 0 for none.
     pub request_snapshot: LogIndex,
-    /// See raft.
+    /// Whether a response refuses the append or the vote.
     pub reject: bool,
-    /// See raft.
+    /// In a refused append: the index from which the leader should probe again.
     pub reject_hint: LogIndex,
-    /// See raft.
+    /// Opaque bytes that raft passes along, such as the mark of a leader transfer.
     #[wire(with = bytes)]
     pub context: Vec<u8>,
-    /// See raft.
+    /// The sender's priority in elections.
     pub priority: i64,
 }
 

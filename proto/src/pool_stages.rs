@@ -7,14 +7,14 @@ use wire_derive::Wire;
 /// The reason of an attempt that nobody ended. The name of its worker may follow.
 pub const REASON_LEASE_EXPIRED: &str = "its lease ran out: the worker ended, hung, or lost its connection";
 
-/// Where an image of a pool stands once it is not fresh any more.
+/// The stage of a pool's image that is not fresh any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PoolStage {
-    /// A worker has it.
+    /// A worker has the image.
     Leased,
-    /// It is leased again when its wait is over.
+    /// The image is leased again once its retry delay is over.
     Waiting,
-    /// It stays until it is revived or deleted, or expires.
+    /// The image stays until it is revived or deleted, or expires.
     Failed,
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for PoolStage {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Work)]
 pub struct WorkStatus {
-    /// Where it stands.
+    /// The image's stage.
     pub stage: PoolStage,
     /// Attempts that were begun.
     pub attempts: u32,
@@ -53,16 +53,16 @@ impl WorkStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::PoolStatus)]
 pub struct PoolStatus {
-    /// Those that workers have.
+    /// Images that workers have.
     pub leased: u64,
-    /// Those that wait for another attempt.
+    /// Images that wait for another attempt.
     pub waiting: u64,
-    /// Those that failed.
+    /// Images that failed.
     pub failed: u64,
 }
 
 impl PoolStatus {
-    /// All that are not fresh.
+    /// The number of images that are not fresh.
     pub fn attempted(&self) -> u64 {
         self.leased + self.waiting + self.failed
     }

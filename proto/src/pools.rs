@@ -36,12 +36,12 @@ pub enum GiveBackKind {
     Retry,
     /// No attempt can succeed.
     Reject,
-    /// It did not try. That is no attempt.
+    /// The worker did not try, so no attempt is counted.
     Untouched,
 }
 
 impl GiveBackKind {
-    /// All of them, in the order of their numbers.
+    /// All variants, in the order of their numbers.
     pub const ALL: [GiveBackKind; 3] = [GiveBackKind::Retry, GiveBackKind::Reject, GiveBackKind::Untouched];
 }
 
@@ -80,7 +80,7 @@ pub enum InboxAction {
         lease_ms: u64,
         /// The image that is wanted; 0 for the next one.
         place: InboxSeq,
-        /// An image that is done first; 0 for none.
+        /// An image to finish before the lease begins; 0 for none.
         done: InboxSeq,
         /// How long the leader may wait for an image, if `place` and `done` are 0.
         wait_ms: u32,
@@ -91,7 +91,7 @@ pub enum InboxAction {
         /// How long it lasts from now; 0 for the pool's time.
         lease_ms: u64,
     },
-    /// These images are gone, whoever has them. Those that no worker has tried stay.
+    /// Finishes these images, whoever holds them. Those that no worker has tried stay.
     Done {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
@@ -104,7 +104,7 @@ pub enum InboxAction {
         #[wire(with = sparse)]
         reason: String,
     },
-    /// Failed images wait again, without attempts.
+    /// Makes failed images wait again, with their attempts reset.
     #[wire(table = Revive)]
     Retry {
         /// At most `PLACES_MAX`.
@@ -133,7 +133,7 @@ impl InboxAction {
         matches!(self, InboxAction::Configure { rules, seal, .. } if *rules != Rules::default() || !seal.is_empty())
     }
 
-    /// Whether workers ask for that with each image.
+    /// Whether workers send this action for each image.
     pub fn is_work(&self) -> bool {
         use InboxAction::{Discard, Done, GiveBack, Lease, Renew};
         matches!(self, Lease { .. } | Renew { .. } | Done { .. } | GiveBack { .. } | Discard { is_received: true, .. })
@@ -151,7 +151,7 @@ pub struct InboxChanged {
     pub leased: Option<Box<WaitingImage>>,
     /// To `Lease` and `Renew`: how long it lasts from now.
     pub lease_ms: u64,
-    /// To the same: the lease has no image any more, and never gets another.
+    /// To `Lease` and `Renew`: the lease has no image any more, and never gets another.
     pub is_over: bool,
     /// Too many fresh images lay before a place: ask again.
     pub is_unfinished: bool,

@@ -45,7 +45,7 @@ pub struct PostponedChange {
 pub struct DeletionPreview {
     /// The last place that is counted.
     pub upto: InboxSeq,
-    /// How many.
+    /// The number of images.
     pub images: u64,
     /// Their bytes.
     pub bytes: u64,

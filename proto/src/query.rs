@@ -165,7 +165,7 @@ pub struct Findings {
     pub next: Option<u64>,
     /// The last record that the node has applied.
     pub applied: LogIndex,
-    /// Of the inbox, if one was searched.
+    /// The history of the inbox, if one was searched.
     pub history: Option<InboxHistory>,
 }
 
@@ -193,13 +193,13 @@ pub struct FoundImage {
     pub accepted_ms: u64,
     /// No node has its bytes any more.
     pub is_damaged: bool,
-    /// That is because it was erased.
+    /// The bytes are gone because the image was erased.
     pub is_erased: bool,
     /// If it is a result or an output: the record of its input.
     pub input: Option<LogIndex>,
     /// The records of its first `RELATED_MAX` results and outputs that the cluster still has.
     pub results: Vec<LogIndex>,
-    /// The same for the forwards that have its bytes.
+    /// The records of the first `RELATED_MAX` forwards that share its bytes.
     pub forwards: Vec<LogIndex>,
     /// The inbox that was searched; otherwise all receivers that the key may know of.
     pub receivers: Vec<Whereabouts>,
@@ -212,7 +212,7 @@ impl FoundImage {
     }
 }
 
-/// What has become of an image for one receiver.
+/// The delivery status of an image at one receiver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Whereabouts)]
 #[non_exhaustive]
@@ -221,9 +221,9 @@ pub struct Whereabouts {
     pub name: String,
     /// Its inbox.
     pub inbox: InboxId,
-    /// 0 if the image has none there.
+    /// The image's place in the inbox; 0 if it has none there.
     pub place: InboxSeq,
-    /// Where it stands.
+    /// The image's delivery state.
     pub fate: Fate,
     /// Since when, in milliseconds since 1970; 0 if that is not known.
     pub since_ms: u64,
@@ -237,11 +237,11 @@ pub struct Whereabouts {
     pub reason: String,
 }
 
-/// Where an image stands for one receiver.
+/// The delivery state of an image at one receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
-    /// It waits for its receiver, for a worker, or for the link to another cluster.
+    /// The image waits for its receiver, for a worker, or for the link to another cluster.
     #[default]
     Waiting,
     /// A worker has it.
@@ -257,7 +257,7 @@ pub enum Fate {
 }
 
 impl Fate {
-    /// All of them, in the order of their numbers.
+    /// All variants, in the order of their numbers.
     pub const ALL: &[Fate] = &[Fate::Waiting, Fate::Leased, Fate::Failed, Fate::Received, Fate::Gone, Fate::Deleted];
 
     /// For `Query::fates`.

@@ -26,7 +26,7 @@ pub enum Reason {
     PlainReceivers,
     /// A node has sent this one a hello under its own id. The text is the phrase alone.
     SameNode(NodeId),
-    /// In `Bootstrap::Deferred`: the node was removed from its cluster. The text is the phrase alone.
+    /// In `BootstrapMessage::Deferred`: the node was removed from its cluster. The text is the phrase alone.
     NodeRemoved,
     /// In the status of a relay: only a reset of its link helps. The phrase is that command.
     LinkNeedsReset,
@@ -48,7 +48,7 @@ impl Reason {
         let phrase = self.to_string();
         match self {
             Reason::SameNode(_) | Reason::NodeRemoved => text == phrase,
-            // Users' text may follow.
+            // Text from a user may follow the phrase.
             Reason::Unrouted | Reason::PlainReceivers => text.starts_with(&phrase),
             Reason::NotFormed | Reason::KeyRevoked | Reason::LinkNeedsReset => text.contains(&phrase),
         }

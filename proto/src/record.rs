@@ -56,7 +56,7 @@ impl Record {
 pub enum RecordBody {
     /// The first record of a cluster: its identity and initial members.
     Genesis {
-        /// The minted identity.
+        /// The cluster's new identity.
         cluster: ClusterId,
         /// All members at the start.
         members: Vec<Member>,
@@ -141,7 +141,7 @@ pub enum RecordBody {
         /// Length and checksum of the refused bytes.
         fingerprint: Fingerprint,
         refusal: Refusal,
-        /// For people.
+        /// A human-readable explanation.
         #[wire(with = text)]
         text: String,
     },
@@ -149,8 +149,8 @@ pub enum RecordBody {
     EndSession { session: SessionId },
     /// A link to another cluster changes. A new one counts only if its outboxes are registered.
     ChangeLink(#[wire(name = change)] LinkChange),
-    /// This core gets the bytes of these images from those that have them: too few have. It keeps them from now on, and
-    /// counts as a holder once it has `Copied` them.
+    /// This core gets the bytes of these images from other holders, because there are too few copies. It keeps them
+    /// from now on, and counts as a holder once it has `Copied` them.
     Copying(#[wire(flat(holder, records))] HolderCopies),
     /// This core has all bytes of these images.
     Copied(#[wire(flat(holder, records))] HolderCopies),
@@ -162,9 +162,9 @@ pub enum RecordBody {
     },
     /// Other settings apply from now on.
     Set(#[wire(name = settings)] ClusterSettings),
-    /// A member gets another place on the ring.
+    /// A member's weight or zone changes.
     Seat(#[wire(name = seat)] SeatChange),
-    /// From now on these nodes vote, and no others. It counts for each node as soon as it is in its log
+    /// From now on these nodes vote, and no others. It takes effect at each node as soon as it is in its log
     /// (`logic::group::consensus`).
     Voters {
         /// All of them, ascending.
@@ -285,7 +285,7 @@ pub struct Ready {
     /// The image of a pool whose result this is. It goes with this record; if it is gone already, the record refuses
     /// its result.
     pub input: Option<(InboxId, InboxSeq)>,
-    /// If the sender named a route.
+    /// How routes chose the receivers, if the sender named a route.
     pub routed: Option<Box<Routed>>,
     /// See `Begin::output`.
     pub output: Option<Box<OutputRef>>,
@@ -302,8 +302,8 @@ impl Ready {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Output)]
 pub struct OutputRef {
-    /// That image.
+    /// The pool and place of the input.
     pub input: (InboxId, InboxSeq),
-    /// From 1.
+    /// The output's number, counted from 1.
     pub number: u32,
 }

@@ -49,7 +49,7 @@ pub enum Freshness {
 /// What a key must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right<'a> {
-    /// Every key may ask.
+    /// Every key may make the request.
     Any,
     /// To send under this name.
     SendAs(&'a str),
@@ -76,7 +76,7 @@ pub enum Right<'a> {
         /// Whose decision it is.
         reviewer: &'a str,
     },
-    /// To receive for this name.
+    /// To receive the images of this name.
     Receive(&'a str),
     /// To receive for this name, and to change its rules and public key or unregister it.
     Manage(&'a str),

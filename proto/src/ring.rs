@@ -2,7 +2,7 @@
 //!
 //! The ring has seats (virtual nodes), and a member has as many of them as its weight. A client's name leads to one
 //! seat after the other; the first members there are responsible for it. Consistent hashing makes this stable: another
-//! seat at the end of the ring takes clients from all others, and nobody else's move. A seat that becomes free is
+//! seat at the end of the ring takes clients from all others, and no other client moves. A seat that becomes free is
 //! skipped until another member takes it.
 //!
 //! Every node knows the whole ring, so each finds the same answers alone. The hash is XXH3-64 with the seeds below;
@@ -20,8 +20,8 @@ use crate::limits::{HOME_INFO_SUCCESSORS, WEIGHT_MAX};
 const NAME_SEED: u64 = 0x4845_4c49_4f4e_414d; // "HELIONAM"
 const CORE_SEED: u64 = 0x4845_4c49_4f43_4f52; // "HELIOCOR"
 
-/// Seats that are drawn for a client before the rest follows in order. In a small ring, all members are found long
-/// before.
+/// How many seats are drawn pseudo-randomly for a client before the rest are walked in order. In a small ring, all
+/// members are found long before.
 const DRAWS_MAX: u64 = 64;
 /// Members among which one in another zone is sought.
 const ZONE_CHOICE: usize = 16;
@@ -357,7 +357,7 @@ impl<'a> Iterator for SeatWalk<'a> {
 struct Successors<'a> {
     walk: SeatWalk<'a>,
     choice: Vec<&'a Member>, // drawn, but not their turn yet
-    zones: Vec<&'a str>,     // whose turn was in this round
+    zones: Vec<&'a str>,     // the zones already used in this round
 }
 
 impl<'a> Iterator for Successors<'a> {
@@ -405,11 +405,11 @@ fn hash(client: &str, seed: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(client.as_bytes(), seed)
 }
 
-/// One of `count` things, each as likely as the others; `None` if there are none. If there is one more, a hash either
-/// leads to that one or to the same as before.
+/// Consistent hashing onto `0..count`, with the guarantees of jump consistent hash: buckets are equally likely, and
+/// when one is added, a hash either moves to it or stays. `None` if `count` is 0.
 ///
-/// The things are cut at the powers of two. From the last piece on, a draw says whether the thing is in that piece or
-/// before it.
+/// The buckets are split into ranges at the powers of two. From the last range down, a draw decides whether the bucket
+/// is in that range or below it.
 fn pick(hash: u64, count: u32) -> Option<u32> {
     if count == 0 {
         return None;
@@ -417,7 +417,7 @@ fn pick(hash: u64, count: u32) -> Option<u32> {
     let mut end = count.checked_next_power_of_two()?;
     while end > 1 {
         let begin = end / 2;
-        let mut draw = mix(hash ^ u64::from(end)); // One for each piece: the others must not matter.
+        let mut draw = mix(hash ^ u64::from(end)); // One for each range: the others must not matter.
         loop {
             let thing = draw as u32 & (end - 1);
             if thing < begin {

@@ -38,7 +38,7 @@ pub fn is_unrouted(refusal: Refusal, text: &str) -> bool {
 #[wire(table = ids::Route)]
 #[non_exhaustive]
 pub struct Route {
-    /// For senders it hides an inbox of the same name.
+    /// The route's name. For senders it hides an inbox of the same name.
     pub name: String,
     /// Ascending by number.
     pub rules: Vec<RouteRule>,
@@ -49,8 +49,8 @@ pub struct Route {
     pub last_number: u32,
 }
 
-/// Conditions, of which an image must meet all, and its inboxes then. An empty one admits every image. In a pattern,
-/// `*` stands for any text.
+/// A rule: conditions that an image must all meet, and the inboxes that it then goes to. An empty condition admits
+/// every image. In a pattern, `*` stands for any text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::RouteRule)]
 #[non_exhaustive]
@@ -69,7 +69,7 @@ pub struct RouteRule {
     pub labels: Details,
     /// Its file was modified then or later, in milliseconds since 1970. An image without that time does not match.
     pub modified_since_ms: Option<i64>,
-    /// The same for "before".
+    /// Its file was modified before then.
     pub modified_until_ms: Option<i64>,
     /// Inboxes, never routes.
     pub to: Vec<String>,
@@ -88,7 +88,7 @@ pub struct RouteChoice<'a> {
 }
 
 impl Route {
-    /// Without rules or a default.
+    /// An empty route, without rules or a default.
     pub fn new(name: &str) -> Route {
         Route { name: name.to_owned(), ..Route::default() }
     }
@@ -128,7 +128,7 @@ impl Route {
         self.choose_in(Version::CURRENT, sender, description)
     }
 
-    /// The same in a cluster that has `enabled` this version.
+    /// As `choose`, in a cluster that has enabled this version.
     pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> RouteChoice<'_> {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
@@ -178,7 +178,7 @@ impl Route {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum MatchQuality {
     Exact,
-    /// A label has the other spelling of a truth value, or another letter case. That is a match.
+    /// A label has the other spelling of a boolean, or another letter case. That is a match.
     OtherSpelling,
     /// A name differs only by letter case, or before `Version::CASELESS_ROUTES` a label. That is no match.
     OtherCase,
@@ -189,7 +189,7 @@ struct RouteInput<'a> {
     sender: &'a str,
     description: &'a Description,
     enabled: Version,
-    path: OnceCell<Cow<'a, str>>, // folded
+    path: OnceCell<Cow<'a, str>>, // case-folded
 }
 
 impl RouteInput<'_> {
@@ -285,7 +285,7 @@ pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
             .is_some_and(|text| glob_matches(pattern, text.trim_end()))
 }
 
-/// For the letters whose case `fits` does not know.
+/// Folds the case of non-ASCII text. `glob_matches` handles ASCII letters itself.
 fn fold(text: &str) -> Cow<'_, str> {
     if text.is_ascii() { text.into() } else { case_folded(text).into() }
 }
@@ -303,7 +303,7 @@ pub struct RouteStatus {
     pub revision: LogIndex,
     /// For each rule, the accepted images that matched it.
     pub matched: Vec<u64>,
-    /// Those that went to the default.
+    /// The accepted images that went to the default.
     pub defaulted: u64,
     /// Ascending by name.
     pub senders: Vec<RouteSender>,
@@ -353,12 +353,12 @@ pub struct RoutePage {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::RouteChange)]
 pub struct RouteChange {
-    /// It counts only while this is `RoutePage::revision`. So a late repetition undoes nothing. Otherwise it is
-    /// "unfinished".
+    /// The change takes effect only while this is `RoutePage::revision`. So a late repetition undoes nothing. Otherwise
+    /// it is "unfinished".
     pub revision: LogIndex,
     /// The whole route. If a new one takes the name of an inbox and has no default, that inbox becomes its default.
     pub route: Arc<Route>,
-    /// Only its name counts.
+    /// Whether the route is removed. Then only its name is used.
     pub is_removed: bool,
 }
 

@@ -15,13 +15,13 @@ pub const KEEP_MS_MAX: u64 = 36_525 * 86_400_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Rules)]
 pub struct Rules {
-    /// With so many images it is full. The cluster's limit holds besides.
+    /// With this many images the inbox is full. The cluster's limit also applies.
     pub max_images: Option<u64>,
-    /// The same for their bytes.
+    /// With this many bytes the inbox is full.
     pub max_bytes: Option<u64>,
     /// Images are deleted when they have waited for this long, by log time.
     pub keep_ms: Option<u64>,
-    /// When it is full, its oldest images are deleted. Otherwise new ones are refused.
+    /// When the inbox is full, its oldest images are deleted. Otherwise new ones are refused.
     pub drops_oldest: Option<bool>,
     /// How long a lease lasts unless it is renewed.
     pub lease_ms: Option<u64>,

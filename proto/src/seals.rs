@@ -1,7 +1,7 @@
 //! End-to-end encryption. A seal is a receiver's public key: senders encrypt images for it, so no node can see them.
 //!
-//! A seal is a text that nodes keep for the receiver, and an image comes with the number of the seals for which its
-//! sender says it is sealed. Another cluster may not know a seal yet, so an image that comes over a link is judged by
+//! A seal is a text that nodes keep for the receiver, and an image comes with a digest of the seals for which its
+//! sender says it is sealed. Another cluster may not know a seal yet, so an image that comes over a link is checked by
 //! its first bytes.
 
 use crate::checksum::crc64;
@@ -10,7 +10,7 @@ use crate::limits::SEAL_BYTES_MAX;
 /// How every sealed image begins.
 pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
-/// Stands for the seals of an image's receivers, in their order. 0 if nobody has one: then the image is sent as it is.
+/// A digest of the seals of an image's receivers, in their order. 0 if nobody has one: then the image is sent as it is.
 pub fn digest<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {
     let mut text = Vec::new();
     let mut is_sealed = false;

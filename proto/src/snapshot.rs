@@ -8,8 +8,8 @@
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
 //!
-//! A root has no sessions and images. They are in [pages](crate::pages), which it lists last, after what their numbers
-//! stand for.
+//! A root, the main file of a paged snapshot, has no sessions and images. They are in [pages](crate::pages), which it
+//! lists last, after the interned values that they refer to.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ pub struct SnapshotPiece {
     /// Dedup records, ascending by key.
     #[wire(with = sparse, name = slips)]
     pub dedup_records: Vec<DedupItem>,
-    /// Of the keys in `grants` that have any. They do not count as items.
+    /// The restrictions of the keys in `grants` that have any. They do not count as items.
     #[wire(with = sparse, name = terms)]
     pub restrictions: Vec<KeyRestrictions>,
     /// The senders of sessions.
@@ -154,7 +154,7 @@ pub struct SnapshotHead {
     pub is_new: bool,
     /// Whether an operator has set `inbox_images_max`.
     pub has_own_images_max: bool,
-    /// The same for `inbox_bytes_max`.
+    /// Whether an operator has set `inbox_bytes_max`.
     pub has_own_bytes_max: bool,
     /// What members said about their capacity, ascending.
     #[wire(with = sparse)]
@@ -168,7 +168,7 @@ pub struct SnapshotHead {
     /// The latest timelines, ascending.
     #[wire(with = sparse)]
     pub timelines: Vec<Timeline>,
-    /// The last one that a `RecordBody::Timeline` named.
+    /// The last fingerprint of a data directory that a `RecordBody::Timeline` named.
     pub directory: u64,
     /// The last timeline that began in another directory; 0 if none did.
     pub restored: u64,
@@ -178,7 +178,7 @@ pub struct SnapshotHead {
     pub forgotten_ms: u64,
     /// See `RecordBody::RepairRate`.
     pub repair_rate_min: u64,
-    /// Empty before version 14.
+    /// The known archives of pools. Empty before version 14.
     #[wire(with = sparse)]
     pub archives: Vec<crate::archives::KnownArchive>,
     /// No image with a later record was deleted unreceived. 0 before version 14.
@@ -217,7 +217,7 @@ pub struct InboxItem {
     /// The public key for which its images are sealed; empty if there is none.
     #[wire(with = sparse)]
     pub seal: String,
-    /// If it is a pool, or ever had rules.
+    /// Set if the inbox is a pool, or ever had rules.
     pub extra: Option<InboxExtras>,
     /// In a root: the last place that was given to an image.
     pub last: InboxSeq,
@@ -269,9 +269,9 @@ pub struct UndeliveredItem {
     pub fingerprint: Fingerprint,
     /// The receivers that this record names, including those that have acknowledged the image.
     pub receivers: Vec<InboxId>,
-    /// The shards that have the bytes; none if the image is damaged.
+    /// The cores that have the bytes; none if the image is damaged.
     pub holders: Vec<Holder>,
-    /// The shards that are getting the bytes.
+    /// The cores that are getting the bytes.
     #[wire(with = sparse, name = coming)]
     pub incoming: Vec<Holder>,
     /// The name of the sender.
@@ -279,7 +279,7 @@ pub struct UndeliveredItem {
     /// What its sender says about it.
     #[wire(parts(name, details))]
     pub description: Description,
-    /// Log time of the record, in seconds.
+    /// When it was accepted, in seconds by the leader's wall clock.
     pub accepted_s: u32,
     /// When it was accepted, by log time; 0 if that was before version 8.
     pub log_ms: u64,
@@ -341,7 +341,7 @@ pub struct AttemptedItem {
     /// Who has it, if the lease named its place; otherwise empty.
     #[wire(with = sparse)]
     pub reviewer: String,
-    /// A reviewer has rejected it, who is its `worker` since.
+    /// A reviewer has rejected it. `worker` then names that reviewer.
     pub is_rejected: bool,
 }
 
@@ -353,7 +353,7 @@ pub struct OutputItem {
     pub inbox: InboxId,
     /// The input's place.
     pub place: InboxSeq,
-    /// From 1.
+    /// The output's number, counted from 1.
     pub number: u32,
     /// A checksum of its bytes, description and receivers.
     pub content: u64,

@@ -25,7 +25,7 @@ pub fn is_same_value(one: &str, other: &str) -> bool {
     one == other || normalized(without_zero_fraction(one)) == normalized(without_zero_fraction(other))
 }
 
-/// The other way to write a truth value. The Python module of version 0.2.0 wrote `True`; later ones write `true`.
+/// The other way to write a boolean. The Python module of version 0.2.0 wrote `True`; later ones write `true`.
 pub fn other_spelling(value: &str) -> Option<&'static str> {
     match value {
         "true" => Some("True"),

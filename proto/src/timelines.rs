@@ -19,7 +19,7 @@ pub struct Timeline {
     pub end: LogIndex,
 }
 
-/// A log entry among all pasts of a cluster.
+/// A log entry's index together with its timeline, which makes it unique across restores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimelinePosition {
     /// The id of its timeline.
@@ -79,13 +79,13 @@ pub struct ImageProof {
 }
 
 impl ImageProof {
-    /// Of an image that was listed or leased.
+    /// The proof for an image that was listed or leased.
     pub fn from_image(image: &WaitingImage) -> ImageProof {
         ImageProof { place: image.seq, digest: image_digest(image.fingerprint.checksum, image.accepted_ms) }
     }
 }
 
-/// Stands for an image's bytes and its time of acceptance: after a restore, the same file may well get the same place.
+/// A digest of an image's bytes and its time of acceptance: after a restore, the same file may well get the same place.
 /// Never 0, which requests use for "no proof".
 pub fn image_digest(checksum: u64, accepted_ms: u64) -> u64 {
     crc64([checksum, accepted_ms].map(u64::to_le_bytes).as_flattened()).max(1)

@@ -63,7 +63,7 @@ pub struct TlsConnection {
     incoming: TlsBuffer,
     outgoing: TlsBuffer,
     plain: TlsBuffer,       // decrypted, and not read yet
-    failure: Option<Error>, // of which the other end was told
+    failure: Option<Error>, // a fatal error, already reported to the other end
 }
 
 enum Side {
@@ -74,11 +74,11 @@ enum Side {
 /// What a handshake waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandshakeState {
-    /// `pending_output` must leave.
+    /// `pending_output` must be sent.
     Sending,
-    /// The other end must say something.
+    /// More bytes must arrive from the other end.
     Receiving,
-    /// Nothing: it is done.
+    /// The handshake is complete.
     Done,
 }
 
@@ -136,13 +136,13 @@ impl TlsConnection {
         certificates?.first()
     }
 
-    /// Where bytes from the socket go. Empty if the other end does not keep the rules: what it sent makes no whole
+    /// Where bytes from the socket go. Empty if the other end violates the protocol: what it sent makes no whole
     /// record.
     pub fn receive_buffer(&mut self) -> &mut [u8] {
         self.incoming.rest()
     }
 
-    /// So many bytes from the socket are in `receive_buffer`.
+    /// Notes that `count` bytes from the socket were written into `receive_buffer`.
     pub fn on_received(&mut self, count: usize) {
         self.incoming.end += count;
     }
@@ -184,7 +184,7 @@ impl TlsConnection {
         &self.outgoing.bytes[self.outgoing.start..self.outgoing.end]
     }
 
-    /// The first bytes of `pending_output` are in the socket.
+    /// Notes that the first `count` bytes of `pending_output` were written to the socket.
     pub fn on_sent(&mut self, count: usize) {
         self.outgoing.discard(count);
         if self.pending_output().is_empty() {
@@ -227,7 +227,7 @@ impl TlsConnection {
     }
 }
 
-/// What one turn of `rustls` works with.
+/// The buffers that one call to `rustls` works with.
 struct RecordProcessor<'a> {
     into: &'a mut [u8],
     read: usize, // bytes in `into`
@@ -300,7 +300,7 @@ struct TlsBuffer {
 }
 
 impl TlsBuffer {
-    /// An empty one for sending.
+    /// An empty send buffer, reused from the thread's pool if possible.
     fn spare() -> TlsBuffer {
         let spare = SPARE_BUFFERS.try_with(|spares| spares.borrow_mut().pop()).ok().flatten();
         TlsBuffer {

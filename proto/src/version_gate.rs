@@ -21,7 +21,7 @@ impl RecordBody {
 }
 
 impl LeaderRequest {
-    /// Whether its records may have to name their author. Those of images that merely pass do not.
+    /// Whether its records may have to name their author. Those of routine sending, receiving and leasing need not.
     pub fn needs_author(&self) -> bool {
         match self {
             LeaderRequest::ChangeInbox(change, _) => match &change.body {
@@ -29,7 +29,7 @@ impl LeaderRequest {
                 InboxAction::Done { places } => places.len() == 1,
                 other => !other.is_work(),
             },
-            // Otherwise it is an acknowledgement, or a question.
+            // Otherwise it is an acknowledgement, or a lookup.
             LeaderRequest::Drop(drop, _) => drop.unregister || crate::links::is_outbox(&drop.name),
             LeaderRequest::ChangeCluster(change) => !matches!(change, ClusterChange::Require(_)),
             LeaderRequest::Register { .. }

@@ -66,7 +66,7 @@ pub fn mismatch(theirs: RangeInclusive<u16>, who: &str) -> Option<String> {
     None
 }
 
-/// The versions that a node is between: min_version <= running.
+/// The oldest version that a node may go back to, and the one that it runs: min_version <= running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VersionRange {
     /// The oldest version that starts with its data directory. It never falls.

@@ -52,7 +52,7 @@ pub(crate) trait Arg<'a> {
 
 /// What lists can hold.
 pub(crate) trait Item: Push<Output: 'static> + Sized + 'static {
-    /// Writes the list. This default is for items that lie in it.
+    /// Writes the list. This default is for items that are stored inline.
     fn list<T: Put<Out = Self>>(items: &[T], encoder: &mut Encoder) -> Offset<Vector<'static, Self::Output>> {
         encoder.builder.start_vector::<Self>(items.len());
         for item in items.iter().rev() {
@@ -88,7 +88,7 @@ impl Default for Encoder {
 }
 
 impl Encoder {
-    /// An encoder with room for small messages.
+    /// An encoder with capacity for small messages.
     pub fn new() -> Encoder {
         Encoder { builder: FlatBufferBuilder::with_capacity(1024), offsets: Vec::new(), bytes: Vec::new() }
     }
@@ -125,7 +125,7 @@ pub enum DecodeError {
     /// This build does not know a code or union type.
     #[error("{field} has the unknown code {code}")]
     CodeUnknown {
-        /// Which field.
+        /// The name of the field.
         field: &'static str,
         /// Its code.
         code: u64,
@@ -133,7 +133,7 @@ pub enum DecodeError {
     /// Two fields contradict each other.
     #[error("{field} contradicts another field")]
     Contradiction {
-        /// One of them.
+        /// One of the two fields.
         field: &'static str,
     },
     /// The details of an image break a rule.

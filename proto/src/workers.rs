@@ -8,12 +8,12 @@ use crate::timelines::ImageProof;
 /// Bytes of a worker's name.
 pub const WORKER_NAME_BYTES_MAX: usize = 64;
 
-/// Who asks.
+/// The worker that makes a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::WorkerFacts)]
 #[non_exhaustive]
 pub struct WorkerInfo {
-    /// For reasons, and to give retries to other workers. Empty if it is not known.
+    /// The worker's name, used in failure reasons and to give retries to other workers. Empty if it is not known.
     #[wire(with = sparse)]
     pub name: String,
     /// Its failed attempts in a row.
@@ -25,7 +25,7 @@ pub struct WorkerInfo {
     pub retries: RetryPolicy,
     /// With `Lease`: it wants no image that may have crashed a worker, since its process has one already.
     pub avoids_suspects: bool,
-    /// Unless it is 0, `Lease`, `Renew` and `GiveBack` are about up to so many leases: see `batches`.
+    /// If not 0, `Lease`, `Renew` and `GiveBack` cover a batch of up to this many leases: see `lease_batches`.
     pub batch: u32,
     /// The images that it saw at the places which it finishes. The leader leaves out a place that has another one, and
     /// keeps the proofs out of the log.
@@ -47,17 +47,17 @@ impl WorkerInfo {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetryPolicy {
-    /// No other worker does as well as this one.
+    /// Any image, since no other worker does better than this one.
     #[default]
     All,
-    /// Those that another worker had last.
+    /// Only images that another worker had last.
     OfOthers,
-    /// Another worker fails less.
+    /// None, since another worker fails less often.
     None,
 }
 
 impl RetryPolicy {
-    /// All of them, in the order of their numbers.
+    /// All variants, in the order of their numbers.
     pub(crate) const ALL: [RetryPolicy; 3] = [RetryPolicy::All, RetryPolicy::OfOthers, RetryPolicy::None];
 }
 

@@ -18,7 +18,7 @@ use crate::name::check_prefix;
 use crate::postponed_limits::POSTPONED_PAGE;
 
 impl ClientRequest {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             ClientRequest::Hello { version_min, version_max, cluster: _, target, credentials } => {
@@ -102,7 +102,7 @@ impl ClientRequest {
 }
 
 impl BodyPrefix {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         length("length", self.length as usize, 2, FRAME_BODY_BYTES_MAX)?;
         length("bytes", self.bytes as usize, 1, self.length as usize - 1)
@@ -139,7 +139,7 @@ impl Begin {
 }
 
 impl ClientReply {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             ClientReply::Welcome { version, node: id, core: core_id, home_info: wanted, .. } => {
@@ -256,7 +256,7 @@ impl ImageHead {
 }
 
 impl InboxStatus {
-    /// Whether it keeps the rules.
+    /// Validates the id, the name and the public key.
     pub(super) fn check(&self) -> Result<(), CheckError> {
         inbox(self.inbox)?;
         internal_name("inboxes.name", &self.name)?;
@@ -276,7 +276,7 @@ impl WaitingImage {
 }
 
 impl crate::search::InboxSearch {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         internal_name("name", &self.name)?;
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
@@ -298,7 +298,7 @@ impl crate::condition::NodeCondition {
 }
 
 impl NodeStatus {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         members(self.ring.members(), 0)?;
         length("cores", self.cores.len(), 0, CORES_MAX)?;

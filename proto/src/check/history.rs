@@ -15,7 +15,7 @@ use crate::query::{Findings, Query};
 use crate::rules::KEEP_MS_MAX;
 
 impl HistoryChange {
-    /// Whether it keeps the rules.
+    /// Validates the change.
     pub fn check(&self) -> Result<(), CheckError> {
         let of_cluster = || length("name", self.name.len(), 0, 0).and(range("inbox", self.inbox.0, 0, 0));
         let of_inbox = || client_name("name", &self.name).and(inbox(self.inbox));
@@ -50,14 +50,14 @@ impl HistoryChange {
     }
 }
 
-/// It is printed on administrators' terminals.
+/// Checks an archive's address. Control characters are refused, since it is printed on administrators' terminals.
 fn archive_address(address: &str) -> Result<(), CheckError> {
     length("address", address.len(), 1, ARCHIVE_ADDRESS_BYTES_MAX)?;
     length("control characters in the address", address.matches(char::is_control).count(), 0, 0)
 }
 
 impl ForwardRequest {
-    /// Whether it keeps the rules.
+    /// Validates the request.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("sender", &self.sender)?;
         match crate::links::is_outbox(&self.name) {
@@ -85,7 +85,7 @@ impl ForwardRecord {
 }
 
 impl Query {
-    /// Whether it keeps the rules.
+    /// Validates the query.
     pub fn check(&self) -> Result<(), CheckError> {
         match self.name.is_empty() {
             true => range("fates", self.fates.into(), 0, 0)?,

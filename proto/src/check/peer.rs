@@ -22,7 +22,7 @@ const RAFT_KIND_APPEND: u8 = 3;
 const RAFT_KIND_MAX: u8 = 18;
 
 impl PeerHello {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         range("version_min", u64::from(self.version_min), 1, u64::from(self.version_max))?;
         address_text("address", &self.address)?;
@@ -32,7 +32,7 @@ impl PeerHello {
 }
 
 impl PeerWelcome {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             PeerWelcome::Welcome { version, .. } => range("version", u64::from(*version), 1, u64::from(u16::MAX)),
@@ -42,7 +42,7 @@ impl PeerWelcome {
 }
 
 impl PeerMessage {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             PeerMessage::Bootstrap(bootstrap) => bootstrap.check(),
@@ -169,7 +169,7 @@ impl RaftMessage {
     }
 }
 
-/// `first`: the index of the first one, if they must follow each other without gap.
+/// Checks the number and size of entries. With `first`, their indexes must be consecutive from there.
 fn entries(entries: &[RaftEntry], first: Option<u64>) -> Result<(), CheckError> {
     length("entries", entries.len(), 0, RAFT_ENTRIES_MAX)?;
     let bytes = entries.iter().map(|entry| entry.data.len()).sum();
@@ -185,7 +185,7 @@ fn entries(entries: &[RaftEntry], first: Option<u64>) -> Result<(), CheckError> 
 }
 
 impl LeaderRequest {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             LeaderRequest::Register { name, seal: public } => {
@@ -257,7 +257,7 @@ fn check_run(run: &IntentRun) -> Result<(), CheckError> {
 }
 
 impl LeaderReply {
-    /// Whether the message keeps the rules.
+    /// Validates the message.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             LeaderReply::Registered { inbox: id } => inbox(*id),

@@ -11,14 +11,14 @@ use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
 use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 impl InboxChange {
-    /// Whether it and its worker keep the rules.
+    /// Validates the change and its worker.
     pub fn check_with(&self, worker: Option<&WorkerInfo>) -> Result<(), CheckError> {
         range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, LEASE_BATCH_IMAGES_MAX.into())?;
         length("witnesses", worker.map_or(0, |worker| worker.proofs.len()), 0, PLACES_MAX)?;
         self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
     }
 
-    /// Whether it keeps the rules.
+    /// Validates the change.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("name", &self.name)?;
         if !matches!(self.body, InboxAction::Configure { .. }) {
@@ -46,7 +46,7 @@ impl InboxChange {
 }
 
 impl Rules {
-    /// Whether each is within its bounds.
+    /// Whether each rule is within its bounds.
     pub fn check(&self) -> Result<(), CheckError> {
         range("keep_ms", self.keep_ms.unwrap_or(0), 0, KEEP_MS_MAX)?;
         lease_time("lease_ms", self.lease_ms.unwrap_or(0))?;
@@ -57,7 +57,7 @@ impl Rules {
 }
 
 impl Postponement {
-    /// Whether it changes only limits, and only those that its inbox or the cluster has.
+    /// Whether the postponement changes only limits, and only those that its inbox or the cluster has.
     pub fn check(&self) -> Result<(), CheckError> {
         let Rules { max_images, max_bytes, .. } = self.change;
         let allowed = if self.inbox == ALL_INBOXES {
@@ -89,7 +89,7 @@ impl BatchLeases {
 }
 
 impl PoolPlace {
-    /// Whether it can name an image.
+    /// Validates the pool's name and id.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("input.name", &self.name).and(inbox(self.inbox))
     }
@@ -121,7 +121,7 @@ pub(super) fn worker_name(name: &str) -> Result<(), CheckError> {
     length("worker", name.len(), 0, WORKER_NAME_BYTES_MAX)
 }
 
-/// 0 stands for the default.
+/// Checks the duration of a lease or attempt. 0 stands for the default.
 fn lease_time(field: &'static str, ms: u64) -> Result<(), CheckError> {
     if ms == 0 { Ok(()) } else { range(field, ms, LEASE_MS_MIN, WORK_MS_MAX) }
 }

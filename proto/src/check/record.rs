@@ -9,14 +9,14 @@ use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LOST_RECORDS_MAX, PROBE_BYTES_
 use crate::record::{HolderCopies, Ready, Record, RecordBody};
 
 impl Record {
-    /// Whether the record keeps the rules.
+    /// Validates the record.
     pub fn check(&self) -> Result<(), CheckError> {
         self.by.iter().try_for_each(|by| by.check()).and_then(|()| self.body.check())
     }
 }
 
 impl RecordBody {
-    /// Whether the record keeps the rules.
+    /// Validates the record.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             RecordBody::Genesis { cluster: _, members: all, copies, image_bytes_max, is_new: _ } => {

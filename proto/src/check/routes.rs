@@ -6,7 +6,7 @@ use crate::limits::{CONTENT_TYPE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX, PATH_BYTES_
 use crate::routes::{ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, RULES_MAX, Route, RouteRule, RouteStatus, Routed};
 
 impl Route {
-    /// Whether it keeps the rules.
+    /// Validates the route and its rules.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("name", &self.name)?;
         length("rules", self.rules.len(), 0, RULES_MAX)?;

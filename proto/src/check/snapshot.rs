@@ -38,7 +38,7 @@ impl SnapshotPiece {
             + usize::from(self.route.is_some())
     }
 
-    /// Whether each item keeps the rules.
+    /// Validates each item on its own.
     pub fn check(&self) -> Result<(), CheckError> {
         length("items", self.items(), 0, PIECE_ITEMS_MAX)?;
         self.head.iter().try_for_each(SnapshotHead::check)?;

@@ -10,8 +10,8 @@ const BLOCK: usize = 128;
 /// Fewer bytes gain nothing.
 const BYTES_MIN: usize = 16 * BLOCK;
 
-/// A block, and the bytes after it. From a register of 0, they lead where `bytes` lead from `register`. `None` if that
-/// saves no time.
+/// Folds `bytes` into one block and a tail. Their CRC from a register of 0 equals that of `bytes` from `register`.
+/// `None` if folding saves no time.
 #[allow(unsafe_code)]
 pub(super) fn fold<const POLYNOMIAL: u64>(register: u64, bytes: &[u8]) -> Option<([u8; BLOCK], &[u8])> {
     let is_possible = is_x86_feature_detected!("avx2") && is_x86_feature_detected!("vpclmulqdq");

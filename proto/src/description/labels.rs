@@ -36,7 +36,7 @@ impl Details {
         self.with_any_label(key, value)
     }
 
-    /// The same for an image that workers have labelled, which may have more.
+    /// As `with_label`, but with the higher limits for an image that workers have labelled.
     pub fn with_worked_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
         let details = self.with_any_label(key, value)?;
         let user_labels = || details.labels().filter(|(key, _)| !OWN_LABELS.contains(key));

@@ -3,16 +3,16 @@
 use super::{Details, PackedDescription};
 use crate::text_matching::{is_equivalent, is_same_value, other_spelling};
 
-/// Up to so many truth values are tried in every combination of their spellings.
+/// Up to this many boolean labels are tried in every combination of their spellings.
 const COMBINED_MAX: usize = 6;
 
 impl Details {
-    /// Whether each label of `wanted` is here, with a matching value: see `spelling::is_equivalent`.
+    /// Whether each label of `wanted` is here, with a matching value: see `text_matching::is_equivalent`.
     pub fn has_labels_of(&self, wanted: &Details) -> bool {
         wanted.labels().all(|(key, value)| self.label(key).is_some_and(|own| is_equivalent(own, value)))
     }
 
-    /// The same, but `True` is not `true`.
+    /// As `has_labels_of`, but `True` is not `true`.
     pub fn has_exact_labels_of(&self, wanted: &Details) -> bool {
         wanted.labels().all(|(key, value)| self.label(key).is_some_and(|own| is_same_value(own, value)))
     }
@@ -22,13 +22,13 @@ impl Details {
         self.labels().find(|(key, own)| wanted.label(key).is_some_and(|value| !is_equivalent(own, value)))
     }
 
-    /// Whether a label has a truth value.
+    /// Whether a label has a boolean value.
     pub fn has_booleans(&self) -> bool {
         self.labels().any(|(_, value)| other_spelling(value).is_some())
     }
 
     /// How a first attempt may have spelled these details. Only a checksum of that is kept, so each must be tried.
-    /// Truth values past the first few change together.
+    /// Booleans past the first few change together.
     pub fn other_spellings(&self) -> impl Iterator<Item = Details> {
         let booleans = self.labels().filter(|(_, value)| other_spelling(value).is_some()).count();
         (1..1 << booleans.min(COMBINED_MAX + 1)).map(|bits| self.respelled(bits))

@@ -2,7 +2,7 @@
 //!
 //! The standard library's tables change with the compiler, so nodes that were built apart could route differently.
 
-/// The first letter, the last one, the distance between those that are meant, and what is added to each. Ascending.
+/// Runs of letters, ascending: the first, the last, the stride between them, and the offset that folds each.
 #[rustfmt::skip]
 pub(super) const RUNS: [(u32, u32, u32, i32); 207] = [
     (0xB5, 0xB5, 1, 775), (0xC0, 0xD6, 1, 32), (0xD8, 0xDE, 1, 32), (0x100, 0x12E, 2, 1), (0x130, 0x130, 1, -199),

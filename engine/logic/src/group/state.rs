@@ -1,10 +1,10 @@
 //! The replicated state: what every node computes from the same records, in the same order, to the same result.
 //!
-//! It checks each image record again when it is applied, and that judgement is the one that counts (promise P2): the
-//! leader's admission only saves work. Nothing here depends on the node it runs on, on time or on chance; log time is
-//! carried by the records.
+//! The state checks each image record again when it is applied, and that check is the authoritative one (promise P2):
+//! the leader's admission only saves work. Nothing here depends on the node it runs on, on time or on chance; log time
+//! is carried by the records.
 //!
-//! Each part owns its data, keeps its own invariants, and names only `shared`. A test keeps these arrows.
+//! Each part owns its data, keeps its own invariants, and names only `shared`. A test enforces these dependencies.
 //!
 //! | part | owns |
 //! |---|---|
@@ -24,7 +24,7 @@
 //! | `transactions` | records that change several parts |
 //! | `audit_steps` | what the audit trail says about a record |
 //! | `persist` | snapshots |
-//! | `mutants` | wrong decisions that the simulator must find |
+//! | `mutants` | deliberate bugs that the simulator must find |
 
 mod audit_steps;
 mod audit_trail;
@@ -148,7 +148,8 @@ impl State {
                         0
                     }));
                 }
-                // The rules change their meaning, so a choice that is under way must be made again.
+                // Route rules change their meaning here, so images that were routed but not yet accepted must be routed
+                // again.
                 if enabled < Version::CASELESS_ROUTES && *version >= Version::CASELESS_ROUTES {
                     self.routes.revise(index);
                 }
@@ -214,7 +215,8 @@ impl State {
         }
     }
 
-    /// Adds the bytes of the entry that was applied last to the chain. `before` was enabled until then.
+    /// Adds the bytes of the last applied entry to the checksum chain. `before` is the version that was enabled before
+    /// it.
     pub fn extend_checksum_chain(&mut self, before: Version, data: &[u8]) {
         let begins = !ApplyRule::Chain.applies_in(before) && ApplyRule::Chain.applies_in(self.enabled());
         if begins || self.checksum_chain.last().is_some() {
@@ -311,7 +313,7 @@ impl State {
         self.images.descriptions()
     }
 
-    /// No record is judged by a stored description, so a node may move them between memory and disk.
+    /// Applying a record never depends on a stored description, so a node may move them between memory and disk.
     pub(crate) fn descriptions_mut(&mut self) -> &mut Descriptions {
         self.images.descriptions_mut()
     }
@@ -327,12 +329,12 @@ impl State {
         self.cluster.forget_version_reports();
     }
 
-    /// Only a mutant forgets what recognises retries.
+    /// Forgets the decisions by which retries are recognised. Only a mutant calls this.
     pub(crate) fn forget_decisions(&mut self) {
         self.sessions.forget_decisions();
     }
 
-    /// As if `Version::BASE` was enabled. It takes no index, on which the ids in tests depend.
+    /// Acts as if `Version::BASE` were enabled, without using up a log index: the ids in tests depend on the indexes.
     #[cfg(test)]
     pub(crate) fn pretend_base(&mut self) {
         self.cluster.pretend_enabled(Version::BASE);

@@ -1,9 +1,9 @@
 //! The read barrier: some queries need a state with everything that was committed when they came. Otherwise
 //! acknowledged images would come again, a new name or key would be unknown, and images would be missed.
 //!
-//! So they wait for an empty `Probe` in the log (a read through the log, as in section 6.4 of Ongaro's thesis, without
-//! its shortcuts). Only one barrier is under way at a time. It serves everybody who asked before it was requested; the
-//! others wait for the next one.
+//! So these queries wait for an empty `Probe` in the log (a read through the log, as in section 6.4 of Ongaro's thesis,
+//! without its shortcuts). Only one barrier is under way at a time. It serves every query that came before it was
+//! requested; the others wait for the next one.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use crate::io::events::ConnId;
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// What one connection asks.
+/// The queries of one connection that wait for a barrier.
 #[derive(Debug)]
 pub(super) struct BarrierWaiter {
     pub requester: Requester,
-    pub inbox_to_open: Option<String>, // the inbox of that name
-    pub end: Option<RequestId>,        // the last place in its open inbox; a newer request replaces an older one
+    pub inbox_to_open: Option<String>, // the name of the inbox to open
+    pub end: Option<RequestId>,        // a query for the last place of its inbox; only the newest is kept
     pub queries: Vec<ClientRequest>,   // at most `PENDING_QUERIES_MAX`
 }
 
-/// Those that one barrier serves.
+/// The connections and cores that one barrier serves.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     pub conns: BTreeMap<ConnId, BarrierWaiter>,
@@ -49,7 +49,7 @@ pub(super) struct ReadBarrier {
 }
 
 impl ReadBarrier {
-    /// What a connection asks of the next barrier.
+    /// The connection's entry among those that wait for the next barrier. Adds one if needed.
     pub fn waiter(&mut self, core: CoreId, conn: ConnId) -> &mut BarrierWaiter {
         let requester = Requester { core, conn, grant: None };
         let new = BarrierWaiter { requester, inbox_to_open: None, end: None, queries: Vec::new() };
@@ -58,13 +58,13 @@ impl ReadBarrier {
         waiter
     }
 
-    /// The connection is gone.
+    /// Drops the queries of a closed connection.
     pub fn forget(&mut self, conn: ConnId) {
         self.next.conns.remove(&conn);
         self.current.conns.remove(&conn);
     }
 
-    /// Whether to request a barrier now.
+    /// Starts the next barrier if queries wait and none is under way. Returns whether the caller must request it.
     pub fn begin(&mut self) -> bool {
         let is_due = matches!(self.progress, BarrierProgress::Idle)
             && !(self.next.conns.is_empty() && self.next.cores.is_empty());
@@ -75,7 +75,7 @@ impl ReadBarrier {
         is_due
     }
 
-    /// Takes those that can be answered, now that everything up to `applied` is applied.
+    /// Takes the waiters that can be answered, now that everything up to `applied` is applied.
     pub fn take_ready(&mut self, applied: LogIndex) -> Waiters {
         match self.progress {
             BarrierProgress::At(index) if index <= applied => self.end(),
@@ -84,7 +84,7 @@ impl ReadBarrier {
         }
     }
 
-    /// Takes those that waited for the barrier under way.
+    /// Ends the barrier under way, and returns its waiters.
     pub fn end(&mut self) -> Waiters {
         self.progress = BarrierProgress::Idle;
         std::mem::take(&mut self.current)

@@ -44,8 +44,8 @@ impl DescriptionWaits {
         self.queue.insert(at, DescriptionWait { reply, fetched, missing });
     }
 
-    /// A job that misses nothing, or cannot wait. `fetch` has a description read, and returns false if that is
-    /// impossible now.
+    /// Takes a reply that has all its descriptions, or cannot wait any longer. `fetch` starts reading a description,
+    /// and returns false if that is impossible now.
     pub fn take(&mut self, state: &State, mut fetch: impl FnMut(LogIndex) -> bool) -> Option<DescriptionWait> {
         if self.queue.len() > DESCRIPTION_QUERIES_MAX {
             return self.queue.pop_back();

@@ -110,7 +110,7 @@ impl Queries {
         request: RequestId,
         mut scan: Box<ImageScan>,
     ) {
-        // It may have been unregistered while a description was read.
+        // The inbox may have been unregistered while a description was read.
         if let Some(Err(Rejection { refusal, text })) = scan.inbox().map(|(name, inbox)| state.check_inbox(name, inbox))
         {
             return requester.refuse(cx, request, refusal, &text);
@@ -125,7 +125,7 @@ impl Queries {
         }
     }
 
-    /// Tells what a change of an inbox did, with the description of the image that it has leased.
+    /// Replies with the result of an inbox change, adding the descriptions of the images that it leased.
     pub fn on_inbox_changed(
         &mut self,
         cx: &mut Context<'_>,
@@ -179,12 +179,12 @@ impl Queries {
         );
     }
 
-    /// Another node has lost descriptions.
+    /// Queues another node's request for descriptions that it has lost.
     pub fn on_descriptions_request(&mut self, from: CoreAddress, records: Vec<LogIndex>) {
         self.description_waits.add(PendingReply::Peer(from), FetchedDescriptions::new(), records);
     }
 
-    /// Answers those whose descriptions have come. See `Describing::take` for `fetch`.
+    /// Sends the replies whose descriptions have been read. See `DescriptionWaits::take` for `fetch`.
     pub fn resume_description_waits(
         &mut self,
         cx: &mut Context<'_>,
@@ -240,7 +240,7 @@ impl Queries {
         }
     }
 
-    /// Answers with what the name has now.
+    /// Answers a long poll with the current contents of its inbox.
     pub(super) fn end_watch(&mut self, cx: &mut Context<'_>, state: &State, watch: InboxWatch, is_news: bool) {
         if let Ok(Some(page)) =
             state.read(&FetchedDescriptions::new(), |reader| reader.waiting_after(&watch.name, watch.after))

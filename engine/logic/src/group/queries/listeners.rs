@@ -18,16 +18,17 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// An announcement stays valid until the last watch that began before the next one has ended.
 const ANNOUNCEMENT_TTL: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_millis(RECEIVED_WAIT_MS_MAX as u64));
 
-/// The nodes at which clients wait for new images. What exceeds `WATCHES_MAX` is only told later.
+/// The nodes at which clients wait for new images. Beyond `WATCHES_MAX` entries, a node only learns of new images a
+/// tick later.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteListeners {
-    announced: BTreeMap<InboxId, NodeId>,           // which leader, since the last sweep
-    remote: BTreeMap<(InboxId, NodeId), Timestamp>, // until when
+    announced: BTreeMap<InboxId, NodeId>, // the leader that was told, since the last sweep
+    remote: BTreeMap<(InboxId, NodeId), Timestamp>, // when each announcement expires
     next_sweep_at: Timestamp,
 }
 
 impl RemoteListeners {
-    /// A client waits at this node.
+    /// Announces to the leader that a client waits for this inbox here, at most once in each interval.
     pub(super) fn on_watch(&mut self, cx: &mut Context<'_>, inbox: InboxId) {
         let leader = cx.view.leader;
         let has_remote_leader = ![NodeId(0), cx.me.node].contains(&leader);
@@ -46,7 +47,7 @@ impl RemoteListeners {
         }
     }
 
-    /// The other nodes at which somebody waits for this inbox.
+    /// The other nodes at which a client waits for this inbox.
     pub fn nodes_for(&self, inbox: InboxId) -> impl Iterator<Item = NodeId> {
         self.remote.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).map(|((_, node), _)| *node)
     }

@@ -64,7 +64,7 @@ pub(super) struct Queries {
 }
 
 impl Queries {
-    /// A core of this node asks.
+    /// Handles a request from a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, state: &State, core: CoreId, note: CoreNote) {
         match note {
             CoreNote::Unclaimed { mut images } => {
@@ -109,7 +109,7 @@ impl Queries {
         }
     }
 
-    /// A record was applied.
+    /// Wakes the subscriptions and long polls that an applied record affects.
     pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &ApplyOutcome) {
         if let Some(fresh) = outcome.accepted() {
             self.unannounced.extend(fresh);
@@ -144,7 +144,7 @@ impl Queries {
         self.receipts.on_freed(cx, state, outcome.freed());
     }
 
-    /// Serves those who wait for the images that were just accepted. Returns their inboxes.
+    /// Serves the subscriptions and long polls that wait for the images that were just accepted. Returns their inboxes.
     pub fn announce_accepted(&mut self, cx: &mut Context<'_>, state: &State) -> Vec<InboxId> {
         let fresh = Vec::from_iter(std::mem::take(&mut self.unannounced));
         self.subscriptions.on_new_images(state, &fresh, cx.out);
@@ -157,7 +157,7 @@ impl Queries {
         self.subscriptions.on_state_replaced(state, cx.out);
     }
 
-    /// Time passes.
+    /// Answers long polls that are due, retries stalled pulls, and reports subscriptions to the leader.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
         self.listeners.on_tick(cx.now.mono);
@@ -189,7 +189,7 @@ impl Queries {
         }
     }
 
-    /// Answers those whose read barrier is applied, and requests one for the others.
+    /// Answers the queries whose read barrier is applied, and requests one for the others.
     pub fn advance_barrier(&mut self, cx: &mut Context<'_>, state: &State) {
         let Waiters { conns, cores } = self.barrier.take_ready(state.applied());
         for (core, round) in cores {
@@ -214,7 +214,7 @@ impl Queries {
         }
     }
 
-    /// A client asks.
+    /// Answers a client's query, or defers it until the state is fresh enough.
     fn on_query(
         &mut self,
         cx: &mut Context<'_>,
@@ -335,7 +335,7 @@ impl Queries {
         }
     }
 
-    /// These inboxes have changed.
+    /// Answers the long polls of inboxes that have changed.
     fn wake_watches(&mut self, cx: &mut Context<'_>, state: &State, inboxes: impl IntoIterator<Item = InboxId>) {
         for inbox in inboxes {
             while let Some(watch) = self.watches.take_for_inbox(inbox) {
@@ -379,7 +379,7 @@ fn deadline_after(cx: &Context<'_>, wait_ms: u32) -> Timestamp {
 
 fn answer_watch(cx: &mut Context<'_>, watch: &InboxWatch, page: WaitingPage, is_news: bool) {
     let message = ClientReply::Waiting { request: watch.request, page };
-    // A fresh listing has cost a record in the log, so it always counts.
+    // A fresh listing has cost a record in the log, so it always counts as a query, and never as a notification.
     if is_news && !watch.is_fresh {
         watch.requester.reply_with_change(cx, message)
     } else {

@@ -13,18 +13,18 @@ use crate::group::state::{Freed, State};
 use crate::io::context::Context;
 use crate::io::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 
-/// Deadline of a query, and its number.
+/// The deadline of a query, and a serial number that makes the key unique.
 type DeadlineKey = (Timestamp, u64);
 
 /// Queries that wait until an image is received.
 #[derive(Debug, Default)]
 pub(super) struct ReceiptWaits {
     waiting: BTreeMap<DeadlineKey, (LogIndex, ReceiptQuery)>, // each with one of its records that still exists
-    by_record: BTreeSet<(LogIndex, DeadlineKey)>,             // the same
+    by_record: BTreeSet<(LogIndex, DeadlineKey)>,             // an index of `waiting`
     query_count: u64,                                         // number of queries so far
 }
 
-/// Who asks about which records.
+/// A client's query whether the images of these records were received.
 #[derive(Debug)]
 pub(super) struct ReceiptQuery {
     pub requester: Requester,
@@ -33,7 +33,7 @@ pub(super) struct ReceiptQuery {
 }
 
 impl ReceiptQuery {
-    /// Whether it asks about an image that its key may not see.
+    /// Whether the query asks about an image that its key may not see.
     fn is_forbidden(&self, state: &State) -> bool {
         let Some(grant) = &self.requester.grant else { return false };
         self.records.iter().any(|&record| state.is_hidden_from(grant, record))
@@ -60,7 +60,7 @@ impl ReceiptQuery {
 }
 
 impl ReceiptWaits {
-    /// Answers now if there is nothing to wait for.
+    /// Answers the query now if there is nothing to wait for, and otherwise stores it until its deadline.
     pub fn on_query(&mut self, cx: &mut Context<'_>, state: &State, deadline: Timestamp, query: ReceiptQuery) {
         let open = query.records.iter().find(|&&record| state.missing_receipts(&[record]) > 0);
         let Some(&open) = open else { return query.answer(cx, state) };
@@ -77,7 +77,7 @@ impl ReceiptWaits {
         self.waiting.insert(due, (open, query));
     }
 
-    /// The last receivers of these records have acknowledged.
+    /// Re-evaluates the queries that waited for these records, whose last receivers have acknowledged.
     pub fn on_freed(&mut self, cx: &mut Context<'_>, state: &State, freed: &[Freed]) {
         if self.by_record.is_empty() {
             return;

@@ -28,19 +28,19 @@ const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// The repair rate is averaged over this many samples.
 const RATE_SAMPLES: usize = 60;
 
-/// The last report of each core, and who asked for new ones.
+/// The last report of each core, and the status queries that wait for new ones.
 #[derive(Debug, Default)]
 pub(crate) struct CoreReports {
     cores: u16,
     last: SmallMap<CoreId, CoreReport>,
     queries: Vec<StatusQuery>,
     pace: RepairPace,             // as last told to the cores
-    core_space: Arc<[CoreSpace]>, // the same
+    core_space: Arc<[CoreSpace]>, // as last told to the cores
     outboxes: StallDetector<String>,
     next_sample_at: Timestamp,
     repair_samples: VecDeque<(Timestamp, u64)>, // the time, and the bytes repaired so far
-    // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they
-    // count as repairs.
+    // The unapplied log entries, as of the start, that name this node as a holder. No core has checked their bytes yet,
+    // so they count as repairs.
     unchecked: Vec<LogIndex>,
 }
 
@@ -67,8 +67,8 @@ impl CoreReports {
         self.unchecked.retain(|&index| applied < index && index <= last);
     }
 
-    /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard
-    /// count as a repair.
+    /// Asks all cores for a new report, to answer a status query that came in at `core`. With `lack_claims`, the cores
+    /// have not been told all their claims yet, which counts as one repair.
     pub fn on_status_query(
         &mut self,
         cx: &mut Context<'_>,
@@ -107,7 +107,7 @@ impl CoreReports {
         }
         let answered: Vec<StatusQuery> = self.queries.extract_if(.., |asked| asked.missing.is_empty()).collect();
         for StatusQuery { core, conn, request, unchecked, .. } in answered {
-            // First, so that the space which a client is told can be used.
+            // Broadcast first, so that the free space that the client sees is really usable.
             self.broadcast_core_space(cx);
             let (status, mut condition) = status();
             let mut status = Box::new(self.with_cores(status));
@@ -135,7 +135,7 @@ impl CoreReports {
         self.last.get(&report.status.core).is_some_and(|last| retired(report) > retired(last))
     }
 
-    /// Time passes.
+    /// Once in each `REPORT_INTERVAL`, broadcasts free space, samples the repair rate, and looks for stalled outboxes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         if cx.now.mono < self.next_sample_at {
             return;
@@ -167,7 +167,7 @@ impl CoreReports {
         if is_known { Some(DiskUsage { used_bytes, free_bytes: self.free_bytes() }) } else { None }
     }
 
-    /// See `Condition::reads_all`. The cores must have reported since they heard their claims.
+    /// See `NodeCondition::reads_all`. The cores must have reported since they were told their claims.
     pub fn reads_all(&self, state: &State, node: NodeId) -> bool {
         let sum = |count: fn(&CoreReport) -> u64| self.last.values().map(count).sum::<u64>();
         // After a start, a core may not know that a new copy counts already.
@@ -246,8 +246,8 @@ impl CoreReports {
         }
     }
 
-    /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may
-    /// have to store it.
+    /// Tells the cores when the repair rate limit changes. An image accepted anywhere ends the idle time, since the
+    /// node that supplies a repair may have to store it.
     pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_at: Option<Timestamp>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
         let is_idle = cores > 0 && accepted_at.is_none_or(|at| cx.now.mono >= at + IDLE_AFTER);
@@ -292,8 +292,8 @@ fn add_faults(condition: &mut NodeCondition, report: &CoreReport) {
     }
 }
 
-/// Names a file for each drive that fails its reads. One that is late or forbidden is a fault even after its images
-/// were repaired.
+/// Names a file for each drive that fails its reads. A read that hangs or lacks permission is a fault even after its
+/// images were repaired.
 fn add_failed_reads(condition: &mut NodeCondition, failed_reads: &[FailedDrive]) {
     for read in failed_reads {
         let is_permanent = read.is_late || read.is_forbidden;

@@ -23,7 +23,7 @@ pub(super) struct Subscriptions {
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
     next_report_at: Timestamp,                  // when the leader is told next
     pub missing_descriptions: Vec<BlockedPull>, // for `DescriptionWaits`
-    pub stalled: Vec<ConnId>,                   // it could not help these; tried again with the next tick
+    pub stalled: Vec<ConnId>,                   // pulls whose descriptions were unreadable; retried each tick
 }
 
 /// A pull, and the records whose descriptions it waits for.
@@ -64,7 +64,8 @@ impl Subscriptions {
         self.by_inbox.get(&inbox).map_or(0, |conns| conns.len() as u64)
     }
 
-    /// Tells the leader regularly which inboxes that drop have a receiver, who needs time for the oldest image.
+    /// Tells the leader regularly which drop-oldest inboxes have a connected receiver, so that the image being
+    /// delivered is not dropped.
     pub fn report_to_leader(&mut self, cx: &mut Context<'_>, state: &State) {
         if cx.now.mono < self.next_report_at || cx.view.leader == NodeId(0) {
             return;
@@ -96,7 +97,7 @@ impl Subscriptions {
         self.missing_descriptions.extend(serve(state, &FetchedDescriptions::new(), conn, subscription, out));
     }
 
-    /// Descriptions for a pull were read, or it is time to try again.
+    /// Serves a blocked pull again, after its descriptions were read or on a tick.
     pub fn resume(&mut self, state: &State, conn: ConnId, fetched: &FetchedDescriptions, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
         subscription.awaits_descriptions = false;
@@ -128,7 +129,7 @@ impl Subscriptions {
         }
     }
 
-    /// These inboxes have new entries.
+    /// Serves the waiting pulls of inboxes that have new entries.
     pub fn on_new_images(&mut self, state: &State, inboxes: &[InboxId], out: &mut Vec<Effect>) {
         for conn in inboxes.iter().filter_map(|inbox| self.by_inbox.get(inbox)).flatten() {
             let subscription = self.by_conn.get_mut(conn).expect("both maps change together");
@@ -143,8 +144,8 @@ fn notify_unregistered(conn: ConnId, subscription: &Subscription, out: &mut Vec<
     out.push(Effect::Notify { core: subscription.core, note });
 }
 
-/// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection
-/// what this one was to deliver, it must learn that.
+/// Sends entries to a core that waits for them. If there are none, it tells the core of any acknowledgement that came
+/// over another connection. Returns the pull if descriptions must be read first.
 fn serve(
     state: &State,
     fetched: &FetchedDescriptions,

@@ -16,13 +16,13 @@ use crate::io::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 #[derive(Debug, Default)]
 pub(super) struct InboxWatches {
     by_id: BTreeMap<WatchId, InboxWatch>,
-    by_inbox: BTreeSet<(InboxId, WatchId)>, // the same
-    by_due: BTreeSet<(Timestamp, WatchId)>, // the same
+    by_inbox: BTreeSet<(InboxId, WatchId)>, // an index of `by_id`
+    by_due: BTreeSet<(Timestamp, WatchId)>, // an index of `by_id`
 }
 
 type WatchId = (ConnId, RequestId);
 
-/// Who waits for which images.
+/// A long poll for the images of an inbox after the place `after`.
 #[derive(Debug)]
 pub(super) struct InboxWatch {
     pub requester: Requester,
@@ -40,7 +40,7 @@ impl InboxWatches {
         self.by_id.len() < WATCHES_MAX
     }
 
-    /// It replaces one of the same request.
+    /// Adds a watch, replacing any earlier one of the same request.
     pub fn add(&mut self, watch: InboxWatch) {
         let id = (watch.requester.conn, watch.request);
         self.remove(id);

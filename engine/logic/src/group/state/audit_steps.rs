@@ -108,7 +108,7 @@ fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Op
     Some(step(AuditAction::Key, &grant.name, &detail))
 }
 
-/// Receivers and workers register at every start, which changes nothing.
+/// Receivers and workers register at every start. A registration that changes nothing is not audited.
 fn registration_step(
     state: &StateBefore<'_>,
     name: &str,
@@ -164,7 +164,7 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
         }
         HistoryAction::DeleteWaiting { .. } => Some(step(AuditAction::Drop, name, "waiting")),
         HistoryAction::DeleteRetained { .. } => Some(step(AuditAction::Drop, name, "retained")),
-        // Its answer counts places.
+        // The outcome counts places, not images, so the count is set here.
         HistoryAction::Erase { record, .. } if name.is_empty() => {
             let is_new = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
             if is_new { Some(AuditStep { images: 1, ..step(AuditAction::Erase, "", "") }) } else { None }
@@ -174,7 +174,7 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
         HistoryAction::NoteErasure { order, images } => {
             Some(AuditStep { images: *images, is_total: true, ..step(AuditAction::Erase, "", order) })
         }
-        // With places, undoing many images would push all other events out of the trail.
+        // The detail omits the place, so that undos merge into one event and cannot push all others out of the trail.
         HistoryAction::Undo { reviewer, result, .. } => {
             let decision = if result.is_some() { "sent on" } else { "done" };
             Some(step(AuditAction::Undo, name, &format!("{decision} by {reviewer}")))
@@ -211,7 +211,7 @@ fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep
 }
 
 impl AuditStep {
-    /// With the count of its images; `None` if the record has done nothing.
+    /// Adds the number of images from the outcome. Returns `None` if the record had no effect.
     pub(crate) fn with_outcome(mut self, outcome: &ApplyOutcome) -> Option<AuditStep> {
         let images = match outcome {
             ApplyOutcome::Ignored

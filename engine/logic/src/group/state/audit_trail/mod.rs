@@ -9,7 +9,7 @@ use proto::time::WallTime;
 use super::shared::CowMap;
 use crate::io::mutant::{Mutant, sized};
 
-/// So many of the newest events may still get further steps.
+/// How many of the newest events may still get further steps.
 const OPEN_EVENTS: usize = 32;
 /// A step after a longer pause begins another event.
 const PAUSE_MS_MAX: u64 = 10 * 60_000;
@@ -52,14 +52,14 @@ impl AuditTrail {
         self.events().rev().take(OPEN_EVENTS).map(|event| event.last_record).max().unwrap_or_default()
     }
 
-    /// A record at or after the last erasure; 0 if there was none. Any event that is forgotten may have been one.
+    /// A record at or after the last erasure; 0 if there was none. Any forgotten event may have been one.
     pub(crate) fn last_erasure(&self) -> LogIndex {
         let erasures = self.events().filter(|event| event.action == AuditAction::Erase.as_str());
         let known = erasures.map(|event| event.last_record).max().unwrap_or_default();
         if self.forgotten == 0 {
             return known;
         }
-        // No forgotten event got a step after so many others had begun.
+        // An event gets no further step once `OPEN_EVENTS` later ones have begun, which bounds the forgotten ones.
         known.max(self.events().nth(OPEN_EVENTS).map_or_else(|| self.last_record(), |event| event.record))
     }
 
@@ -81,7 +81,7 @@ impl AuditTrail {
         };
         let open = self.events().rev().take(OPEN_EVENTS);
         let alike = open.filter(|event| event.action == action && event.subject == step.subject);
-        // A change is no repetition if another one has come between.
+        // A change does not count as a repetition if a different one came in between.
         let earlier = alike.take(if step.action.counts_images() { OPEN_EVENTS } else { 1 }).find(is_same);
         let mut event = earlier.cloned().unwrap_or_else(|| {
             let mut event = AuditEvent::default();
@@ -119,7 +119,7 @@ impl AuditTrail {
         Some(self.events.take_frozen()?.into_iter().map(|(_, event)| event).collect())
     }
 
-    /// That of a snapshot. Its events are still to come.
+    /// An empty trail with the counts of a snapshot. `restore_event` adds its events.
     pub(crate) fn restore(forgotten: u64, forgotten_ms: u64) -> AuditTrail {
         AuditTrail { forgotten, forgotten_ms, ..AuditTrail::default() }
     }

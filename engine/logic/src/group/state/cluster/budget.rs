@@ -1,12 +1,12 @@
 //! Estimates the memory that the state uses, against the budget of the smallest member. Each item has a fixed cost, so
 //! every node computes the same figure.
 //!
-//! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
+//! Over budget, only requests that grow the state are refused, and only the default history is deleted to free memory.
 
 use proto::capacity::{ITEM_COST_BYTES, MemoryUsage, NodeCapacity};
 use proto::limits::CHUNK_BYTES_MAX;
 
-/// An image, and its first chunk on a holder.
+/// The bytes counted for an image and for its first chunk on a holder.
 const IMAGE_COST: u64 = 64;
 const PLACE_COST: u64 = 8;
 const RETAINED_COST: u64 = 20;
@@ -25,7 +25,7 @@ pub(crate) struct ItemCounts {
     pub retained: u64,
     /// Images of pools that a worker has had.
     pub attempted: u64,
-    /// Further ones at `ITEM_COST_BYTES`.
+    /// All other items, which cost `ITEM_COST_BYTES` each.
     pub items: u64,
 }
 
@@ -45,7 +45,8 @@ impl ItemCounts {
         memory
     }
 
-    /// A failed image costs more than a fresh one. So beyond the budget, failures must not go on without an end.
+    /// Whether fresh images may be leased. An attempted image costs more than a fresh one, so over budget their number
+    /// is capped.
     pub fn allows_attempts(&self, smallest: NodeCapacity) -> bool {
         self.memory(smallest).image_percent() < 100 || self.attempted * ITEM_COST_BYTES < image_bytes_max(smallest) / 4
     }
@@ -56,12 +57,12 @@ pub(super) fn waiting_images_max(smallest: NodeCapacity) -> u64 {
     image_bytes_max(smallest) / (IMAGE_COST + PLACE_COST)
 }
 
-/// How many are retained by default: those that take a tenth of the memory.
+/// How many images the default history may retain: as many as fit into a tenth of the memory for images.
 pub(crate) fn retained_images_max(smallest: NodeCapacity) -> u64 {
     image_bytes_max(smallest) / 10 / (IMAGE_COST + RETAINED_COST)
 }
 
-/// A quarter is for sessions.
+/// The memory for images: three quarters of the budget. The rest is for sessions.
 fn image_bytes_max(smallest: NodeCapacity) -> u64 {
     smallest.memory_bytes - smallest.memory_bytes / 4
 }

@@ -1,8 +1,8 @@
 //! Detects divergent logs with a hash chain over all applied entries. It starts where `ApplyRule::Chain` begins.
 //!
-//! Two nodes can only compare it at an entry for which both still know it. So a node remembers it for its latest
-//! entries, and the state keeps checkpoints where logs diverge: at a term's first entry, and at the next, since first
-//! entries are all alike.
+//! Two nodes can only compare the checksum at an entry for which both still know it. So a node remembers it for its
+//! latest entries, and the state keeps checkpoints where logs diverge: at a term's first entry, and at the next, since
+//! first entries are all alike.
 
 use std::collections::VecDeque;
 
@@ -28,16 +28,16 @@ pub struct ChecksumChain {
 /// What comparing two logs shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogMatch {
-    /// They are the same up to the entry.
+    /// The logs are the same up to the entry.
     Same,
-    /// They differ at the entry or before it.
+    /// The logs differ at the entry or before it.
     Different,
-    /// Nothing that both know differs.
+    /// No difference was found, but the checksums that both nodes know do not prove equality.
     Unknown,
 }
 
 impl ChecksumChain {
-    /// From a snapshot.
+    /// Restores the chain from a snapshot.
     pub(crate) fn restore(upto: LogIndex, checksum: Option<u64>, checkpoints: Vec<Checkpoint>) -> ChecksumChain {
         ChecksumChain { upto, recent: checksum.into_iter().collect(), checkpoints }
     }

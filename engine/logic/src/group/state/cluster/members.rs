@@ -15,7 +15,8 @@ use crate::group::state::shared::{ApplyOutcome, HolderList};
 use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 
-/// Each incarnation of a node follows the one before it, and a data directory begins only one.
+/// The members of the cluster. Each incarnation of a node follows the one before it, and a data directory begins only
+/// one.
 #[derive(Clone, Debug, Default)]
 pub struct MemberTable {
     ring: Ring,
@@ -32,7 +33,7 @@ pub(super) enum Comeback {
 }
 
 impl MemberTable {
-    /// From a snapshot of this log time.
+    /// Restores the table from a snapshot taken at log time `now`.
     pub(crate) fn restore(
         ring: Ring,
         down: Vec<(NodeId, DownNode)>,
@@ -52,7 +53,7 @@ impl MemberTable {
         &self.ring
     }
 
-    /// How many do not leave.
+    /// The number of members that are not leaving.
     pub fn staying_count(&self) -> usize {
         self.all().filter(|member| member.leaving == LeaveMode::No).count()
     }
@@ -88,14 +89,14 @@ impl MemberTable {
         self.rejoined.get(&node).copied()
     }
 
-    /// Whether this core counts as one that has, or gets, the bytes of an image: its node lives with the same data
-    /// directory and is expected back.
+    /// Whether this core counts as one that has, or gets, the bytes of an image: its node has the same incarnation, and
+    /// is not gone.
     pub fn is_living(&self, holder: &Holder) -> bool {
         self.member_of(holder)
             .is_some_and(|member| member.incarnation == holder.incarnation && !self.is_gone(member.node))
     }
 
-    /// Those of the holders that live, one for each node.
+    /// The holders for which `is_living` holds, at most one for each node.
     pub fn living<'a>(&self, holders: impl Iterator<Item = &'a Holder>) -> Vec<Holder> {
         let mut living: Vec<Holder> = Vec::new();
         for holder in holders {
@@ -142,18 +143,18 @@ impl MemberTable {
         self.rejoined.iter().map(|(&node, &nonce)| (node, nonce)).collect()
     }
 
-    /// Only a living node that is up can supply bytes, or get them.
+    /// Whether the holder is living and its node is up. Only then can it supply or receive bytes.
     pub(crate) fn is_up(&self, holder: &Holder) -> bool {
         self.is_living(holder) && self.member_of(holder).is_some_and(|member| member.up)
     }
 
-    /// A living node of weight 0 is to be left: its copies go elsewhere.
+    /// Whether the holder is living and its node has a weight. A node of weight 0 is being drained.
     pub(crate) fn is_staying(&self, holder: &Holder) -> bool {
         self.is_living(holder) && self.member_of(holder).is_some_and(|member| member.weight > 0)
     }
 
-    /// Whether the bytes on a core do not count any more: its incarnation is over, or what only its node has was given
-    /// up.
+    /// Whether the bytes on a core do not count any more: its incarnation is over, or its node is down and leaves with
+    /// `LeaveMode::Anyway`.
     pub(crate) fn is_obsolete(&self, holder: &Holder) -> bool {
         let Some(member) = self.member_of(holder) else { return true };
         let is_given_up = member.leaving == LeaveMode::Anyway
@@ -216,7 +217,7 @@ impl MemberTable {
         ApplyOutcome::Changed
     }
 
-    /// Applies `RecordBody::Voters`. It is not validated again: it has counted since it was in the log.
+    /// Applies `RecordBody::Voters`. It is not validated again: it took effect when it was appended to the log.
     pub(crate) fn change_voters(&mut self, index: LogIndex, nodes: &[NodeId]) -> ApplyOutcome {
         let changed = self.all().filter(|member| member.voter != nodes.contains(&member.node));
         for member in changed.cloned().collect::<Vec<Member>>() {
@@ -225,7 +226,7 @@ impl MemberTable {
         ApplyOutcome::Changed
     }
 
-    /// Applies `RecordBody::Leave`. A node that is down is not expected back then.
+    /// Applies `RecordBody::Leave`. A leaving node that is down counts as gone.
     pub(crate) fn leave(&mut self, index: LogIndex, node: NodeId, leaving: LeaveMode) -> ApplyOutcome {
         let Some(known) = self.get(node) else { return ApplyOutcome::Ignored };
         self.upsert(index, Member { leaving, weight: 0, ..known.clone() });
@@ -239,7 +240,7 @@ impl MemberTable {
         self.ring = Ring::new(RingEpoch(index.0), members.to_vec());
     }
 
-    /// A `RecordBody::RingChange` that was proposed for a former incarnation does nothing.
+    /// Applies `RecordBody::RingChange`. One that was proposed for a former incarnation does nothing.
     pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, now: LogTime) -> Option<Comeback> {
         let &RecordBody::RingChange { node, incarnation, cores, up, ref client_address, ref peer_address, rejoin } =
             body

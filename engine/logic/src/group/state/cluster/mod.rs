@@ -6,9 +6,9 @@
 //! | `members` | which nodes belong to it, which are up, and with which incarnation |
 //! | `versions` | the version that is enabled, and what each member runs |
 //! | `budget` | how much memory the state counts as using |
-//! | `placement` | whether an image's holders are enough, and which one makes way |
+//! | `placement` | whether an image's holders are enough, and which one a new copy replaces |
 //! | `checksum_chain` | the checksum by which nodes notice that their logs differ |
-//! | `timelines` | which leader wrote which entries, in this past and no other |
+//! | `timelines` | which leader wrote which entries, so that a restore from a backup is detected |
 
 mod budget;
 mod checksum_chain;
@@ -46,10 +46,10 @@ use crate::io::view::{Capacities, FillLevel, fill_level};
 /// The settings as they are stored.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClusterConfig {
-    /// 0 follows the number of voters.
+    /// The number of copies; 0 derives it from the number of voters.
     pub copies: u8,
     pub image_bytes_max: u64,
-    /// After which a node that is down counts as gone.
+    /// Seconds after which a node that is down counts as gone.
     pub gone_s: u32,
     /// How many nodes should vote.
     pub voters: u8,
@@ -71,11 +71,11 @@ pub struct ClusterState {
     members: MemberTable,
     versions: Versions,
     capacities: Arc<Capacities>,
-    smallest: Option<NodeCapacity>, // of them, by memory
+    smallest: Option<NodeCapacity>, // the capacity with the least memory
 }
 
 impl ClusterState {
-    /// From a snapshot.
+    /// Restores the cluster's state from a snapshot.
     pub(crate) fn restore(
         id: ClusterId,
         config: ClusterConfig,
@@ -89,12 +89,12 @@ impl ClusterState {
         cluster
     }
 
-    /// Unknown before the first record.
+    /// The cluster's id; `ClusterId::UNKNOWN` before the first record.
     pub fn id(&self) -> ClusterId {
         self.id
     }
 
-    /// Its nodes.
+    /// The member nodes.
     pub fn members(&self) -> &MemberTable {
         &self.members
     }
@@ -111,10 +111,10 @@ impl ClusterState {
         }
     }
 
-    /// Copies that make an image accepted: as configured, or one more than the voters that may be lost, and never more
-    /// than nodes.
+    /// The copies needed to accept an image: as configured, or else a majority of the voters. Never more than there are
+    /// nodes.
     pub fn copies(&self) -> u8 {
-        // Those that leave count until they are removed: their images get copies elsewhere first.
+        // Leaving members count until they are removed: their images get copies elsewhere first.
         let members = self.members.count();
         let configured = usize::from(self.config.copies);
         let wanted = if configured == 0 { self.voters_among(members) / 2 + 1 } else { configured };
@@ -136,17 +136,17 @@ impl ClusterState {
         self.voters_among(self.members.staying_count())
     }
 
-    /// Whether it was formed by a program with `ApplyRule::SizedDefaults`.
+    /// Whether the cluster was formed by a program with `ApplyRule::SizedDefaults`.
     pub fn is_new(&self) -> bool {
         self.config.is_new
     }
 
-    /// What the members have said about their space. It is another map after each change.
+    /// The capacity that each member has reported. Each change makes a new `Arc`.
     pub fn capacities(&self) -> &Arc<Capacities> {
         &self.capacities
     }
 
-    /// Whether the limits for inboxes may be about to rise: all members that have not told their capacity are up.
+    /// Whether the limits for inboxes may be about to rise: all members that have not reported their capacity are up.
     pub fn awaits_capacities(&self) -> bool {
         self.config.is_new
             && self.capacities.len() < self.members.count()
@@ -179,7 +179,7 @@ impl ClusterState {
         &self.versions
     }
 
-    /// The member with the least memory; `None` until one has told its own.
+    /// The member with the least memory; `None` until one has reported its capacity.
     pub(crate) fn smallest(&self) -> Option<NodeCapacity> {
         self.smallest
     }
@@ -194,7 +194,7 @@ impl ClusterState {
         OUTBOX_IMAGES_MAX.max(if self.config.is_new { self.config.inbox_max.images / OUTBOXES } else { 0 })
     }
 
-    /// The images that all disks can take.
+    /// The image bytes that all disks together can store, given the number of copies.
     pub(crate) fn capacity_bytes(&self) -> u64 {
         self.capacities.values().fold(0, |sum: u64, capacity| sum.saturating_add(capacity.disk_bytes))
             / u64::from(self.copies())
@@ -245,7 +245,7 @@ impl ClusterState {
         ApplyOutcome::Changed
     }
 
-    /// Returns whether `ApplyRule::SizedDefaults` begins with this.
+    /// Enables a version. Returns whether `ApplyRule::SizedDefaults` begins with it.
     pub(crate) fn enable(&mut self, version: Version, is_new: bool) -> bool {
         let rule = ApplyRule::SizedDefaults;
         let sets_defaults = !rule.applies_in(self.versions.enabled()) && rule.applies_in(version);
@@ -304,7 +304,7 @@ impl ClusterState {
         self.find_smallest();
     }
 
-    /// Without a record, and also backwards.
+    /// Sets the enabled version without a record, even to an older one.
     #[cfg(test)]
     pub(crate) fn pretend_enabled(&mut self, version: Version) {
         self.versions = Versions::restore(version, self.versions.reports());
@@ -319,7 +319,7 @@ impl ClusterState {
         self.smallest = self.capacities.values().min_by_key(|capacity| capacity.memory_bytes).copied();
     }
 
-    /// One inbox may take half of memory and disks, unless an operator has set its limits. They never fall by
+    /// Raises the inbox limits to half of memory and disks, unless an operator has set them. They never fall by
     /// themselves, since an inbox that drops its oldest images would lose some.
     fn raise_limits(&mut self) {
         let images = self.smallest.map_or(0, budget::waiting_images_max);

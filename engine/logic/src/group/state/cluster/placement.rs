@@ -8,8 +8,8 @@
 //! An image whose copies are all in one zone gets one in another zone in the same way, in place of one of the former.
 //! Nodes without a zone count as one more zone, as on the ring.
 //!
-//! Likewise, a copy on a full node moves to one that has much space. A holder being replaced (`Replacing`) also
-//! stays until the new copy is whole.
+//! Likewise, a copy on a full node moves to one that has plenty of space. A holder being replaced (`Replacing`) also
+//! stays until the new copy is complete.
 
 use proto::cluster_change::LeaveMode;
 use proto::condition::NodeCondition;
@@ -25,16 +25,16 @@ use crate::io::mutant::Mutant;
 use crate::io::small_map::SmallMap;
 use crate::io::view::{Capacities, FillLevel, fill_level};
 
-/// What every image should have, with the members as they are now.
+/// The placement policy, for the members as they are now.
 pub(crate) struct CopyPlacement<'a> {
     members: &'a MemberTable,
     capacities: &'a Capacities,
-    copies: usize,       // fewer nodes cannot store more
-    is_spread: bool,     // they are in at least two zones
+    copies: usize,       // as configured, but at most the nodes that take copies
+    is_spread: bool,     // copies must span at least two zones
     can_rebalance: bool, // some node is full, and another one has much space
 }
 
-/// What an image lacks of that.
+/// What an image lacks under the placement policy.
 #[derive(Clone, Copy)]
 pub(crate) enum Deficit<'a> {
     Copy,
@@ -93,12 +93,12 @@ impl<'a> CopyPlacement<'a> {
         condition.last_copies = last.into_iter().collect();
     }
 
-    /// Whether too few nodes store an image. Nobody can copy a damaged one.
+    /// Whether too few nodes store an image. Damaged images do not count, since they cannot be copied.
     pub fn is_under_replicated(&self, holders: &HolderList) -> bool {
         self.missing_copies(holders) > 0
     }
 
-    /// How many more should.
+    /// How many more nodes should store the image.
     pub fn missing_copies(&self, holders: &HolderList) -> usize {
         if holders.complete.is_empty() {
             0
@@ -128,7 +128,7 @@ impl<'a> CopyPlacement<'a> {
         self.deficit(holders.complete.iter().chain(getting))
     }
 
-    /// The holder on a full node whose place this member can take, without the image losing a zone.
+    /// The position of a holder on a full node that this member can replace, without the image losing a zone.
     pub fn full_holder_to_replace(&self, whole: &[Holder], member: &Member) -> Option<usize> {
         if member.weight == 0
             || fill_level(self.capacities, member.node) != FillLevel::Low
@@ -158,10 +158,10 @@ impl<'a> CopyPlacement<'a> {
                 || Mutant::ReleaseUnjudged.is_planted())
     }
 
-    /// `new` begins to fetch an image. `None` if that is not needed.
+    /// Adds `new` as a holder that is fetching the image. `None` if that copy is not needed.
     pub fn begin_copy(&self, holders: &HolderList, new: Holder, replaced: Option<&Holder>) -> Option<HolderChange> {
         let whole = &holders.complete;
-        // One that is down may have all bytes already.
+        // An incoming holder that is down stays listed: it may have all bytes already.
         let (mut incoming, released): (Vec<Holder>, Vec<Holder>) =
             holders.incoming.iter().partition(|holder| self.members.is_staying(holder));
         let is_new = whole.iter().chain(&incoming).all(|holder| holder.address.node != new.address.node);
@@ -175,8 +175,8 @@ impl<'a> CopyPlacement<'a> {
         Some(HolderChange { holders: HolderList { complete: whole.clone(), incoming }, released })
     }
 
-    /// `new` has all bytes, and takes the place of one that is gone, leaving, replaced, or in a crowded zone. So an
-    /// image never has fewer than before, and never more than it needs. `None` if it was not getting them.
+    /// Makes `new` a complete holder, in place of one that is gone, leaving, replaced, or in a crowded zone. So an
+    /// image never has fewer copies than before, nor more than it needs. `None` if `new` was not fetching it.
     pub fn finish_copy(
         &self,
         holders: &HolderList,
@@ -203,7 +203,7 @@ impl<'a> CopyPlacement<'a> {
         Some(HolderChange { holders: HolderList { complete, incoming }, released })
     }
 
-    /// One for each node that stores an image, unless that is to be left.
+    /// The living holders, one for each node, without those on nodes that are being drained.
     fn staying<'h>(&self, holders: impl Iterator<Item = &'h Holder>) -> Vec<Holder> {
         let mut staying = self.members.living(holders);
         staying.retain(|holder| self.members.is_staying(holder));
@@ -242,8 +242,8 @@ impl<'a> CopyPlacement<'a> {
         }
     }
 
-    /// Which of the holders makes way for a new one, if any. In a crowded zone those stay that are up, the receiver's
-    /// home above all.
+    /// The position of the holder that `new` replaces, if any. In a crowded zone, holders that are up are kept, above
+    /// all the receiver's home.
     fn replaced(
         &self,
         whole: &[Holder],

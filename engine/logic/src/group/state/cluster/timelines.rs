@@ -6,26 +6,26 @@ use std::collections::VecDeque;
 use proto::ids::LogIndex;
 use proto::timelines::{TIMELINES_MAX, Timeline};
 
-/// A timeline begins with its record, and ends with the first entry of the next term.
+/// The latest timelines. A timeline begins with its record, and ends with the first entry of the next term.
 #[derive(Clone, Debug, Default)]
 pub struct TimelineList {
-    list: VecDeque<Timeline>, // ascending; only the last may last
+    list: VecDeque<Timeline>, // ascending; only the last may be open
     directory: u64,
     restored: u64,
 }
 
 impl TimelineList {
-    /// From a snapshot.
+    /// Restores the list from a snapshot.
     pub(crate) fn restore(list: Vec<Timeline>, directory: u64, restored: u64) -> TimelineList {
         TimelineList { list: list.into(), directory, restored }
     }
 
-    /// The latest ones, ascending.
+    /// The latest timelines, ascending.
     pub fn all(&self) -> impl DoubleEndedIterator<Item = Timeline> {
         self.list.iter().copied()
     }
 
-    /// Whether the present term has one.
+    /// Whether the current term has a timeline.
     pub fn is_open(&self) -> bool {
         self.list.back().is_some_and(|last| last.end.0 == 0)
     }
@@ -36,12 +36,12 @@ impl TimelineList {
         found.filter(|timeline| timeline.end.0 == 0 || index < timeline.end).map_or(0, |timeline| timeline.id)
     }
 
-    /// The copy in which `restored` was begun.
+    /// The fingerprint of the copied data directory in which the timeline `restored` began.
     pub fn directory(&self) -> u64 {
         self.directory
     }
 
-    /// The last one that a leader began in a copy of its directory; 0 if none.
+    /// The id of the last timeline that a leader began in a copy of its data directory; 0 if none.
     pub fn restored(&self) -> u64 {
         self.restored
     }
@@ -59,7 +59,7 @@ impl TimelineList {
         }
     }
 
-    /// A term begins with this entry.
+    /// Ends the open timeline, because a new term begins at `end`.
     pub(crate) fn end(&mut self, end: LogIndex) {
         if let Some(last) = self.list.back_mut().filter(|last| last.end.0 == 0) {
             last.end = end;

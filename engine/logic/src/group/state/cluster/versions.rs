@@ -1,7 +1,7 @@
 //! The version that the cluster has enabled, and what each member has reported.
 //!
-//! Snapshots of the first release lack the reports, so two nodes may know different ones. Therefore
-//! no record is judged by them. A missing report only keeps the gate closed until its member repeats it.
+//! Snapshots of the first release lack the reports, so two nodes may know different ones. Therefore applying a record
+//! never depends on them. A missing report only keeps the version gate closed until its member repeats it.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use proto::versions::{Version, VersionRange};
 use crate::io::limits::{VERSION_REPORT_INTERVAL, VERSION_REPORT_INTERVAL_PER_MEMBER, VERSION_REPORTS_MISSED};
 use crate::io::small_map::SmallMap;
 
-/// The enabled version never falls.
+/// The enabled version, which never falls, and the members' reports.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Versions {
     enabled: Version,
@@ -22,7 +22,7 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// From a snapshot.
+    /// Restores the versions from a snapshot.
     pub fn restore(enabled: Version, reports: Vec<(NodeId, ReportedVersion)>) -> Versions {
         Versions { enabled, reports: reports.into_iter().collect() }
     }
@@ -35,7 +35,7 @@ impl Versions {
         self.reports.iter().map(|(&node, &reported)| (node, reported)).collect()
     }
 
-    /// The version of a member that has been down since it ran a program below the base, which was enabled without it.
+    /// The version that a member last ran, if it is down and `Version::BASE` was enabled without it.
     pub fn outdated(&self, member: &Member) -> Option<Version> {
         let runs = self.reports.get(&member.node)?.versions.running;
         if !member.up && runs < Version::BASE && self.enabled >= Version::BASE { Some(runs) } else { None }
@@ -62,7 +62,7 @@ impl Versions {
             .insert(node, ReportedVersion { time_ms: now.as_millis(), versions: VersionRange { min_version, ..span } });
     }
 
-    /// A member is back, perhaps with an older program.
+    /// Assumes the worst of a member that has restarted: it may run an older program now.
     pub(super) fn reset_to_min_version(&mut self, node: NodeId) {
         if let Some(ReportedVersion { versions, .. }) = self.reports.get_mut(&node) {
             versions.running = versions.min_version;

@@ -6,7 +6,7 @@ use proto::refusal::Refusal;
 
 use crate::io::replies::Rejection;
 
-/// In the order of their first notes.
+/// The known archives, in the order in which they were first noted.
 #[derive(Clone, Debug, Default)]
 pub struct Archives(Vec<KnownArchive>);
 

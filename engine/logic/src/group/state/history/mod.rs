@@ -1,8 +1,8 @@
 //! The received images that inboxes retain, by inbox and place, and when each inbox loses its next one. Ages are log
 //! time.
 //!
-//! They have a table of their own. So no limit for waiting images counts them, and trimming cannot reach unfinished
-//! work. `archives` has the places outside the cluster where pools keep images for longer.
+//! Retained images have a table of their own. So no limit for waiting images counts them, and trimming cannot reach
+//! unfinished work. `archives` lists the places outside the cluster where pools keep images for longer.
 
 mod archives;
 
@@ -23,7 +23,8 @@ use crate::io::table::PackedTable;
 /// a part of the format.
 type RetainedRow = [u64; 5];
 
-/// All but `table`, `finishers`, `default_retention` and `archives` follows from the rows and the schedules.
+/// The retained images. Every field but `table`, `finishers`, `default_retention` and `archives` is derived from the
+/// rows and the schedules.
 #[derive(Clone, Debug, Default)]
 pub struct RetainedImages {
     table: PackedTable<2, 5>,
@@ -31,19 +32,19 @@ pub struct RetainedImages {
     default_retention: Duration,
     archives: Archives,
     by_age: PackedTable<3, 3>, // inbox, log time, place: a pool's images are received in any order
-    inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
+    inboxes: BTreeMap<InboxId, Amount>, // totals of the inboxes with rows, even unregistered ones
     schedules: BTreeMap<InboxId, TrimSchedule>,
-    due: BTreeSet<(LogTime, InboxId)>,            // see `TrimSchedule`
-    default_by_age: BTreeSet<(LogTime, InboxId)>, // the same
+    due: BTreeSet<(LogTime, InboxId)>,            // see `TrimSchedule::due`
+    default_by_age: BTreeSet<(LogTime, InboxId)>, // see `TrimSchedule::oldest`
     default_total: Amount,                        // of those in `default_by_age`
 }
 
 /// When an inbox loses its next image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TrimSchedule {
-    /// By its own limits.
+    /// When the inbox's own limits delete an image.
     pub due: Option<LogTime>,
-    /// If it retains by default: when its oldest image was received.
+    /// If the inbox retains by default: when its oldest image was received.
     pub oldest: Option<LogTime>,
 }
 
@@ -58,7 +59,7 @@ impl RetainedImages {
         self.record_at((inbox, place)).is_some()
     }
 
-    /// Where pools have put images for longer.
+    /// The external archives of pools.
     pub fn archives(&self) -> &[KnownArchive] {
         self.archives.all()
     }
@@ -67,7 +68,7 @@ impl RetainedImages {
         &mut self.archives
     }
 
-    /// Whether some history would give way to new images.
+    /// Whether any image is retained by default, and so could be evicted for new images.
     pub fn has_default(&self) -> bool {
         self.default_total.images > 0
     }
@@ -83,12 +84,12 @@ impl RetainedImages {
         Amount { images, bytes: bytes + images * BLOCK_BYTES as u64 }
     }
 
-    /// The inbox that loses an image first by its own limits, after the log time of that.
+    /// The earliest time at which an inbox's own limits delete a retained image, and that inbox.
     pub(crate) fn first_due(&self) -> Option<(LogTime, InboxId)> {
         self.due.first().copied()
     }
 
-    /// Of those that retain by default, the one with the oldest image, after the log time at which that was received.
+    /// When the oldest image of the default history was received, and its inbox.
     pub(crate) fn oldest_default(&self) -> Option<(LogTime, InboxId)> {
         self.default_by_age.first().copied()
     }
@@ -106,31 +107,31 @@ impl RetainedImages {
         self.table.get([inbox.0, place.0]).map(|row| LogIndex(row[2]))
     }
 
-    /// By the leader's wall clock.
+    /// When a retained image was received, by the leader's wall clock.
     pub(crate) fn received_wall_time(&self, at: Place) -> Option<WallTime> {
         let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| WallTime::from_millis(row[4].saturating_mul(1000)))
     }
 
-    /// The same by log time.
+    /// When a retained image was received, by log time.
     pub(crate) fn received_at(&self, at: Place) -> Option<LogTime> {
         let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| LogTime::from_millis(row[3]))
     }
 
-    /// The image that was accepted first.
+    /// The inbox's retained image that was accepted first.
     pub(crate) fn first(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
         self.table.range([inbox.0, 0], [inbox.0, u64::MAX]).next().map(|row| (InboxSeq(row[1]), LogIndex(row[2])))
     }
 
-    /// The one that was received first, after the log time of that.
+    /// The inbox's retained image that was received first: when, and its place.
     pub(crate) fn oldest(&self, inbox: InboxId) -> Option<(LogTime, InboxSeq)> {
         let [found, log_ms, place] = self.by_age.from([inbox.0, 0, 0]).next()?;
         if found == inbox.0 { Some((LogTime::from_millis(log_ms), InboxSeq(place))) } else { None }
     }
 
-    /// The images in the order in which they were received, each with the log time of that, from the one after `place`
-    /// on. From the first if that place is not retained.
+    /// The inbox's retained images after `place`, in the order of their receipt, each with its time. Starts with the
+    /// first if `place` is not retained.
     pub(crate) fn received_after(&self, inbox: InboxId, place: InboxSeq) -> impl Iterator<Item = (LogTime, InboxSeq)> {
         let first = self.table.get([inbox.0, place.0]).map_or([inbox.0, 0, 0], |row| [inbox.0, row[3], place.0 + 1]);
         self.by_age
@@ -143,7 +144,7 @@ impl RetainedImages {
         self.finishers.get(&place)
     }
 
-    /// How many retained images have one.
+    /// How many retained images were finished by a reviewer.
     pub(crate) fn finishers(&self) -> u64 {
         self.finishers.len() as u64
     }
@@ -156,7 +157,7 @@ impl RetainedImages {
         self.default_retention = default_retention;
     }
 
-    /// Schedule the inbox afterwards, as after `remove`.
+    /// Retains an image. Call `schedule` afterwards, as after `remove`.
     pub(crate) fn insert(&mut self, at: Place, record: LogIndex, length: u64, now: ApplyContext) {
         let (inbox, place) = at;
         let row = [inbox.0, place.0, record.0, now.log_time.as_millis(), now.wall_time.as_millis() / 1000];
@@ -220,8 +221,8 @@ impl RetainedImages {
         Some(frozen.map(|((inbox, place), name)| FinisherItem { inbox, place, name }).collect())
     }
 
-    /// Adds a page of a snapshot. `check` gives the length of each row's image, or refuses the row. Returns stamp and
-    /// rows.
+    /// Adds a page of a snapshot. `check` gives the length of each row's image, or refuses the row. Returns the page's
+    /// stamp and rows.
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],

@@ -1,5 +1,5 @@
 //! The descriptions of undelivered images, in pages by record. A page is in memory until a durable snapshot has it, and
-//! later only while it is cached. So no record is judged by a stored description.
+//! later only while it is cached. So applying a record must never depend on a stored description.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,12 +22,12 @@ pub(crate) struct Descriptions {
     cached_bytes: usize,
 }
 
-/// It has `texts`, `stored` or both.
+/// A page of descriptions: in memory (`texts`), on disk (`stored`), or both.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DescriptionPage {
     pub last: LogIndex,
-    pub count: u32, // of its descriptions
-    pub rows: u32,  // that need one of them
+    pub count: u32, // descriptions in the page
+    pub rows: u32,  // image rows that refer to the page
     pub texts: Option<Arc<PackedDescriptions>>,
     pub stored: Option<PageRef>,
 }
@@ -42,12 +42,12 @@ impl DescriptionPage {
 }
 
 impl Descriptions {
-    /// `None` unless it is in memory.
+    /// The description of a record; `None` unless it is in memory.
     pub fn get(&self, record: LogIndex) -> Option<Description> {
         self.page_of(record)?.1.texts.as_ref()?.get(record)
     }
 
-    /// The same, as it is stored.
+    /// As `get`, without unpacking it.
     pub fn packed(&self, record: LogIndex) -> Option<PackedDescription<'_>> {
         self.page_of(record)?.1.texts.as_ref()?.packed(record)
     }
@@ -72,7 +72,7 @@ impl Descriptions {
         self.unstored_bytes as u64
     }
 
-    /// A durable snapshot has written this page.
+    /// Notes that a durable snapshot has this page, which may be evicted from now on.
     pub fn mark_stored(&mut self, item: &DescriptionPageItem) {
         let Some(page) = self.pages.get_mut(&item.first) else { return };
         let bytes = page.unstored_bytes();
@@ -84,7 +84,7 @@ impl Descriptions {
         }
     }
 
-    /// A stored page was read.
+    /// Caches a page that was read from disk.
     pub fn cache(&mut self, first: LogIndex, texts: PackedDescriptions) {
         let Some(page) = self.pages.get_mut(&first).filter(|page| page.texts.is_none()) else { return };
         let bytes = texts.bytes().len();
@@ -117,7 +117,7 @@ impl Descriptions {
         self.unstored_bytes += page.unstored_bytes();
     }
 
-    /// Further rows need these descriptions. `None` if no page covers one.
+    /// Counts one more reference to each of these descriptions. `None` if no page covers one of them.
     pub(super) fn hold(&mut self, mut records: &[LogIndex]) -> Option<()> {
         while let Some(&record) = records.first() {
             let (&first, page) = self.pages.range_mut(..=record).next_back().filter(|(_, page)| record <= page.last)?;
@@ -128,7 +128,7 @@ impl Descriptions {
         Some(())
     }
 
-    /// A row with this description is gone. `needed` tells the records in a range that other rows need.
+    /// Drops a row's reference to a description. `needed` yields the records in a range that other rows need.
     pub(super) fn release<I>(&mut self, record: LogIndex, needed: impl FnOnce(LogIndex, LogIndex) -> I)
     where
         I: Iterator<Item = LogIndex>,
@@ -147,7 +147,7 @@ impl Descriptions {
         }
     }
 
-    /// A snapshot is about to see the open page.
+    /// Closes the open page, because a snapshot is about to see it.
     pub(super) fn close_page(&mut self) {
         self.open = None;
     }
@@ -176,7 +176,7 @@ impl Descriptions {
         Some(())
     }
 
-    /// All rows have come.
+    /// Drops the pages that no row refers to. Call it once all rows are restored.
     pub fn forget_unneeded(&mut self) {
         for (_, page) in self.pages.extract_if(.., |_, page| page.rows == 0) {
             self.unstored_bytes -= page.unstored_bytes();

@@ -1,8 +1,8 @@
-//! The images that wait, are retained, or have the bytes of a forward; by record.
+//! The table of images that wait, are retained, or own the bytes of a forward, keyed by record.
 //!
 //! | file | decides |
 //! |---|---|
-//! | `mod` | when an image's row goes, and so its bytes |
+//! | `mod` | when an image's row is removed and its bytes are freed |
 //! | `row` | the columns of a row |
 //! | `descriptions` | which descriptions are in memory, and which on disk |
 //! | `packed_descriptions` | the bytes of one page of them |
@@ -33,12 +33,13 @@ use crate::io::page::PackedPage;
 use crate::io::small_map::SmallMap;
 use crate::io::table::PackedTable;
 
-/// A row stays while an inbox or a forward needs it, and its description as long as the row.
+/// The images, one row each. A row stays while an inbox or a forward needs it, and its description as long as the row.
 #[derive(Clone, Debug, Default)]
 pub struct ImageTable {
     table: PackedTable<1, COLUMNS>,
     descriptions: Descriptions,
-    // Numbered by the record that had them first, so that a number in an old page never stands for others.
+    // Senders and receivers, interned. Each is numbered by the record that had it first, so that a number in an old
+    // page is never reused.
     parties: Interned<Parties>,
     holders: Interned<HolderList>,
     // Pairs of an earlier record and a later one.
@@ -47,7 +48,7 @@ pub struct ImageTable {
     results: PackedTable<2, 2>,
     descendants: PackedTable<2, 2>, // so a family holds together when an image in its middle has gone
     erasing: BTreeSet<LogIndex>,    // erased owners that still have forwards
-    lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, unless they only tell a sender of that
+    lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, except notices of damage to senders
     counts: ImageCounts,
     bytes_by_holders: BTreeMap<u64, u64>, // of owners, by the number of their list
 }
@@ -55,7 +56,7 @@ pub struct ImageTable {
 /// Running totals over all rows.
 #[derive(Clone, Debug, Default)]
 struct ImageCounts {
-    /// Of all images but forwards.
+    /// The bytes of all images except forwards.
     bytes: u64,
     waiting: u64,
     damaged_waiting: u64,
@@ -64,7 +65,7 @@ struct ImageCounts {
 }
 
 impl ImageTable {
-    /// The image of a record that somebody waits for.
+    /// The id and fingerprint of a record's image, if it still has a row.
     pub fn image_at(&self, index: LogIndex) -> Option<(ImageId, Fingerprint)> {
         self.get(index).map(|entry| (entry.id, entry.fingerprint))
     }
@@ -80,7 +81,7 @@ impl ImageTable {
         owners.map(|(index, entry)| (index, entry.id))
     }
 
-    /// Undelivered images whose bytes no node has any more.
+    /// The number of undelivered images whose bytes no node has any more.
     pub fn damaged(&self) -> u64 {
         self.counts.damaged_waiting
     }
@@ -90,7 +91,7 @@ impl ImageTable {
         self.lost.range((image, LogIndex(0))..=(image, LogIndex(u64::MAX))).next().map(|(_, index)| *index)
     }
 
-    /// The next page of such images.
+    /// The next page of images that are needed, and whose bytes no node has.
     pub fn lost_after(&self, after: ImageId) -> Vec<ObjectId> {
         let lost = self.lost.range((after, LogIndex(u64::MAX))..).filter_map(|(_, index)| self.image_at(*index));
         lost.map(|(image, fingerprint)| ObjectId { image, fingerprint }).take(MISSING_PAGE).collect()
@@ -139,7 +140,8 @@ impl ImageTable {
         coming
     }
 
-    /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
+    /// The claims on a node among up to `count` rows from `from` on, and the record at which to continue if rows are
+    /// left.
     pub(crate) fn claims(
         &self,
         node: NodeId,
@@ -169,22 +171,22 @@ impl ImageTable {
         self.table.len()
     }
 
-    /// Of all images but forwards.
+    /// The bytes of all images except forwards.
     pub(crate) fn bytes(&self) -> u64 {
         self.counts.bytes
     }
 
-    /// The images for which some receiver waits.
+    /// The number of images for which some receiver waits.
     pub(crate) fn waiting(&self) -> u64 {
         self.counts.waiting
     }
 
-    /// Those that are only retained, and whose bytes are lost.
+    /// The number of images that are only retained, and whose bytes are lost.
     pub(crate) fn damaged_retained(&self) -> u64 {
         self.counts.damaged_retained
     }
 
-    /// How many values the numbers in the rows stand for.
+    /// The number of interned values that rows refer to.
     pub(crate) fn interned_count(&self) -> u64 {
         self.parties.len() + self.holders.len()
     }
@@ -193,12 +195,12 @@ impl ImageTable {
         self.table.get([index.0]).map(|row| self.decode(row))
     }
 
-    /// An image that is in some inbox.
+    /// The row of an image that is in some inbox. Panics if there is none.
     pub(crate) fn at(&self, index: LogIndex) -> ImageEntry {
         self.get(index).expect("an image in an inbox has its row")
     }
 
-    /// Of such an image.
+    /// The length of an image that is in some inbox. Panics if it has no row.
     pub(crate) fn length_of(&self, index: LogIndex) -> u64 {
         self.table.get([index.0]).expect("an image in an inbox has its row")[LENGTH]
     }
@@ -256,12 +258,12 @@ impl ImageTable {
         self.table.from([first.0]).map(|row| (LogIndex(row[RECORD]), self.decode(row)))
     }
 
-    /// The distinct lists, each with the count of its images.
+    /// The distinct lists of holders, each with the number of its images.
     pub(crate) fn holder_lists(&self) -> impl Iterator<Item = (&HolderList, u64)> {
         self.holders.in_use()
     }
 
-    /// The same with their bytes.
+    /// The distinct lists of holders, each with the bytes of its images.
     pub(crate) fn holder_list_bytes(&self) -> impl Iterator<Item = (&HolderList, u64)> {
         self.bytes_by_holders.iter().map(|(number, bytes)| (&**self.holders.get(*number), *bytes))
     }
@@ -283,7 +285,7 @@ impl ImageTable {
         &self.descriptions
     }
 
-    /// For whoever moves them between memory and disk.
+    /// For the code that moves descriptions between memory and disk.
     pub(crate) fn descriptions_mut(&mut self) -> &mut Descriptions {
         &mut self.descriptions
     }
@@ -299,13 +301,13 @@ impl ImageTable {
         self.descriptions.push(index, description);
     }
 
-    /// Adds one that shares the description of another row.
+    /// Adds an image that shares the description of another row.
     pub(crate) fn insert_sharing(&mut self, index: LogIndex, image: &ImageEntry) {
         self.insert_row(index, image);
         self.descriptions.hold(&[image.described]).expect("the other row has it");
     }
 
-    /// The image waits in one inbox less. Returns its length.
+    /// Notes that the image waits in one inbox fewer. Returns its length.
     pub(crate) fn end_wait(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
         let mut entry = self.at(index);
         entry.waiting_count -= 1;
@@ -324,12 +326,12 @@ impl ImageTable {
         entry.fingerprint.length
     }
 
-    /// One more inbox retains it. Returns its length.
+    /// Notes that one more inbox retains the image. Returns its length.
     pub(crate) fn begin_retention(&mut self, index: LogIndex) -> u64 {
         self.change(index, |row| row[RETAINED_COUNT] += 1).fingerprint.length
     }
 
-    /// One less does. Returns its length.
+    /// Notes that one inbox fewer retains the image. Returns its length.
     pub(crate) fn end_retention(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
         let entry = self.change(index, |row| row[RETAINED_COUNT] -= 1);
         if !Mutant::TrimKeepsBytes.is_planted() {
@@ -362,7 +364,7 @@ impl ImageTable {
         self.holders.release(number);
     }
 
-    /// Marks a row. It has neither holders nor an owner afterwards.
+    /// Marks a row as erased. It has neither holders nor an owner afterwards.
     pub(crate) fn erase(&mut self, index: LogIndex) {
         self.change(index, |row| {
             row[OWNER] = 0;
@@ -372,7 +374,7 @@ impl ImageTable {
         self.update_erasing(index);
     }
 
-    /// Marks a result that is about to be erased alone: see `Image::is_withdrawn`.
+    /// Marks a result that is about to be erased alone: see `ImageEntry::is_withdrawn`.
     pub(crate) fn mark_withdrawn(&mut self, index: LogIndex) {
         let mut row = self.table.get([index.0]).expect("the caller looked at it");
         self.update_relations(&row, false);
@@ -381,7 +383,7 @@ impl ImageTable {
         self.update_relations(&row, true);
     }
 
-    /// A copy for a snapshot. The `take_` methods empty it.
+    /// A copy for a snapshot. The methods `take_parties`, `take_holders` and `take_page` empty it.
     pub(crate) fn freeze(&mut self) -> ImageTable {
         self.table.mark_stored();
         self.descriptions.close_page();

@@ -40,7 +40,7 @@ impl PackedDescriptions {
         self.starts.len() as u32
     }
 
-    /// Adds a later record.
+    /// Appends a description. Its record must be later than all others.
     pub fn push(&mut self, record: LogIndex, description: &Description) {
         let start = self.bytes.len();
         self.starts.push(start as u32);
@@ -79,7 +79,7 @@ impl PackedDescriptions {
         kept
     }
 
-    /// Nothing more is added.
+    /// Frees spare capacity once the page is complete.
     pub fn shrink(&mut self) {
         self.bytes.shrink_to_fit();
         self.starts.shrink_to_fit();

@@ -20,16 +20,16 @@ pub(super) const INBOX: usize = 6;
 pub(super) const HOLDERS: usize = 7;
 pub(crate) const WAITING_COUNT: usize = 8;
 pub(crate) const ACCEPTED: usize = 9;
-/// By how much the record with the image's description is earlier.
+/// The distance back to the record with the image's description.
 pub(super) const DESCRIBED: usize = 11;
 pub(crate) const RETAINED_COUNT: usize = 12;
-/// By how much the record of its owner is earlier.
+/// The distance back to the record of the image's owner.
 pub(super) const OWNER: usize = 13;
-/// The same for its input; 0 if it is no result.
+/// The distance back to the record of the image's input; 0 if it has none.
 pub(super) const INPUT: usize = 14;
-/// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
+/// The file's modification time in seconds; 1 if it has none, and 0 if only the description has it.
 pub(crate) const MODIFIED: usize = 15;
-/// Its lowest bit says that the image is erased. The others say by how much its ancestor is earlier; 0 if it has none.
+/// The lowest bit says that the image is erased. The others are the distance back to its ancestor; 0 if it has none.
 pub(super) const FLAGS: usize = 16;
 
 pub(super) fn is_erased(row: &ImageRow) -> bool {
@@ -49,12 +49,12 @@ pub(crate) struct ImageEntry {
     pub id: ImageId,
     pub fingerprint: Fingerprint,
     pub sender: Arc<str>,
-    pub described: LogIndex, // the record with its description: its own, its owner's, or that of the damaged image that it tells of
+    pub described: LogIndex, // the record with its description: its own, its owner's, or a damaged image's
     pub holders: Arc<HolderList>,
     pub receivers: ReceiverInboxes, // those that the record names
-    pub waiting_count: u32,         // of them, those that have not acknowledged
+    pub waiting_count: u32,         // the receivers that have not acknowledged
     pub accepted_s: u32,            // by the leader's wall clock
-    pub accepted_at: LogTime,       // the same by log time; 0 without `ApplyRule::AcceptanceTimes`
+    pub accepted_at: LogTime,       // by log time; 0 without `ApplyRule::AcceptanceTimes`
     pub retained_count: u32,        // the receivers that retain it
     pub owner: LogIndex,            // the row with its holders: its own, unless it is a forward
     pub input: Option<LogIndex>,    // whose result or output it is
@@ -71,7 +71,7 @@ impl ImageEntry {
     }
 }
 
-/// A single receiver needs no allocation.
+/// The inboxes that an image was sent to. A single one needs no allocation.
 #[derive(Clone, Debug)]
 pub(crate) enum ReceiverInboxes {
     One(InboxId),
@@ -100,7 +100,7 @@ impl ReceiverInboxes {
     }
 }
 
-/// `parties` and `holders` are the numbers of those.
+/// Encodes an image as a row. `parties` and `holders` are the numbers of its interned values.
 pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders: u64) -> ImageRow {
     [
         index.0,
@@ -123,7 +123,7 @@ pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders:
     ]
 }
 
-/// A row, given what its numbers stand for.
+/// Decodes a row, given the interned values that it refers to.
 pub(crate) fn decode(row: ImageRow, parties: &Parties, holders: Arc<HolderList>) -> ImageEntry {
     let (sender, several) = parties;
     let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
@@ -154,7 +154,7 @@ pub(crate) fn decode(row: ImageRow, parties: &Parties, holders: Arc<HolderList>)
     }
 }
 
-/// See `MODIFIED`.
+/// The value of the column `MODIFIED` for a description.
 pub(crate) fn modified_of(description: &Description) -> u64 {
     description.details().modified_ns().map_or(1, |ns| u64::try_from(ns / 1_000_000_000).unwrap_or(0))
 }

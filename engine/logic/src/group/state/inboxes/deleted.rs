@@ -1,6 +1,7 @@
 //! Remembers recently deleted images, so that a waiting sender is not told that they were received.
 //!
-//! A snapshot has only the highest record, so nodes may differ in what they remember, and no record is judged by it.
+//! A snapshot has only the highest record, so nodes may differ in what they remember, and applying a record must not
+//! depend on it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -32,7 +33,7 @@ impl RecentDeletions {
         }
     }
 
-    /// What is left after a snapshot.
+    /// Restores from a snapshot, which has only `highest`. All earlier deletions count as forgotten.
     pub fn restore(highest: LogIndex) -> RecentDeletions {
         RecentDeletions { highest, forgotten: highest, ..RecentDeletions::default() }
     }
@@ -54,7 +55,7 @@ impl RecentDeletions {
         self.images.contains(&(record, inbox))
     }
 
-    /// From how many inboxes.
+    /// The number of inboxes from which the image of this record was deleted.
     pub fn count(&self, record: LogIndex) -> u32 {
         self.images.range((record, InboxId(0))..=(record, InboxId(u64::MAX))).count() as u32
     }

@@ -10,15 +10,15 @@ use proto::snapshot::{InboxExtras, InboxItem};
 
 use crate::group::state::shared::Amount;
 
-/// Only `Inboxes` changes one.
+/// One inbox. Only `InboxTable` changes it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredInbox {
     pub name: Arc<str>,
     pub acked: InboxSeq,        // everything up to here is acknowledged; in a pool, not fresh
     pub acked_record: LogIndex, // the `Ready` record of the last acknowledged image; 0 if none
     pub last: InboxSeq,         // the last place that was given to an image
-    pub images: u64,            // that wait
-    pub bytes: u64,             // of those
+    pub images: u64,            // waiting images
+    pub bytes: u64,             // bytes of the waiting images
     pub seal: Option<Box<str>>, // the public key for which its images are sealed
     pub extra: Option<Box<InboxExtras>>,
 }
@@ -41,7 +41,7 @@ impl StoredInbox {
         self.extra.as_ref()?.retention
     }
 
-    /// Empty if it has none.
+    /// The inbox's public key; empty if it has none.
     pub fn seal(&self) -> &str {
         self.seal.as_deref().unwrap_or_default()
     }
@@ -52,7 +52,8 @@ impl StoredInbox {
         Amount { images: self.images.saturating_sub(images), bytes: self.bytes.saturating_sub(bytes) }
     }
 
-    /// The limit that it would exceed with `more`, by its flag. A single image may have any size.
+    /// The limit that the inbox would exceed with `more`: its flag's name and its value. A single image may have any
+    /// size.
     pub fn exceeded_limit(&self, more: Amount, cluster_max: Amount) -> Option<(&'static str, u64)> {
         let rules = self.rules();
         let load = self.load();
@@ -73,7 +74,7 @@ impl StoredInbox {
         InboxItem { inbox, name, acked, acked_record, seal, extra: extra.map(|extra| *extra), last, bytes }
     }
 
-    /// Its images are still to come.
+    /// Restores an inbox from a snapshot. Its images are counted as their places are restored.
     pub(super) fn from_item(item: InboxItem) -> StoredInbox {
         let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes } = item;
         let seal = if seal.is_empty() { None } else { Some(seal.into()) };

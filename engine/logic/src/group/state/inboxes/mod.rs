@@ -28,7 +28,7 @@ use super::shared::{CowMap, Place, id_at};
 use crate::io::mutant::Mutant;
 use crate::io::table::PackedTable;
 
-/// Each inbox counts the images and bytes of its places. Records ascend with their places.
+/// All inboxes. Each counts the images and bytes of its places. Records ascend with their places.
 #[derive(Clone, Debug, Default)]
 pub struct InboxTable {
     all: CowMap<InboxId, StoredInbox>,
@@ -44,7 +44,7 @@ pub struct InboxTable {
     postponed_times: BTreeSet<(LogTime, InboxId)>,
 }
 
-/// Why an image goes without being received.
+/// Why an image leaves its inbox without being received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeletionReason {
     Expired,
@@ -125,12 +125,12 @@ impl InboxTable {
         &self.sealed
     }
 
-    /// The inboxes that delete images by themselves.
+    /// The inboxes whose rules delete images.
     pub fn deleting(&self) -> &BTreeSet<InboxId> {
         &self.deleting
     }
 
-    /// The same after one of them.
+    /// As `deleting`, but only the ids above `after`.
     pub fn deleting_after(&self, after: InboxId) -> impl Iterator<Item = InboxId> {
         self.deleting.range((Excluded(after), Unbounded)).copied()
     }
@@ -152,7 +152,7 @@ impl InboxTable {
         self.all.get(&id)
     }
 
-    /// One that exists.
+    /// The inbox with this id. Panics if there is none.
     pub(crate) fn at(&self, id: InboxId) -> &StoredInbox {
         &self.all[&id]
     }
@@ -191,7 +191,7 @@ impl InboxTable {
         self.deleted.contains(inbox, record)
     }
 
-    /// Returns the inbox of that name, new or not. An empty `seal` changes none.
+    /// Returns the inbox of that name, and creates it if needed. An empty `seal` leaves its public key as it is.
     pub(crate) fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> InboxId {
         let seal = if seal.is_empty() { None } else { Some(seal.into()) };
         if let Some(id) = self.id_of(name) {
@@ -224,7 +224,7 @@ impl InboxTable {
         }
     }
 
-    /// A pool stays one, whatever `is_pool` says.
+    /// Changes the rules of an inbox. A pool stays a pool, whatever `is_pool` says.
     pub(crate) fn configure(&mut self, id: InboxId, is_pool: bool, change: Rules, now: LogTime) {
         let extra = self.extra_mut(id, now);
         extra.is_pool |= is_pool;
@@ -254,7 +254,7 @@ impl InboxTable {
         self.places.insert([id.0, place.0, record.0]);
     }
 
-    /// The first image of an inbox's queue leaves that, and keeps its place. Returns its record.
+    /// Advances `acked` past the first image of the queue, which keeps its place. Returns its record.
     pub(crate) fn dequeue(&mut self, place: Place) -> LogIndex {
         let record = self.record_at(place).expect("the caller found an image");
         let inbox = self.inbox_mut(place.0);
@@ -272,7 +272,7 @@ impl InboxTable {
         inbox.bytes -= release(LogIndex(record));
     }
 
-    /// Counts and remembers an image that is not received.
+    /// Counts and remembers an image that was deleted without being received.
     pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: DeletionReason, now: LogTime) {
         let extra = self.extra_mut(id, now);
         extra.expired += u64::from(why == DeletionReason::Expired);
@@ -280,14 +280,14 @@ impl InboxTable {
         self.remember_deleted(id, record);
     }
 
-    /// An image that waits was erased.
+    /// Counts an erased image that keeps its place in the inbox.
     pub(crate) fn add_erased(&mut self, id: InboxId, length: u64, now: LogTime) {
         let extra = self.extra_mut(id, now);
         extra.erased_images += 1;
         extra.erased_bytes += length;
     }
 
-    /// Such an image leaves. One that an earlier version erased was not counted.
+    /// Undoes `add_erased` when the image leaves. An image that an earlier version erased was never counted.
     pub(crate) fn remove_erased(&mut self, id: InboxId, length: u64) {
         if let Some(extra) = &mut self.inbox_mut(id).extra {
             extra.erased_images = extra.erased_images.saturating_sub(1);
@@ -317,7 +317,7 @@ impl InboxTable {
         self.deleted.insert(id, record);
     }
 
-    /// Only a mutant acknowledges places that were never given.
+    /// Acknowledges places that were never given. Only a mutant calls this.
     pub(crate) fn skip_to(&mut self, id: InboxId, place: InboxSeq) {
         let inbox = self.inbox_mut(id);
         inbox.acked = inbox.acked.max(place);
@@ -339,7 +339,7 @@ impl InboxTable {
     pub(crate) fn take_frozen(&mut self, upto: LogIndex) -> Vec<InboxItem> {
         let frozen = self.all.take_frozen().into_iter().flatten().filter(|(id, _)| id.0 <= upto.0);
         let items: Vec<InboxItem> = frozen.map(|(id, inbox)| inbox.into_item(id)).collect();
-        // Those that were registered since have the highest ids.
+        // Inboxes that were registered since the freeze have the highest ids.
         if items.is_empty() {
             self.thaw();
         }
@@ -360,8 +360,8 @@ impl InboxTable {
         Some(())
     }
 
-    /// Checks and adds a page of places. `is_dispatched` tells those that may lie before the queue. Returns stamp and
-    /// rows.
+    /// Checks and adds a page of places. `is_dispatched` says which places may lie at or below `acked`. Returns the
+    /// page's stamp and rows.
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],
@@ -402,7 +402,7 @@ impl InboxTable {
         }
     }
 
-    /// Enters an inbox in the lists that its kind and its rules call for.
+    /// Adds an inbox to the indexes that its kind and its rules call for.
     fn index_rules(&mut self, id: InboxId) {
         let inbox = &self.all[&id];
         if inbox.is_pool() && !self.pools.contains(&inbox.name) {

@@ -48,7 +48,7 @@ impl InboxTable {
             return;
         }
         let due_ms = (now + Duration::from_millis(record.delay_ms)).as_millis();
-        // What was postponed before keeps all of its time.
+        // A change that was postponed earlier keeps its full delay.
         let due_ms = self.postponed_of(inbox).map_or(due_ms, |former| former.due_ms.max(due_ms));
         if inbox != ALL_INBOXES {
             self.extra_mut(inbox, now);
@@ -56,7 +56,7 @@ impl InboxTable {
         self.set_postponed(inbox, Some(PostponedChange { inbox, change, due_ms }));
     }
 
-    /// Removes a change that is due, for the caller to make.
+    /// Removes a change that is due, for the caller to apply.
     pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(InboxId, Rules)> {
         let &(_, inbox) = self.postponed_times.first().filter(|(due, _)| *due <= now)?;
         let change = self.postponed_change(inbox);
@@ -64,7 +64,7 @@ impl InboxTable {
         Some((inbox, change))
     }
 
-    /// `change` has acted at once.
+    /// Removes from the postponed change the limits that `change`, which took effect at once, has set.
     pub(crate) fn correct_postponed(&mut self, inbox: InboxId, change: Rules) {
         if Mutant::CorrectionIgnored.is_planted() {
             return;
@@ -75,7 +75,7 @@ impl InboxTable {
         self.set_postponed(inbox, postponed);
     }
 
-    /// An inbox that gets one must have its `extra`.
+    /// Sets or clears a postponed change. To set one, the inbox must already have its `extra`.
     pub(crate) fn set_postponed(&mut self, inbox: InboxId, postponed: Option<PostponedChange>) {
         let former = self.postponed_of(inbox);
         if former == postponed {

@@ -21,7 +21,7 @@ use super::shared::ApplyOutcome;
 use crate::io::mutant::grants_max;
 use crate::io::view::{GrantMap, KeyTerms};
 
-/// A key with terms has a grant. A clone shares both maps.
+/// The grants and restrictions of all keys. A key in `terms` is always in `grants`. A clone shares both maps.
 #[derive(Clone, Debug, Default)]
 pub struct KeyTable {
     grants: Arc<GrantMap>,
@@ -29,7 +29,7 @@ pub struct KeyTable {
 }
 
 impl KeyTable {
-    /// What each key allows. It is another map after each change.
+    /// What each key allows. Each change makes a new `Arc`.
     pub fn grants(&self) -> &Arc<GrantMap> {
         &self.grants
     }
@@ -56,7 +56,7 @@ impl KeyTable {
         }
     }
 
-    /// Whether another grant must go before this key can get one.
+    /// Whether another grant must be evicted before this key can get one.
     pub fn is_full_for(&self, key: KeyId) -> bool {
         self.grants.len() >= grants_max() && !self.grants.contains_key(&key)
     }
@@ -129,7 +129,7 @@ impl KeyTable {
         Some(())
     }
 
-    /// The same for the terms of a key that has a grant, and no terms yet.
+    /// Adds a key's restrictions from a snapshot. `None` unless the key has a grant, and no restrictions yet.
     pub(crate) fn restore_terms(&mut self, terms: KeyRestrictions) -> Option<()> {
         let is_new = self.grants.contains_key(&terms.key) && !self.terms.contains_key(&terms.key);
         if !is_new {
@@ -144,7 +144,7 @@ impl KeyTable {
         self.revoke_matching(now, |terms| terms.parent == Some(parent));
     }
 
-    /// Returns how many are meant, revoked before or not.
+    /// Revokes the keys whose restrictions match. Returns how many match, including those revoked before.
     fn revoke_matching(&mut self, now: WallTime, matches: impl Fn(&KeyRestrictions) -> bool) -> usize {
         let keys: Vec<KeyId> = self.terms.values().filter(|terms| matches(terms)).map(|terms| terms.key).collect();
         for &key in &keys {

@@ -1,7 +1,8 @@
 //! Keys that are derived from others, for the console. Each has a copy of its parent's grant, and ends when that
 //! changes.
 //!
-//! Steps are judged only here, in the order of the log. So of two that redeem one link, one wins, whoever leads.
+//! Sign-in steps are validated only here, in log order. So if two requests redeem one link, exactly one wins, whichever
+//! node leads.
 
 use std::sync::Arc;
 use std::time::Duration;

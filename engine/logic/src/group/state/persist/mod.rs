@@ -1,10 +1,10 @@
-//! The state as a snapshot, and back. `group::snapshot` has the files.
+//! Converts the state to a snapshot, and back. `group::snapshot` has the files.
 //!
 //! | file | decides |
 //! |---|---|
 //! | `pieces` | what a snapshot has, in which order |
-//! | `frozen` | what is kept as it was until it was handed out; the pages of tables |
-//! | `rebuild`, `rebuild_pages` | whether pieces and pages make a possible state |
+//! | `frozen` | the copy-on-write view that a snapshot reads; the pages of tables |
+//! | `rebuild`, `rebuild_pages` | whether pieces and pages form a valid state |
 
 pub(super) mod frozen;
 mod pieces;

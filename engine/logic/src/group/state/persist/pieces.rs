@@ -39,7 +39,8 @@ impl State {
         }));
     }
 
-    /// Freezes it for a snapshot in the format that the cluster uses. The pieces lack the tables that this returns.
+    /// Freezes the state for a snapshot in the format that the cluster uses. The pieces lack the tables that this
+    /// returns.
     pub(crate) fn freeze_with_pages(&mut self) -> FrozenTables {
         self.freeze();
         let is_paged = ApplyRule::PagedSnapshots.applies_in(self.enabled());
@@ -49,7 +50,7 @@ impl State {
         if is_paged { std::mem::take(&mut frozen.tables) } else { FrozenTables::default() }
     }
 
-    /// Ends the handing out: the snapshot was given up.
+    /// Releases the frozen state, because the snapshot was abandoned.
     pub fn thaw(&mut self) {
         self.frozen = None;
         self.inboxes.thaw();

@@ -1,5 +1,5 @@
-//! Rebuilds the state from the pieces of a snapshot. They come from a disk or from another node and may be wrong: the
-//! result is a possible state or an error.
+//! Rebuilds the state from the pieces of a snapshot. The pieces come from a disk or from another node and may be wrong:
+//! the result is a valid state or an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub enum BadSnapshot {
     /// Items of one list do not ascend, or lie above the snapshot's index.
     #[error("{list} {found} is out of order")]
     Order {
-        /// Which list.
+        /// The name of the list.
         list: &'static str,
         /// The item.
         found: u64,
@@ -44,7 +44,7 @@ pub enum BadSnapshot {
     /// An item refers to something that is missing.
     #[error("{list} {found} is missing")]
     Missing {
-        /// Which list.
+        /// The name of the list.
         list: &'static str,
         /// What is missing.
         found: u64,
@@ -55,7 +55,7 @@ pub enum BadSnapshot {
     /// An impossible value.
     #[error("{list} {found} has an impossible value")]
     Value {
-        /// Which list.
+        /// The name of the list.
         list: &'static str,
         /// The item.
         found: u64,
@@ -82,7 +82,8 @@ impl StateBuilder {
         StateBuilder { upto, ..StateBuilder::default() }
     }
 
-    /// If the snapshot is a root, its descriptions count only after what this earlier state has applied.
+    /// Reuses the descriptions of an earlier state. If the snapshot is a root, only its later descriptions are taken
+    /// from it.
     pub(crate) fn keep_descriptions(&mut self, earlier: &State) {
         self.own = Some((earlier.applied, earlier.descriptions().without_rows()));
     }
@@ -294,7 +295,7 @@ impl StateBuilder {
         self.last_record = index;
         let mut waiting_count = 0;
         for &id in &item.receivers {
-            // A missing inbox was unregistered.
+            // An inbox that is missing here has been unregistered.
             let Some(inbox) = self.state.inboxes.get(id).filter(|inbox| inbox.is_queue()) else { continue };
             if let Some(place) = self.dispatched.remove(&(index, id)) {
                 self.state.inboxes.insert((id, place), index, item.fingerprint.length);

@@ -12,12 +12,13 @@ use crate::group::state::images::row::{LENGTH, RECORD, RETAINED_COUNT, WAITING_C
 use crate::group::state::inboxes::StoredInbox;
 use crate::group::state::shared::{HolderList, Place};
 
-/// Each method returns `None` for what is impossible.
+/// Rebuilds the paged tables. Each method returns `None` if its input is invalid.
 #[derive(Debug, Default)]
 pub(super) struct PagedBuilder {
     upto: LogIndex,
     own_upto: LogIndex, // the state has this node's descriptions up to here, whatever the root lists
-    // Images add to these, and inboxes take away. So no place needs a search for its image.
+    // Running sums that cross-check the tables without a lookup for each place: images add to them, and the inboxes
+    // must account for exactly as much.
     records: u64,
     bytes: u64,
 }
@@ -91,7 +92,7 @@ impl PagedBuilder {
 
     fn add_retained(&mut self, state: &mut State, bytes: &[u8]) -> Option<u64> {
         let check = |(inbox, place): Place, record: LogIndex| {
-            // It may have been unregistered.
+            // The inbox may have been unregistered.
             let last = state.inboxes.last_of(inbox).map_or(self.upto.0, |last| last.0);
             require((1..=last).contains(&place.0) && !state.inboxes.is_waiting(inbox, place))?;
             Some(state.images.table().get([record.0])?[LENGTH])

@@ -1,8 +1,8 @@
 //! The retry policy of pools: which worker gets the next attempt at an image, and how a failed attempt is counted.
 //!
-//! Only images without a trace of an attempt share a batch (`proto::lease_batches`). When it fails, nobody knows which
-//! was the cause. So none is charged, and each gets a reason, which makes its next lease a single one. That also holds
-//! for a batch of one: its worker may have others.
+//! Only images without a trace of an attempt share a batch (`proto::lease_batches`). When a batch fails, nobody knows
+//! which image was the cause. So none is charged an attempt, and each gets a failure reason, which makes its next lease
+//! a single one. That also holds for a batch of one: its worker may have others.
 
 use std::time::Duration;
 
@@ -23,15 +23,16 @@ use crate::io::mutant::Mutant;
 #[derive(Clone, Copy)]
 pub(crate) struct LeaseRequest<'a> {
     pub number: u64,
-    /// `None` leaves it to the pool's rules.
+    /// `None` uses the pool's lease time.
     pub duration: Option<Duration>,
     pub worker: Option<&'a WorkerInfo>,
-    /// Who asks, if it names its place. That is a person, whose lease runs out because a tab was closed.
+    /// The reviewer, if the lease asks for a specific place. A reviewer is a person, whose lease runs out because a tab
+    /// was closed.
     pub reviewer: Option<&'a str>,
 }
 
 impl LeaseTable {
-    /// Among the first images whose wait is over, those that are not kept for another worker.
+    /// The first images whose retry delay is over, except those that are reserved for another worker.
     pub(crate) fn due_for(
         &self,
         inbox: InboxId,
@@ -75,7 +76,8 @@ impl LeaseTable {
         self.set(AttemptedItem { place, record, lease, outputs, lapsed, ..first.clone() });
     }
 
-    /// Returns when the lease is over now, if it has an image. The attempt of a worker that `is_waiting` has not begun.
+    /// Extends a lease that still has its image, and returns its new deadline. The attempt of a worker that
+    /// `is_waiting` has not begun.
     pub(crate) fn renew(
         &mut self,
         inbox: InboxId,
@@ -93,7 +95,7 @@ impl LeaseTable {
         Some(deadline)
     }
 
-    /// An image that is not leased gets no further attempt. Without a `reason` it keeps its last one.
+    /// Marks an image that is not leased as failed. Without a `reason` it keeps its last one.
     pub(crate) fn fail(&mut self, place: Place, reason: Option<&str>) {
         let mut out = self.at(place).clone();
         out.work.stage = PoolStage::Failed;
@@ -104,7 +106,7 @@ impl LeaseTable {
         self.set(out);
     }
 
-    /// Gives a failed image all its attempts again. Returns whether it was one.
+    /// Gives a failed image all its attempts again. Returns whether it had failed.
     pub(crate) fn revive(&mut self, place: Place) -> bool {
         let Some(mut out) = self.get(place).filter(|out| out.work.stage == PoolStage::Failed).cloned() else {
             return false;
@@ -147,7 +149,7 @@ impl LeaseTable {
             GiveBackKind::Retry => out.work.reason = with_worker_name(reason, &out.worker),
             GiveBackKind::Reject => {
                 reason.clone_into(&mut out.work.reason);
-                // No refund may undo a rejection.
+                // A late `correct_lapsed` must not undo the rejection.
                 out.lapsed = 0;
             }
         }
@@ -155,7 +157,7 @@ impl LeaseTable {
         self.set(AttemptedItem { lease: 0, since_ms, was_failed: false, is_shared: false, ..out });
     }
 
-    /// The same for an image that a worker gives back with its batch.
+    /// As `give_back`, for an image that a worker gives back with its batch.
     pub(crate) fn give_back_from_batch(
         &mut self,
         place: Place,
@@ -171,8 +173,8 @@ impl LeaseTable {
         }
     }
 
-    /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has
-    /// prevented that.
+    /// Ends the expired leases of all pools, which count as failed attempts. A renewal earlier in the log prevents
+    /// that.
     pub(crate) fn end_overdue(&mut self, rules_of: impl Fn(InboxId) -> Rules, now: ApplyContext) {
         let mut cutoff = now.log_time;
         if Mutant::EndOvertakesRenewal.is_planted() {
@@ -196,8 +198,8 @@ impl LeaseTable {
         }
     }
 
-    /// A worker says how an attempt ended whose lease ran out. A later lease keeps the image, and a later attempt its
-    /// reason.
+    /// Applies a worker's late report on an attempt whose lease had expired. It neither ends a later lease, nor
+    /// replaces the reason of a later attempt.
     pub(crate) fn correct_lapsed(&mut self, lease: LeaseKey, how: GiveBackKind, reason: &str, worker: &WorkerInfo) {
         let Some(place) = self.lapsed_place(lease) else { return };
         let mut out = self.at(place).clone();
@@ -236,8 +238,8 @@ fn lease_deadline(rules: &Rules, began: LogTime, now: LogTime, duration: Option<
     (now + duration).min(began + Duration::from_millis(rules.attempt_ms()))
 }
 
-/// The better worker may be busy or hang, so an image is kept for it only as long as a lease lasts. Its last attempt is
-/// worth waiting for a whole job.
+/// Whether this worker may retry the image. The preferred worker may be busy or hung, so the image is reserved for it
+/// only for the time of one lease, or of a whole attempt if that is the last.
 fn may_take(worker: &WorkerInfo, out: &AttemptedItem, rules: &Rules, now: LogTime) -> bool {
     if worker.avoids_suspects && out.work.is_suspect() {
         return false;

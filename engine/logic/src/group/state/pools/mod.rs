@@ -15,7 +15,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `mod` | the items, their indexes, and the leases that have ended |
-//! | `attempts` | who gets the next attempt, and what one costs the image when it ends without success |
+//! | `attempts` | who gets the next attempt, and how a failed one is counted |
 //! | `outputs` | which further outputs an attempt need not send again |
 
 mod attempts;
@@ -34,17 +34,18 @@ pub(crate) use self::attempts::LeaseRequest;
 use super::shared::{CowMap, Place};
 use crate::io::mutant::Mutant;
 
-/// A lease of a pool.
+/// A pool, and the id of one of its leases.
 pub(crate) type LeaseKey = (InboxId, u64);
 
-/// A lease holds one image. Every change goes through `set` or `set_spent`, which keep the indexes.
+/// The dispatched images of all pools, and their leases. A lease holds one image. Every change goes through `set` or
+/// `set_spent`, which keep the indexes.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTable {
     dispatched: CowMap<Place, AttemptedItem>,
     spent: CowMap<LeaseKey, SpentLeaseItem>,
     contents: CowMap<(Place, u32), u64>, // of accepted outputs, by input and number
     // Indexes.
-    pools: BTreeMap<InboxId, PoolIndex>, // that have images dispatched
+    pools: BTreeMap<InboxId, PoolIndex>, // only pools with dispatched images
     held: BTreeMap<LeaseKey, InboxSeq>,
     lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
     deadlines: BTreeSet<(LogTime, Place)>, // of the leased ones
@@ -54,8 +55,8 @@ pub struct LeaseTable {
 #[derive(Clone, Debug, Default)]
 struct PoolIndex {
     counts: PoolStatus,
-    rejected: u64,                        // of the failed ones
-    waits: BTreeSet<(LogTime, InboxSeq)>, // by their end
+    rejected: u64,                        // failed images that a reviewer rejected
+    waits: BTreeSet<(LogTime, InboxSeq)>, // waiting images, by the end of their retry delay
 }
 
 impl PoolIndex {
@@ -74,12 +75,12 @@ impl LeaseTable {
         self.dispatched.contains_key(&place)
     }
 
-    /// Whether a lease has it that named its place.
+    /// Whether a reviewer holds the image, under a lease that asked for this place.
     pub fn is_reviewed(&self, place: Place) -> bool {
         self.get(place).is_some_and(|out| !out.reviewer.is_empty())
     }
 
-    /// What workers have done with it.
+    /// The stage and attempts of a dispatched image.
     pub fn work_at(&self, place: Place) -> Option<WorkStatus> {
         self.get(place).map(|out| out.work.clone())
     }
@@ -105,7 +106,7 @@ impl LeaseTable {
         self.deadlines.first().map(|&(deadline, (inbox, _))| (inbox, deadline))
     }
 
-    /// The images that so many leases from `first` on still have.
+    /// The images still held by the `count` leases from `first` on.
     pub fn held_by(&self, inbox: InboxId, first: u64, count: u32) -> impl Iterator<Item = &AttemptedItem> {
         lease_ids(first, count).filter_map(move |lease| self.leased_by((inbox, lease)))
     }
@@ -139,7 +140,7 @@ impl LeaseTable {
         self.dispatched.get(&place)
     }
 
-    /// One that is dispatched.
+    /// The item of a dispatched image. Panics if there is none.
     pub(crate) fn at(&self, place: Place) -> &AttemptedItem {
         &self.dispatched[&place]
     }
@@ -148,7 +149,7 @@ impl LeaseTable {
         self.get(place).map(|out| out.work.stage)
     }
 
-    /// Those of one pool, at places in a range that is not empty.
+    /// The dispatched images of one pool in a range of places, which must not be empty.
     pub(crate) fn within(
         &self,
         inbox: InboxId,
@@ -171,7 +172,7 @@ impl LeaseTable {
         self.pools.get(&inbox).map_or(0, |pool| pool.rejected)
     }
 
-    /// A fresh image of a pool is dispatched, without an attempt.
+    /// Dispatches a fresh image of a pool, without counting an attempt.
     pub(crate) fn add(&mut self, at: Place, record: LogIndex) {
         let (inbox, place) = at;
         self.set(AttemptedItem {
@@ -192,7 +193,7 @@ impl LeaseTable {
         });
     }
 
-    /// An image is gone. Returns its record, if it was dispatched.
+    /// Forgets an image that leaves its pool. Returns its record, if it was dispatched.
     pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
         let old = self.unindex(place, 0)?;
         self.forget_outputs(place);
@@ -202,7 +203,7 @@ impl LeaseTable {
         Some(old.record)
     }
 
-    /// Forgets spent leases whose time is over. Other records do that on their way, so it costs none.
+    /// Forgets spent leases whose time is over. This runs as part of other records, so it needs none of its own.
     pub(crate) fn forget_spent(&mut self, now: LogTime) {
         for _ in 0..PLACES_MAX {
             let Some(&(_, lease)) = self.spent_times.first().filter(|(until, _)| *until <= now) else {
@@ -250,7 +251,7 @@ impl LeaseTable {
         Some(())
     }
 
-    /// The same for a spent lease.
+    /// Adds a spent lease of a snapshot. `None` if its id is 0 or already known.
     pub(crate) fn restore_spent(&mut self, spent: SpentLeaseItem) -> Option<()> {
         let is_valid = spent.lease != 0 && !self.knows(spent.inbox, spent.lease);
         if !is_valid {

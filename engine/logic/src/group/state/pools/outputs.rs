@@ -1,4 +1,4 @@
-//! Which further outputs of an image were accepted, so that a later attempt repeats none and loses none.
+//! Tracks which further outputs of an image were accepted, so that a later attempt repeats none and loses none.
 //!
 //! An output is skipped only if the last one that was accepted under its number had the same content. An attempt uses
 //! each number once, so one accepted output never stands for two.
@@ -9,7 +9,8 @@ use proto::snapshot::{AttemptedItem, OutputItem};
 use super::LeaseTable;
 use crate::group::state::shared::Place;
 
-/// Contents that all pools together remember. An output that is not remembered can arrive twice, but is never lost.
+/// How many content checksums all pools together remember. An output that is not remembered can arrive twice, but is
+/// never lost.
 const CONTENTS_MAX: usize = 1 << 20;
 
 impl LeaseTable {
@@ -18,7 +19,7 @@ impl LeaseTable {
         self.contents.get(&(output.input, output.number)) == Some(&content)
     }
 
-    /// An output was accepted. It has no `content` without `ApplyRule::OutputContents`.
+    /// Records an accepted output. It has no `content` without `ApplyRule::OutputContents`.
     pub(crate) fn record_output(&mut self, output: &OutputRef, content: Option<u64>) {
         let out = self.at(output.input);
         self.set(AttemptedItem { outputs: out.outputs.max(output.number), ..out.clone() });

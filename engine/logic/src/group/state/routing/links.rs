@@ -13,19 +13,19 @@ use proto::refusal::Refusal;
 use super::routes::RouteTable;
 use crate::io::replies::Rejection;
 
-/// Each cluster has at most one link. One that is removed stays, closed.
+/// The links, at most one for each other cluster. A removed link stays in the table, closed.
 #[derive(Clone, Debug, Default)]
 pub struct LinkTable {
     all: Arc<Vec<Link>>, // by name
 }
 
 impl LinkTable {
-    /// From a snapshot.
+    /// Restores the table from a snapshot.
     pub(crate) fn restore(all: Vec<Link>) -> LinkTable {
         LinkTable { all: Arc::new(all) }
     }
 
-    /// All links, by name. It is another list after each change.
+    /// All links, by name. Each change makes a new `Arc`.
     pub fn all(&self) -> &Arc<Vec<Link>> {
         &self.all
     }
@@ -78,7 +78,7 @@ impl LinkTable {
         }
     }
 
-    /// Makes a change that has no fault, other than `LinkAction::Forget`.
+    /// Applies a change that `why_cannot_change` allows, other than `LinkAction::Forget`.
     pub(crate) fn change(&mut self, LinkChange { action, link }: &LinkChange) {
         let all = Arc::make_mut(&mut self.all);
         let position = all.binary_search_by(|known| known.name.cmp(&link.name));

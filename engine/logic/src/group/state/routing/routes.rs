@@ -21,12 +21,12 @@ const SENDER_BYTES: usize = 200;
 #[derive(Clone, Debug, Default)]
 pub struct RouteTable {
     all: BTreeMap<String, Arc<RouteStatus>>,
-    rules: Arc<RouteMap>, // of the same ones; counting leaves it as it is
+    rules: Arc<RouteMap>, // only the rules, so counting an image does not copy them
     revision: LogIndex,
 }
 
 impl RouteTable {
-    /// The rules of all routes. It is another map after each change.
+    /// The rules of all routes. Each change makes a new `Arc`.
     pub fn rules(&self) -> &Arc<RouteMap> {
         &self.rules
     }
@@ -70,7 +70,7 @@ impl RouteTable {
         self.all.values().map(|status| ((status.matched.len() + status.senders.len()) * SENDER_BYTES) as u64).sum()
     }
 
-    /// A route that has such a target.
+    /// The name of a route with a target that `matches`.
     pub(crate) fn route_to(&self, matches: impl Fn(&str) -> bool) -> Option<&str> {
         let route = self.rules.values().find(|route| route.targets().any(&matches))?;
         if Mutant::TargetUnprotected.is_planted() { None } else { Some(&route.name) }
@@ -109,7 +109,7 @@ impl RouteTable {
         self.all.remove(name);
     }
 
-    /// The routes are as this record left them.
+    /// Sets the revision of the routes to this record.
     pub(crate) fn revise(&mut self, index: LogIndex) {
         self.revision = index;
     }
@@ -137,7 +137,8 @@ impl RouteTable {
     }
 }
 
-/// A rule keeps its count of misses until a rule for one of its inboxes is added or changed, which is the remedy.
+/// The counts of case misses after a change. A rule keeps its count until a rule for one of its inboxes is added or
+/// changed, since that is the remedy.
 fn remaining_case_misses(status: &RouteStatus, route: &Route) -> Vec<u64> {
     if status.case_misses.is_empty() {
         return Vec::new();

@@ -16,8 +16,8 @@ pub fn content_checksum<'a>(
     checksum_with(!description.details().is_empty(), description, receivers, origin)
 }
 
-/// The other checksum that a first attempt of this image may have left: one without details if it has only such as
-/// senders add by themselves, and one with details that identify nothing if it has none.
+/// The alternative checksum that an earlier attempt at this image may have left. If the image has only details that
+/// senders add by themselves, it is the checksum without details; if it has none, the one with empty details.
 pub fn earlier_content_checksum<'a>(
     description: &'a Description,
     receivers: impl Iterator<Item = &'a str>,
@@ -26,7 +26,7 @@ pub fn earlier_content_checksum<'a>(
     if details.may_be_implied() { Some(checksum_with(details.is_empty(), description, receivers, None)) } else { None }
 }
 
-/// The id of a result also stands for its input.
+/// Mixes a result's input into its content checksum, since the result's id stands for that input, too.
 pub fn with_input(content: u64, input: Option<(InboxId, InboxSeq)>) -> u64 {
     input.map_or(content, |(inbox, place)| crc64([content, inbox.0, place.0].map(u64::to_le_bytes).as_flattened()))
 }

@@ -53,8 +53,8 @@ impl EtagUpload<'_> {
         key_of(&self.sender, self.named, self.description.shown())
     }
 
-    /// Where a replaced dedup record of these bytes is kept. Only a file's time tells its repetition from a scene that
-    /// has come back.
+    /// The key under which a replaced dedup record of these bytes is kept. `None` without a modification time, since
+    /// only that distinguishes a retry from a camera that sees the same scene again.
     fn earlier_key(&self, bytes: Fingerprint) -> Option<u128> {
         self.description.details().modified_ns()?;
         Some(key_of(&self.sender, self.named, &earlier_under(self.description.shown(), bytes)))
@@ -131,7 +131,7 @@ impl Deduplication {
         }
     }
 
-    /// Removes some that are too old or too many.
+    /// Removes a bounded number of dedup records that have expired or exceed the limit.
     pub fn sweep(&mut self, now: LogTime) {
         for _ in 0..SWEEP_MAX {
             let is_expired =
@@ -173,8 +173,9 @@ impl Deduplication {
     }
 }
 
-/// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A dedup
-/// record that ends early costs a duplicate, while one that ends late takes a new image for a repetition.
+/// The age of a dedup record. Log time stands still while the cluster does, and wall clocks may be wrong, so the
+/// greater age counts. A dedup record that ends early costs a duplicate, while one that ends late takes a new image for
+/// a repetition.
 fn age_of(item: &DedupItem, now: ApplyContext) -> Duration {
     let has_clock = ApplyRule::DedupAgesByClock.applies_in(now.enabled) && !Mutant::DedupByLogTime.is_planted();
     let log_age = now.log_time - LogTime::from_millis(item.log_ms);
@@ -188,7 +189,7 @@ fn earlier_under(path: &str, bytes: Fingerprint) -> String {
     format!("/{:x}/{path}", bytes.checksum)
 }
 
-/// What a dedup record is found by. A name that is registered anew has none.
+/// The key of a dedup record. It includes the inbox's id, so a name that is registered anew starts without records.
 fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
     session_key(sender, &format!("{}/{path}", inbox.0))
 }

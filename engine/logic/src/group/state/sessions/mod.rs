@@ -9,7 +9,8 @@
 //! |---|---|
 //! | `mod` | what a session remembers, and when it ends. The order of its tables' columns is a part of the format |
 //! | `content` | whether two attempts are the same image |
-//! | `deduplication` | the same for uploads without a session of their own, as S3 clients make them |
+//! | `deduplication` | whether an upload is a repetition, for those without a session of their own, as S3 clients make
+//! them |
 
 mod content;
 mod deduplication;
@@ -50,7 +51,7 @@ enum SessionLifetime {
 }
 
 impl SessionLifetime {
-    /// The protocol tells it by the sender's name and by the secret.
+    /// Derives the lifetime from the sender's name and the session's secret.
     fn new(sender: &str, key: u128) -> SessionLifetime {
         match (is_link(sender), is_track(key)) {
             (true, _) => SessionLifetime::Link,
@@ -77,7 +78,7 @@ impl SessionTable {
         self.get(session).map(|session| session.next)
     }
 
-    /// Whether a session was opened with this key. So is one that has ended, since nobody can harm it.
+    /// Whether a session was opened with this key. Also true for an ended session, which nobody can harm.
     pub fn is_key_of(&self, session: SessionId, key: u128) -> bool {
         self.get(session).is_none_or(|session| session.key == key || Mutant::SessionOfOthers.is_planted())
     }
@@ -121,7 +122,7 @@ impl SessionTable {
         self.table.len()
     }
 
-    /// How many decided images they remember.
+    /// How many decided images the sessions remember.
     pub(crate) fn decisions(&self) -> u64 {
         self.decisions.len()
     }
@@ -135,7 +136,7 @@ impl SessionTable {
         self.table.get([id.0]).map(|row| self.decode(row))
     }
 
-    /// Empty if the session has ended.
+    /// The sender of a session; empty if the session has ended.
     pub(crate) fn sender_of(&self, id: SessionId) -> Arc<str> {
         self.get(id).map(|session| session.sender).unwrap_or_default()
     }
@@ -177,7 +178,7 @@ impl SessionTable {
         )
     }
 
-    /// The same, in a session that was read before.
+    /// As `accepted`, for a session that the caller has already looked up.
     pub(crate) fn accepted_in(
         &self,
         session: &SessionItem,
@@ -226,7 +227,8 @@ impl SessionTable {
         ApplyOutcome::SessionOpened(session, first, Sequence(0))
     }
 
-    /// Notes that a record used a session, and returns that if it is open. Only the first record of a run writes.
+    /// Notes that a record used a session, and returns the session if it is open. Writes only if the time or the
+    /// low-water mark has changed.
     pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, now: LogTime) -> Option<SessionItem> {
         let session = self.get(id)?;
         if session.used_ms == now.as_millis() && session.low_water >= low_water {
@@ -251,7 +253,7 @@ impl SessionTable {
         }
     }
 
-    /// Accepts a forward. Only the last decision is kept, and its content is the count.
+    /// Accepts a forward. Only the last decision is kept, and its `content` counts the session's forwards.
     pub(crate) fn decide_forward(&mut self, index: LogIndex, image: ImageId, fingerprint: Fingerprint, now: LogTime) {
         let session = self.get(image.session).expect("the caller found it");
         let content = self.forwarded_by(session.key).map_or(0, |before| before.images).wrapping_add(1);
@@ -269,7 +271,7 @@ impl SessionTable {
         ApplyOutcome::Refused
     }
 
-    /// Returns how many rows that has removed.
+    /// Ends a session. Returns the number of rows removed.
     pub(crate) fn end(&mut self, id: SessionId) -> usize {
         let Some(row) = self.table.remove([id.0]) else { return 0 };
         let session = self.decode(row);
@@ -280,7 +282,7 @@ impl SessionTable {
         1 + self.forget_upto(id, u64::MAX)
     }
 
-    /// Ends those in which another cluster sends.
+    /// Ends the sessions in which this other cluster sends.
     pub(crate) fn end_link_sessions(&mut self, cluster: ClusterId) {
         let sender = session_sender(cluster);
         let sessions = self.by_use(SessionLifetime::Link).filter_map(|(_, id)| self.get(id));
@@ -290,7 +292,7 @@ impl SessionTable {
         }
     }
 
-    /// Ends the least recently used ones first. The leader repeats the record if some are left.
+    /// Ends idle sessions, the least recently used first. The leader repeats the record if some are left.
     pub(crate) fn expire(&mut self, idle_since: LogTime, enabled: Version) {
         let mut rows_left =
             if ApplyRule::BoundedExpiry.applies_in(enabled) { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
@@ -303,7 +305,7 @@ impl SessionTable {
         }
     }
 
-    /// Only a mutant forgets what recognises retries.
+    /// Forgets the decisions by which retries are recognised. Only a mutant calls this.
     pub(crate) fn forget_decisions(&mut self) {
         self.decisions = PackedTable::default();
         for session in self.after(SessionId(0)).collect::<Vec<_>>() {
@@ -316,7 +318,8 @@ impl SessionTable {
         self.table.changed_rows() + self.decisions.changed_rows()
     }
 
-    /// A copy for a snapshot, without the indexes. The `take_` methods empty it.
+    /// A copy for a snapshot, without the indexes. The methods `take_sender`, `take_page` and `take_decisions_page`
+    /// empty it.
     pub(crate) fn freeze(&mut self) -> SessionTable {
         self.table.mark_stored();
         self.decisions.mark_stored();
@@ -372,7 +375,7 @@ impl SessionTable {
         Some(stamp)
     }
 
-    /// The same for a page of decisions.
+    /// As `restore_page`, for a page of decisions.
     pub(crate) fn restore_decisions_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
         let (stamp, rows) = self.decisions.push_page(bytes)?;
         let mut decided = rows.into_iter().map(decision_of);
@@ -383,7 +386,7 @@ impl SessionTable {
         self.get(SessionId(self.by_key.get(halves(key))?[2]))
     }
 
-    /// The sessions with this retention and the log time of their last use, the least recent first.
+    /// The sessions with this lifetime and the log time of their last use, the least recent first.
     fn by_use(&self, lifetime: SessionLifetime) -> impl Iterator<Item = (LogTime, SessionId)> {
         let rows = self.by_use.range([lifetime as u64, 0, 0], [lifetime as u64, u64::MAX, u64::MAX]);
         rows.map(|[_, used_ms, id]| (LogTime::from_millis(used_ms), SessionId(id)))
@@ -408,7 +411,7 @@ impl SessionTable {
         distance.is_some_and(|distance| distance < SESSION_WINDOW)
     }
 
-    /// Stores the marks and the last use of a session, and forgets its finished images.
+    /// Stores the low-water mark, `next` and the last use of a session, and forgets its finished images.
     fn update(&mut self, mut session: SessionItem) -> SessionItem {
         let id = session.session.0;
         let row = self.table.get([id]).expect("the caller found it");

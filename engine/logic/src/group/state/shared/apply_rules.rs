@@ -6,7 +6,8 @@
 
 use proto::versions::Version;
 
-/// A rule for applying records that older versions lack. Each comment says what holds without the rule.
+/// A rule for applying records that older versions lack. The comment of each variant describes the old behaviour,
+/// without the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyRule {
     /// An image has no time of acceptance in log time.
@@ -62,12 +63,12 @@ pub enum ApplyRule {
 }
 
 impl ApplyRule {
-    /// Whether it holds while this version is enabled.
+    /// Whether the rule holds while this version is enabled.
     pub fn applies_in(self, enabled: Version) -> bool {
         enabled >= self.since()
     }
 
-    /// The first version that has it.
+    /// The first version that has the rule.
     pub fn since(self) -> Version {
         match self {
             Self::AcceptanceTimes | Self::DurableTracks => Version(8),

@@ -11,7 +11,7 @@ use proto::snapshot::PIECE_ITEMS_MAX;
 
 use crate::io::mutant::Mutant;
 
-/// It reads like a `BTreeMap`. The default key is never handed out.
+/// A copy-on-write map that reads like a `BTreeMap`. `take_frozen` never returns the default key.
 #[derive(Clone)]
 pub(crate) struct CowMap<K, V> {
     live: BTreeMap<K, V>,

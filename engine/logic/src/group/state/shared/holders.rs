@@ -5,8 +5,8 @@ use proto::ids::Holder;
 /// The cores that store an image's bytes, or are to get or free them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HolderList {
-    pub complete: Vec<Holder>, // they have all bytes
-    pub incoming: Vec<Holder>, // they are getting them
+    pub complete: Vec<Holder>, // holders that have all bytes
+    pub incoming: Vec<Holder>, // holders that are fetching the bytes
 }
 
 impl HolderList {

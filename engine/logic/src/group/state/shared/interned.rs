@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::io::limits::POSITION_MAX;
 
-/// Each value is kept for as long as a row has it.
+/// Interned values. Each is kept for as long as a row refers to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interned<T> {
     numbers: BTreeMap<Arc<T>, u64>,
@@ -14,7 +14,7 @@ pub(crate) struct Interned<T> {
 }
 
 impl<T: Ord + Clone> Interned<T> {
-    /// Another row has this value. A new value gets `number_min` or more.
+    /// Adds a reference to a value, and returns its number. A new value gets `number_min` or more.
     pub fn hold(&mut self, value: &T, number_min: u64) -> u64 {
         let number = self.numbers.get(value).copied().unwrap_or_else(|| {
             let number = self.values.last_key_value().map_or(0, |(last, _)| last + 1).max(number_min);
@@ -25,7 +25,7 @@ impl<T: Ord + Clone> Interned<T> {
         number
     }
 
-    /// Another row has this number. `None` if it stands for nothing.
+    /// Adds a reference to the value with this number. `None` if there is none.
     pub fn hold_number(&mut self, number: u64) -> Option<&T> {
         let (value, rows) = self.values.get_mut(&number)?;
         *rows += 1;

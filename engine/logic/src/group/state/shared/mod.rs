@@ -33,7 +33,7 @@ pub(crate) type Place = (InboxId, InboxSeq);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ApplyContext {
     pub log_time: LogTime,
-    /// By the leader's clock; 0 after a snapshot without pages.
+    /// The time by the leader's wall clock; 0 after a snapshot without pages.
     pub wall_time: WallTime,
     pub enabled: Version,
 }
@@ -61,8 +61,8 @@ pub(crate) fn id_at(index: LogIndex, coarse: Mutant) -> u64 {
     if coarse.is_planted() { index.0 / 8 * 8 + 1 } else { index.0 }
 }
 
-/// In rows of inbox, place and record, the first one from this record on. Records ascend with their places, and are
-/// larger.
+/// Binary search in rows of inbox, place and record: the inbox's first row at or after this record. Records ascend with
+/// their places, and a record is always larger than its place.
 pub(crate) fn bisect<const N: usize>(
     table: &PackedTable<2, N>,
     inbox: InboxId,

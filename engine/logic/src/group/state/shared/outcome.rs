@@ -20,7 +20,7 @@ pub enum ApplyOutcome {
     SessionOpened(SessionId, Sequence, Sequence),
     /// The image is accepted, for these receivers.
     Ready(Vec<InboxId>),
-    /// The same for a result. Its input is gone, and perhaps nobody waits for that one's record any more.
+    /// As `Ready`, for a result. Its input is finished, and freed if no other inbox needs it.
     Result(Vec<InboxId>, Vec<Freed>),
     /// What a change of an inbox or a route did or why it could not, and the records that nobody waits for any more.
     Inbox(Result<InboxChanged, Rejection>, Vec<Freed>),
@@ -47,7 +47,7 @@ pub enum ApplyOutcome {
     Changed,
     /// The images that the core gets, and others that are not getting them any more.
     Copying(Vec<LogIndex>, Vec<Freed>),
-    /// Who is no holder any more.
+    /// The copies that their former holders may free.
     Copied(Vec<Freed>),
     /// Why a step of signing in has changed nothing.
     Denied(Refusal, &'static str),
@@ -80,13 +80,14 @@ impl ApplyOutcome {
     }
 }
 
-/// The bytes of this record are not needed any more.
+/// An image whose bytes may be freed, or for which no receiver waits any more.
 #[derive(Debug, PartialEq, Clone)]
 pub struct Freed {
-    /// Which image.
+    /// The image's id.
     pub image: ImageId,
-    /// Its record.
+    /// The record that accepted the image.
     pub index: LogIndex,
-    /// The holders that may free the bytes. None if they are still needed, and only the wait for receivers is over.
+    /// The holders that may free the bytes. Empty if the bytes are still needed, and only the wait for receivers is
+    /// over.
     pub holders: Arc<[Holder]>,
 }

@@ -102,7 +102,7 @@ impl State {
         if refusal.is_some() {
             return ApplyOutcome::Refused;
         }
-        // Before the input is finished, which would free the bytes that it may share.
+        // Accept before finishing the input, which would free the bytes that the result may share.
         let queues = self.accept(index, record, &session.sender, input);
         let Some(place) = record.input else { return ApplyOutcome::Ready(queues) };
         let mut freed = Vec::new();
@@ -146,8 +146,8 @@ impl State {
         ApplyOutcome::Ready(inboxes)
     }
 
-    /// A record counts only for the next image of its session, if all receivers exist, no route has changed, and enough
-    /// holders are members in their present incarnation.
+    /// Whether a `Ready` record takes effect. It does only for the next image of its session, if all receivers exist,
+    /// no route has changed, and enough holders are members in their present incarnation.
     fn is_applicable(&self, record: &Ready, session: &SessionItem) -> bool {
         let is_next = session.next == record.image.sequence && record.after.is_none_or(|after| self.may_follow(after))
             || Mutant::ReadyOutOfTurn.is_planted();
@@ -246,8 +246,8 @@ impl State {
         queues
     }
 
-    /// What recognises a repetition of an image with an ETag, by its first receiver. One from another cluster is
-    /// recognised there.
+    /// The data for deduplicating an image with an ETag, keyed by its first receiver. An image from another cluster was
+    /// deduplicated there.
     fn etag_upload<'a>(&self, record: &'a Ready, content: u64) -> Option<EtagUpload<'a>> {
         if record.origin.is_some() {
             return None;

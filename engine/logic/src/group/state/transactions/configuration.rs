@@ -91,7 +91,8 @@ impl State {
         self.schedule_trim(inbox);
     }
 
-    /// Call it after each change of an inbox's history, retention or rules.
+    /// Recomputes when the inbox loses its next retained image. Call it after each change of an inbox's history,
+    /// retention or rules.
     pub(crate) fn schedule_trim(&mut self, inbox: InboxId) {
         self.history.schedule(inbox, self.trim_schedule(inbox));
     }
@@ -111,7 +112,7 @@ impl State {
         ApplyOutcome::Inbox(made.map(|()| InboxChanged { inbox: record.inbox, ..InboxChanged::default() }), Vec::new())
     }
 
-    /// Makes the changes that are due. Every record does that first.
+    /// Applies the postponed changes that are due. Every record does that first.
     pub(crate) fn apply_due_postponed(&mut self) {
         let now = self.log_time_unless(Mutant::GraceByWallClock);
         for _ in 0..PLACES_MAX {

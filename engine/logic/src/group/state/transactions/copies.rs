@@ -24,33 +24,33 @@ use crate::io::limits::STALE_HOLDER_SCAN_MAX;
 use crate::io::mutant::Mutant;
 use crate::io::view::{FillLevel, fill_level};
 
-/// Images that a refusal names.
+/// The most images that a refusal lists by name.
 const NAMES_SHOWN: usize = 10;
-/// Forwards of an image that are asked whether they wait.
+/// The most forwards of an image that `urgency` checks for a waiting receiver.
 const FORWARDS_CHECKED_MAX: usize = 16;
 
 /// An undelivered image with too few copies, with all in one zone, or with one on a full node.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CopyNeed {
-    /// Its record.
+    /// The image's record.
     pub index: LogIndex,
-    /// Where a search finds it again.
+    /// The cursor at which a scan finds the image again.
     pub at: [u64; 2],
-    /// How soon it needs the copy.
+    /// How urgently the image needs the copy.
     pub urgency: RepairPriority,
     /// Bytes of a copy.
     pub length: u64,
-    /// Its first receiver: where it is on the ring, a copy serves best.
+    /// The name by which the ring places the copy, usually that of the first receiver.
     pub receiver: Arc<str>,
-    /// The core of one of its holders. Copies on its counterparts are spread as the originals are.
+    /// The core of one of the holders. Using the same core on other nodes spreads the copies like the originals.
     pub core: CoreId,
-    /// Nodes that need none.
+    /// The nodes that already have a copy, or are fetching one.
     pub served: Vec<NodeId>,
-    /// If it has enough copies: the zone in which they all are.
+    /// If the image has enough copies: the zone in which they all are.
     pub crowded_zone: Option<String>,
-    /// It lacks nothing, but a holder is full: see `State::is_relieved_by`.
+    /// The image has enough copies, but a holder's node is full: see `State::is_relieved_by`.
     pub is_rebalancing: bool,
-    /// It lacks nothing, but this holder cannot repair its copy.
+    /// The image has enough copies, but this holder cannot repair its copy.
     pub replaced: Option<Holder>,
 }
 
@@ -80,7 +80,7 @@ impl State {
         self.count_images(|holders| placement.is_under_replicated(holders))
     }
 
-    /// Images whose holders are all over, and that no record has called damaged yet.
+    /// The number of images whose holders are all obsolete, but that no record has marked as damaged yet.
     pub fn unconfirmed_losses(&self) -> u64 {
         if Mutant::RejoinUncounted.is_planted() {
             return 0;
@@ -94,7 +94,7 @@ impl State {
         self.count_images(|holders| holders.complete.iter().any(is_down))
     }
 
-    /// Whether some image has enough copies, but would better have one of them in another zone or on an emptier node.
+    /// Whether some image has enough copies, but one of them should move to another zone or to an emptier node.
     pub fn has_copies_to_move(&self) -> bool {
         self.cluster.placement().has_moves(self.images.holder_lists().map(|(holders, _)| holders))
     }
@@ -106,7 +106,7 @@ impl State {
             .is_some_and(|whole| self.cluster.placement().full_holder_to_replace(whole, member).is_some())
     }
 
-    /// How soon an owner needs another copy beside those on other nodes than `besides`.
+    /// How urgently an owner needs another copy. Copies on the node `besides` do not count.
     pub(crate) fn urgency(&self, index: LogIndex, image: &ImageEntry, besides: Option<NodeId>) -> RepairPriority {
         let mut forwards = self.images.forwards_of(index).take(FORWARDS_CHECKED_MAX);
         let waits = image.waiting_count > 0 || forwards.any(|forward| self.images.at(forward).waiting_count > 0);
@@ -142,7 +142,7 @@ impl State {
         self.copy_needs_among(self.images.from(from).map(|(index, entry)| ([index.0, 0], index, entry)), count)
     }
 
-    /// The same for the images that wait, by inbox and place. They may be few among many that are retained.
+    /// As `copy_needs`, for the images that wait, by inbox and place. They may be few among many that are retained.
     pub fn copy_needs_in_inboxes(&self, from: [u64; 2], count: usize) -> (Vec<CopyNeed>, Option<[u64; 2]>) {
         let owners = self.inboxes.places().from(from).filter_map(|[inbox, place, record]| {
             self.images.owner_of(LogIndex(record)).map(|owner| ([inbox, place], owner.owner, owner))
@@ -161,7 +161,7 @@ impl State {
             if examined == count {
                 return (found, Some(at));
             }
-            // A new copy of nothing would keep the image from being called damaged.
+            // A new copy without a source would keep the image from being marked as damaged.
             let has_source = entry.holders.complete.iter().any(|holder| !self.members().is_obsolete(holder));
             if !has_source {
                 continue;
@@ -199,7 +199,7 @@ impl State {
         let members = self.members();
         let placement = self.cluster.placement();
         let leaving = |node| members.get(node).map(|member| member.leaving);
-        // Two that leave must not rely on each other.
+        // Two leaving nodes must not rely on each other's copies.
         let mut is_kept = |holders: &HolderList, node| {
             leaving(node) == Some(LeaveMode::Safely)
                 && !Mutant::ReleaseLastCopy.is_planted()
@@ -241,7 +241,7 @@ impl State {
     }
 
     fn copy_need(&self, index: LogIndex, entry: &ImageEntry) -> CopyNeed {
-        // Only forwards may be left to need it.
+        // Its receivers may all be unregistered, with only forwards still needing it.
         let receiver = self.placement_name(entry).unwrap_or_else(|| entry.id.to_string().into());
         let served =
             entry.holders.all().filter(|holder| self.members().is_staying(holder)).map(|holder| holder.address.node);
@@ -441,7 +441,7 @@ impl State {
         ApplyOutcome::Removed(node)
     }
 
-    /// The names of some of these images.
+    /// The names of some images whose last copy is on this node, for a refusal.
     pub fn names_of_last_copies(&self, node: NodeId, last: &LastCopies) -> Vec<String> {
         let is_only_here = |holders: &HolderList| {
             is_last_copy(node, &self.members().storing_nodes(holders), |other| {

@@ -28,9 +28,9 @@ struct HistoryTransaction<'a> {
     state: &'a mut State,
     why: DeletionReason,
     images: u64,
-    originals: u64, // that were erased
+    originals: u64, // owners that were erased
     steps: u64,
-    inboxes: BTreeSet<InboxId>, // in which images waited
+    inboxes: BTreeSet<InboxId>, // inboxes that lost waiting images
     freed: Vec<Freed>,
 }
 
@@ -107,7 +107,7 @@ impl HistoryTransaction<'_> {
             }
             HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
                 let owners = self.owners_of(originals, takes_derived)?;
-                // An image goes after all that was made of it. So whoever repeats the order finds what is left.
+                // Derived images are erased before their source, so that a repeated request still finds what is left.
                 for &owner in owners.iter().rev() {
                     if self.steps_left() > 0 && self.state.images.get(owner).is_some() {
                         self.erase(owner);
@@ -141,7 +141,7 @@ impl HistoryTransaction<'_> {
     fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, receipt: u64) -> Result<(), Rejection> {
         let input = undo::decided_by(self.state, place, reviewer, receipt)?;
         let result = undo::untouched_result(self.state, place, input, result, reviewer)?;
-        // First, so that the bytes are needed throughout.
+        // Put the image back first, so that its bytes stay referenced throughout.
         undo::put_back(self.state, place, input);
         self.state.delete_retained(place, &mut self.freed);
         self.inboxes.insert(place.0);
@@ -149,13 +149,13 @@ impl HistoryTransaction<'_> {
             self.state.images.mark_withdrawn(result);
             self.erase(result);
         }
-        // It counts decisions, and is never unfinished.
+        // An undo counts as one decision, and is never unfinished.
         self.images = 1;
         self.steps = 0;
         Ok(())
     }
 
-    /// The images with bytes of their own that must go.
+    /// The owners to erase: those of `originals`, and with `takes_derived` those of all derived images.
     fn owners_of(&self, originals: &[OriginalImage], takes_derived: bool) -> Result<BTreeSet<LogIndex>, Rejection> {
         let images = &self.state.images;
         let mut family = BTreeSet::new();

@@ -23,11 +23,11 @@ use crate::group::state::{State, mutants};
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
 
-/// For each image that it asks for, a lease looks at so many places for one that is near.
+/// How many places a lease examines, for each image that it asks for, to find one on the worker's node.
 const NEAR_PLACES: usize = 8;
 const DAMAGED_REASON: &str = "no node has its bytes any more";
 
-/// What is left of `fresh_near`.
+/// The places from `fresh_near` that are not used yet.
 type NearPlaces = std::vec::IntoIter<InboxSeq>;
 
 impl State {
@@ -119,7 +119,7 @@ impl State {
         self.finish_by(place, None, freed)
     }
 
-    /// The same. If a reviewer had the image, history keeps who has decided, which may be somebody else.
+    /// As `finish`. If a reviewer held the image, the history records `decider`, who may be somebody else.
     pub(super) fn finish_by(&mut self, place: Place, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
         let is_reviewed = self.leases.is_reviewed(place);
         if self.leases.remove(place).is_none() {
@@ -157,8 +157,8 @@ impl State {
         true
     }
 
-    /// Removes an image unless no worker has seen it: without `ApplyRule::OnlyNamedImagesLeave`, naming a later
-    /// image took it out of the queue, too.
+    /// Finishes an image, but only if a worker has seen it. A dispatched one may be unseen: without
+    /// `ApplyRule::OnlyNamedImagesLeave`, naming a later image took it out of the queue, too.
     fn finish_worked(&mut self, place: Place, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
         if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_dispatched(place) && place.1.0 > 0 {
             return mutants::finish_next_fresh(self, place.0, freed);
@@ -186,7 +186,7 @@ impl State {
         };
         changed.lease_ms = millis(LogTime::from_millis(out.until_ms) - self.log_time);
         changed.was_failed = out.was_failed;
-        // Whoever answers the worker adds the description.
+        // The code that replies to the worker adds the description.
         let image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
         changed.leased = Some(Box::new(image));
     }
@@ -213,7 +213,7 @@ impl State {
         true
     }
 
-    /// Adds images to one that was untried until it was leased just now.
+    /// Adds further untried images to the batch that the image at `first` has just begun.
     fn fill_batch(&mut self, first: Place, batch: u32, near: &mut NearPlaces) {
         let first = self.leases.at(first).clone();
         let inbox = first.inbox;
@@ -233,7 +233,8 @@ impl State {
         }
     }
 
-    /// One whose wait is over, or else a fresh one. Those fail that cannot have another attempt.
+    /// The next image to lease: one whose retry delay is over, or else a fresh one. Images that cannot have another
+    /// attempt are marked as failed on the way.
     fn next_to_lease(
         &mut self,
         inbox: InboxId,
@@ -274,8 +275,8 @@ impl State {
         if self.may_lease_fresh() { Some(place) } else { None }
     }
 
-    /// Fresh images that the worker's node holds. The search begins at the oldest, so fewer than `PLACES_MAX` ever pass
-    /// that.
+    /// Fresh images that the worker's node holds. The search begins at the oldest, so fewer than `PLACES_MAX` images
+    /// ever overtake it.
     fn fresh_near(&self, inbox: InboxId, worker: &WorkerInfo) -> Option<Vec<InboxSeq>> {
         if worker.near.0 == 0 {
             return None;
@@ -371,7 +372,7 @@ fn requested_duration(lease_ms: u64) -> Option<Duration> {
     if lease_ms == 0 { None } else { Some(Duration::from_millis(lease_ms)) }
 }
 
-/// Without keys, only the reviewer can say who that is.
+/// The reviewer's name: that of the key, or in a cluster without keys the one that the worker gives.
 fn reviewer_name<'a>(by: &'a Author, worker: Option<&'a WorkerInfo>) -> &'a str {
     worker.filter(|worker| by.key.is_empty() && !worker.name.is_empty()).map_or(&by.name, |worker| &worker.name)
 }

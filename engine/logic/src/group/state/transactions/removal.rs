@@ -32,7 +32,7 @@ impl State {
         }
         let mut freed = Vec::new();
         let limit = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
-        // A relay acknowledges with `Acked`.
+        // These images count as deleted, not received: a relay acknowledges with `Acked`, never with `Dropped`.
         if (unregister || is_outbox(&before.name)) && before.pool.is_none() {
             let leaving =
                 self.inboxes.places_after(inbox, InboxSeq(0)).take_while(|(place, _)| *place <= upto.min(limit));
@@ -78,7 +78,8 @@ impl State {
         count
     }
 
-    /// A waiting image was received. It has left the queue, and is not dispatched.
+    /// Removes a received image from its inbox, and retains it if the inbox has a history. The image must have left the
+    /// queue, and must not be dispatched.
     pub(crate) fn receive(&mut self, place: Place, freed: &mut Vec<Freed>) {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
         if self.images.is_damaged(record) {

@@ -15,11 +15,11 @@ use crate::group::state::images::{ImageEntry, ReceiverInboxes};
 use crate::group::state::shared::Place;
 use crate::io::replies::Rejection;
 
-/// So many of a pool's newest images are searched for the one that a first request has put back.
+/// How many of a pool's newest images are searched to recognise a repeated undo.
 const REPETITION_SEARCH_MAX: usize = 1024;
 
-/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this
-/// one.
+/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so no real session
+/// has this id.
 pub fn returned_image_id(undo: LogIndex, former_place: InboxSeq) -> ImageId {
     ImageId { session: SessionId(undo.0), sequence: Sequence(former_place.0) }
 }
@@ -69,7 +69,8 @@ pub(super) fn untouched_result(
     let images = &state.images;
     let too_late =
         |why: &str| Rejection::new(Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
-    // The time tells it from further outputs, and from the results of other pools that got the same image.
+    // The time distinguishes the result from further outputs, and from the results of other pools that got the same
+    // image.
     let decided_at = state.history.received_at(place);
     let results = images.results_of(input).map(|record| (record, images.at(record)));
     let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.accepted_at) == decided_at);

@@ -26,8 +26,8 @@ pub(super) fn first_sender(state: &State, entry: &ImageEntry) -> Arc<str> {
     state.links.shown_sender(&state.images.at(entry.owner).sender)
 }
 
-/// What receivers are told instead of the stored description: a forward has an origin, and an erased image has nothing
-/// left.
+/// The description that receivers see instead of the stored description: a forward has an origin, and an erased image
+/// has nothing left.
 pub(super) fn shown_description(
     state: &State,
     record: LogIndex,

@@ -21,7 +21,7 @@ pub(super) fn preview_history(
     counted: DeletionPreview,
 ) -> Option<DeletionPreview> {
     let inbox = state.inboxes.id_of(name)?;
-    // If the last one that was counted has gone meanwhile, so have those before it.
+    // If the last image that was counted has gone meanwhile, so have those before it.
     let counted = if state.history.is_retained(inbox, counted.upto) { counted } else { DeletionPreview::default() };
     if let Some(keep_ms) = change.keep_ms {
         let rows = state.history.table().range([inbox.0, counted.upto.0 + 1], [inbox.0, u64::MAX]);

@@ -25,12 +25,12 @@ use crate::io::limits::SEARCH_IMAGES_MAX;
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
 
-/// From this use of the memory for images on, nothing is retained by default.
+/// Once this share of the memory for images is used, nothing is retained by default.
 const MEMORY_PERCENT_MAX: u64 = 95;
 
 /// Memory.
 impl State {
-    /// `None` until a member has told its memory.
+    /// The memory budget and its use; `None` until a member has reported its capacity.
     pub fn memory(&self) -> Option<MemoryUsage> {
         Some(self.usage().memory(self.cluster.smallest()?))
     }
@@ -57,7 +57,8 @@ impl State {
         Err(Rejection::new(Refusal::NoSpace, text))
     }
 
-    /// The same for a session. Tracks and temporary ones have a reserve, so that idempotency keys stop nobody else.
+    /// Whether there is memory for another session. Tracks and temporary sessions have a reserve, so that idempotency
+    /// keys cannot lock out other senders.
     pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), Rejection> {
         let percent_max = if has_reserve { 150 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.key_percent() >= percent_max && !is_link(sender))
@@ -115,8 +116,8 @@ impl State {
         self.inboxes.at(inbox).extra.as_ref().map_or(self.log_time, |extra| LogTime::from_millis(extra.since_ms))
     }
 
-    /// Whether an inbox that drops its oldest images has too many, and one that may go: not a leased one, and not the
-    /// newest, for which the others have gone.
+    /// Whether a drop-oldest inbox is over a limit, and has an image that may be dropped. Leased images and the newest
+    /// one may not.
     pub fn overflows(&self, inbox: InboxId) -> bool {
         let may_go =
             |(place, _)| place < self.inboxes.at(inbox).last || !ApplyRule::NewestImageStays.applies_in(self.enabled());
@@ -155,7 +156,7 @@ impl State {
         self.inboxes.rules_of(inbox).is_dropping()
     }
 
-    /// Goes on counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
+    /// Continues counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
     /// received any. Postponed changes count as made. `None` if there is no such inbox.
     pub fn preview(&self, name: &str, change: Rules, counted: DeletionPreview) -> Option<DeletionPreview> {
         let id = self.inboxes.id_of(name)?;
@@ -210,7 +211,7 @@ impl State {
         self.inboxes.places_after(inbox, InboxSeq(0)).find(|(place, _)| is_free(*place))
     }
 
-    /// The limit that so many more images and bytes would exceed, by its flag.
+    /// The limit that this many more images and bytes would exceed: its flag's name and its value.
     fn exceeded_limit(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
         self.inboxes.at(inbox).exceeded_limit(Amount { images, bytes }, self.cluster.config().inbox_max)
     }
@@ -224,7 +225,7 @@ impl State {
             || self.history.images() > 0 && self.next_to_trim(now, self.default_limits()).is_some()
     }
 
-    /// Goes on counting the retained images that a change would delete. `None` if there is no such inbox.
+    /// Continues counting the retained images that a change would delete. `None` if there is no such inbox.
     pub fn preview_history(
         &self,
         name: &str,
@@ -245,7 +246,7 @@ impl State {
         }
     }
 
-    /// Whether an image would go again at once if an inbox retained it. Others must not make space for such a one.
+    /// Whether an image would be trimmed at once if an inbox retained it. Such an image must not evict others.
     pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
         if !ApplyRule::OversizedImagesSkipHistory.applies_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
             return false;
@@ -267,7 +268,7 @@ impl State {
         }
     }
 
-    /// The image that goes first, with these limits for the default history.
+    /// The retained image to delete next, given these limits for the default history.
     pub(crate) fn next_to_trim(&self, now: LogTime, limits: Amount) -> Option<Place> {
         if let Some((_, inbox)) = self.history.first_due().filter(|(due, _)| *due <= now) {
             return Some((inbox, self.next_due(inbox)?.1));
@@ -279,14 +280,15 @@ impl State {
         if is_over || is_old { Some((inbox, self.history.oldest(inbox)?.1)) } else { None }
     }
 
-    /// A tenth of memory and disk space; a hundredth of the space when it is short, so that senders seldom wait.
+    /// The limits of the default history: a tenth of memory and disk space; a hundredth of the space when it is short,
+    /// so that senders seldom wait.
     pub(crate) fn default_limits(&self) -> Amount {
         let Some(smallest) = self.cluster.smallest() else { return Amount { images: u64::MAX, bytes: u64::MAX } };
         let parts = if self.cluster.is_short_of_space() { 100 } else { 10 };
         Amount { images: retained_images_max(smallest), bytes: self.cluster.capacity_bytes() / parts }
     }
 
-    /// The image that an inbox loses next by its own limits, after the log time of that.
+    /// When an inbox's own limits next delete a retained image, and that image's place.
     fn next_due(&self, inbox: InboxId) -> Option<(LogTime, InboxSeq)> {
         let retention = self.inboxes.get(inbox).map_or(Some(Retention::OFF), |inbox| inbox.retention());
         let by_retention = retention.and_then(|retention| {

@@ -61,8 +61,9 @@ pub(super) fn is_missed(
     !(is_equivalent(&first) || forwards.map(|at| (at, state.images.at(at))).any(|other| is_equivalent(&other)))
 }
 
-/// A route leads no result back into its pool, and an output would fail there. Rows do not name that pool. But its
-/// workers usually send under its name, or else it is the only pool that had the input.
+/// Whether the image came out of this pool. A route leads no result back into its pool, and an output would fail there.
+/// Rows do not name that pool. But its workers usually send under its name, or else it is the only pool that had the
+/// input.
 fn is_result_of(state: &State, image: &ImageEntry, pool: InboxId) -> bool {
     let Some(input) = image.input else { return false };
     if !state.inboxes.is_pool(pool) {

@@ -8,7 +8,7 @@
 //! | `status` | lists of inboxes, histories and images |
 //! | `reader` | answers with descriptions, which may be on disk |
 //! | `search` | a search of the images that wait in one inbox |
-//! | `scan`, `fates` | a search of history, too; what has become of an image |
+//! | `scan`, `fates` | a search of history, too; the delivery status of an image |
 //! | `missed` | which images a new rule has missed |
 
 mod fates;

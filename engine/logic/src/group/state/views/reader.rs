@@ -21,7 +21,7 @@ use crate::io::events::{InboxEntry, PeekedChunk};
 /// Descriptions that were read for one answer, by record.
 pub(crate) type FetchedDescriptions = BTreeMap<LogIndex, Description>;
 
-/// Makes one answer.
+/// Builds one reply from the state, and collects the records whose descriptions are not in memory.
 #[derive(Debug)]
 pub struct StateReader<'a> {
     pub(super) state: &'a State,
@@ -40,7 +40,8 @@ impl StateReader<'_> {
             .collect()
     }
 
-    /// The same, but they end before a missing description, unless that is the first.
+    /// As `entries_after`, but stops before the first description that is not in memory. That one is reported as
+    /// missing only if no entry precedes it.
     pub(crate) fn entries_in_memory(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
         let mut entries = self.entries_after(inbox, after, count);
         if let Some(&first) = self.missing.first() {
@@ -73,7 +74,8 @@ impl StateReader<'_> {
         let index = self.state.inboxes.record_at((inbox, seq)).or_else(retained).ok_or(Refusal::NotWaiting)?;
         let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, index) };
         let entry = self.entry(inbox, seq, index);
-        // Only its bytes are read ahead. The next image of a pool is probably another worker's.
+        // The next image is only for reading its bytes ahead. Pools skip that: their next image is probably another
+        // worker's.
         let next = self
             .state
             .reader()
@@ -104,7 +106,7 @@ impl StateReader<'_> {
         leases
     }
 
-    /// `None` if it is missing, which is noted.
+    /// An image's description. If it is not in memory, adds its record to `missing` and returns `None`.
     pub(super) fn description(&mut self, index: LogIndex, entry: &ImageEntry) -> Option<Description> {
         let record = entry.described;
         let found = self.fetched.get(&record).cloned().or_else(|| self.state.images.descriptions().get(record));
@@ -143,7 +145,7 @@ impl StateReader<'_> {
     }
 }
 
-/// For whom an image in an outbox is, as the other cluster calls them.
+/// The receivers of an image in an outbox, by their names in the other cluster.
 fn receivers_over(state: &State, link: &str, entry: &ImageEntry) -> Vec<String> {
     let names = entry.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
     let there = names.filter_map(|name| name.strip_suffix(link)?.strip_suffix('@'));

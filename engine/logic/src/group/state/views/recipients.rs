@@ -49,13 +49,13 @@ impl State {
         self.resolve_recipients_again(intent, None)
     }
 
-    /// The same. It spares the rules if they are still those that made an `earlier` choice.
+    /// As `resolve_recipients`, but reuses the `earlier` choice if no route has changed since.
     pub fn resolve_recipients_again<'a>(
         &self,
         intent: &'a Intent,
         earlier: Option<&Recipients<'static>>,
     ) -> Result<Recipients<'a>, Rejection> {
-        // First, since the receivers that have it may be full by now.
+        // Check for a repeated output first, since the receivers that got it may be full by now.
         if let Some(output) = intent.as_output() {
             let names = intent.receivers.iter().map(String::as_str);
             let content = self.output_checksum(intent.fingerprint, &intent.description, names);
@@ -133,7 +133,7 @@ impl State {
         }
         let is_full =
             |name: &str| self.inboxes.id_of(name).is_some_and(|inbox| self.check_capacity(inbox, 0, None).is_err());
-        // The other cluster does not know the rules.
+        // The other cluster does not know the rules, so a route counts as full if any of its targets is.
         let has_full = |name: &&String| {
             self.routes.rules().get(*name).map_or_else(|| is_full(name), |route| route.targets().any(is_full))
         };
@@ -329,7 +329,7 @@ impl State {
         }
     }
 
-    /// An image must be sealed for the keys that its receivers have now. Those that come over a link are judged by
+    /// An image must be sealed for the keys that its receivers have now. Images that come over a link are checked by
     /// their ingest.
     fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), Rejection> {
         let seal = |inbox: &InboxId| self.inboxes.at(*inbox).seal();
@@ -349,7 +349,7 @@ impl State {
         Err(Rejection::new(Refusal::WrongSeal, text))
     }
 
-    /// The number of the receivers' seals, if all can open an image of that inbox.
+    /// The digest of the receivers' public keys, if they all have the same key as the inbox `name`.
     fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, Rejection> {
         let seal = self.inboxes.seal_of(name);
         if let Some(other) =

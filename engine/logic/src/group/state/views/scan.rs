@@ -1,7 +1,8 @@
 //! Executes a `Query` over waiting and retained images, in bounded steps.
 //!
-//! It walks positions, never times, which need not ascend. Where rows do not fit the times or the id, it skips
-//! whole pages by their ranges. It stops at a description that is on disk, and goes on there once the page was read.
+//! A scan walks positions, never times, which need not ascend. Where rows do not fit the times or the id, it skips
+//! whole pages by their minimum and maximum values (zone maps). It stops at a description that is on disk, and goes on
+//! there once the page was read.
 
 use std::iter::from_fn;
 use std::ops::RangeInclusive;
@@ -35,21 +36,21 @@ type Candidates<'a> = Box<dyn Iterator<Item = ScanCandidate> + 'a>;
 /// A search in progress, which produces one page of results.
 #[derive(Debug)]
 pub struct ImageScan {
-    query: Query, // what is left of it
+    query: Query, // narrowed to the range that is left
     inbox: Option<InboxId>,
     hits: Vec<(ScanCandidate, Description)>,
-    receivers: usize, // that the hits list
+    receivers: usize, // how many receivers the hits list in all
     reads: usize,
 }
 
 impl ImageScan {
-    /// `inbox` is that of the query's name.
+    /// Starts a scan. `inbox` is the inbox that the query names, if any.
     pub fn new(mut query: Query, inbox: Option<InboxId>) -> ImageScan {
         query.path = if query.is_exact { normalized(&query.path).into_owned() } else { case_folded(&query.path) };
         ImageScan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
     }
 
-    /// The one that is searched, and its name.
+    /// The name and id of the inbox that is searched, if any.
     pub fn inbox(&self) -> Option<(&str, InboxId)> {
         Some((&self.query.name, self.inbox?))
     }
@@ -60,7 +61,7 @@ impl ImageScan {
         findings.next = self.walk(state, grant)?;
         findings.applied = state.applied;
         findings.history = self.inbox.and_then(|inbox| state.history_of(inbox));
-        // Those of earlier steps may have changed or gone.
+        // Hits of earlier steps may have changed or gone.
         for ((position, record), description) in self.hits.drain(..) {
             let place = self.inbox.map(|inbox| (inbox, InboxSeq(position)));
             findings.images.extend(found_image(state, record, place, &description, grant));
@@ -172,7 +173,7 @@ impl ImageScan {
         if is_backwards { Some(place_from(record + 1)? - 1) } else { place_from(record) }
     }
 
-    /// Whether a row may fit whose values lie between these.
+    /// Whether a row could match if each of its columns lies between those of `low` and `top`.
     fn may_fit(&self, low: &ImageRow, top: &ImageRow) -> bool {
         let query = &self.query;
         let has = |column: usize, value: u64| (low[column]..=top[column]).contains(&value);
@@ -190,7 +191,7 @@ impl ImageScan {
         self.query.fates == 0 || self.query.fates & fate.bit() != 0
     }
 
-    /// What can be told without the description.
+    /// Checks the conditions that need no description.
     fn admits(&self, state: &State, position: u64, entry: &ImageEntry) -> bool {
         let has_fate = |inbox| self.wants(fate_at(state, (inbox, InboxSeq(position))));
         (self.query.sender.is_empty() || *state.links.shown_sender(&entry.sender) == *self.query.sender)
@@ -212,7 +213,7 @@ impl ImageScan {
             && (query.path.is_empty() || self.has_path(state.enabled(), packed.shown()))
     }
 
-    /// True unless the query asks for that.
+    /// Checks the condition `Query::missed_by`. True if the query has none.
     fn was_missed(&self, state: &State, record: LogIndex, packed: PackedDescription<'_>, budget: &mut usize) -> bool {
         self.query.missed().zip(self.inbox).is_none_or(|((route, target), inbox)| {
             is_missed(state, route, target, inbox, record, Description::unpack(packed.0).unwrap_or_default(), budget)
@@ -227,7 +228,7 @@ impl ImageScan {
                 .is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
         }
         let path = case_folded(path);
-        // Until then other nodes match a part, and a search may continue at any of them.
+        // Before `WHOLE_PATHS`, other nodes match substrings, and a search may continue at any node.
         if enabled >= Version::WHOLE_PATHS || wanted.contains('*') {
             path_matches(wanted, &path)
         } else {

@@ -1,4 +1,4 @@
-//! Searches an inbox. One search holds up core 0 only for a bounded number of images; the client goes on from there.
+//! Searches an inbox. One search blocks core 0 only for a bounded number of images; the client goes on from there.
 
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;

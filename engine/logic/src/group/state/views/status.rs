@@ -29,18 +29,18 @@ use crate::io::limits::LIST_SCAN_NAMES_MAX;
 /// What is left of an image's records in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct KnownImage {
-    /// The sender; known while its session is open or the image has a row.
+    /// The sender; known while the image's session is open or it has a row.
     pub sender: Option<Arc<str>>,
-    /// Its sender said that it is finished.
+    /// The sender has declared the image finished.
     pub is_finished: bool,
     /// Length and checksum, unless nothing but `is_finished` is known.
     pub fingerprint: Option<Fingerprint>,
-    /// Known while it has a row, if it is in memory.
+    /// Known while the image has a row, if the description is in memory.
     pub description: Option<Description>,
-    /// Its own row, and that of a notice of its damage.
+    /// The image's own row, and that of a notice of its damage.
     pub rows: Vec<StoredImage>,
-    /// The record that accepted it, or refused it with this reason. Known until the sender says that the image is
-    /// finished.
+    /// The record that accepted the image, or refused it with this reason. Known until the sender says that the image
+    /// is finished.
     pub decided: Option<(LogIndex, Option<Refusal>)>,
 }
 
@@ -77,8 +77,8 @@ impl State {
         self.page_of(self.inboxes.names_after(prefix, after).filter(|(name, _)| is_asked(name)))
     }
 
-    /// The same, of the inboxes that a key may read. `None` if that takes more than `LIST_SCAN_NAMES_MAX` looks: a page
-    /// cannot end at a name that the key must not see.
+    /// As `inboxes_after`, for the inboxes that a key may read. `None` if that takes more than `LIST_SCAN_NAMES_MAX`
+    /// steps: a page cannot end at a name that the key must not see.
     pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
         let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
         let mut found = BTreeMap::new();
@@ -178,7 +178,7 @@ impl State {
 
 /// Single images.
 impl State {
-    /// Whether the client saw another past: the place has another image, or has had none yet.
+    /// Whether the client's proof is from before a restore: the place has another image, or has had none yet.
     pub fn contradicts(&self, inbox: InboxId, receipt: ImageProof) -> bool {
         let Some(record) = self.inboxes.record_at((inbox, receipt.place)) else {
             return self.inboxes.last_of(inbox).is_some_and(|last| last < receipt.place);
@@ -187,13 +187,13 @@ impl State {
         image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) != receipt.digest
     }
 
-    /// For tools and tests: descriptions that are only on disk are empty in its answers.
+    /// A reader for tools and tests: descriptions that are only on disk are empty in its answers.
     pub fn reader(&self) -> StateReader<'_> {
         static NOTHING: FetchedDescriptions = FetchedDescriptions::new();
         StateReader { state: self, fetched: &NOTHING, missing: Vec::new() }
     }
 
-    /// An answer, or the records whose descriptions it lacks.
+    /// Builds a reply with `ask`, or returns the records whose descriptions must be read first.
     pub(crate) fn read<T>(
         &self,
         fetched: &FetchedDescriptions,

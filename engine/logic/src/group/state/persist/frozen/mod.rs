@@ -1,5 +1,4 @@
-//! The state as it was at one index, handed out in pieces while further records are applied: a snapshot never stops
-//! commits.
+//! The state as it was at one index, read in pieces while further records are applied: a snapshot never stops commits.
 //!
 //! Freezing copies only the head and the lists of pages; keys, routes and pages are shared until they change. Inboxes,
 //! leases, dedup records, events and finishers stay with their parts, each in a `CowMap`. So only what changes while
@@ -22,7 +21,8 @@ pub(crate) use self::tables::{FrozenTables, PageId, decode_descriptions};
 pub use self::tables::{StoredImage, images_in};
 use crate::group::state::keys::KeyTable;
 
-/// What is being handed out, and the last item of it that was. The variants are in the order of the pieces.
+/// The list that is being written to the snapshot, and its last item so far. The variants are in the order of the
+/// pieces.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SnapshotCursor {
     Nothing,

@@ -23,7 +23,7 @@ pub(crate) const SESSIONS: u8 = 4;
 pub(crate) const DECISIONS: u8 = 5;
 pub(crate) const RETAINED: u8 = 6;
 
-/// The kind of a page of rows, and its stamp. In one state, it always stands for the same content.
+/// The kind of a page of rows, and its stamp. In one state, a `PageId` always stands for the same content.
 pub(crate) type PageId = (u8, u64);
 
 /// A copy-on-write view of the state's large tables, read page by page. Take the descriptions before the rows.
@@ -36,7 +36,7 @@ pub(crate) struct FrozenTables {
 }
 
 impl FrozenTables {
-    /// The next piece with what the numbers in the rows stand for.
+    /// The next piece with the interned values that rows refer to.
     pub fn take_interned(&mut self) -> Option<SnapshotPiece> {
         let mut piece = SnapshotPiece::default();
         for _ in 0..PIECE_ITEMS_MAX {
@@ -98,22 +98,22 @@ pub struct StoredImage {
     pub item: UndeliveredItem,
     /// The record with its description.
     pub described: LogIndex,
-    /// The one with its bytes.
+    /// The record that owns its bytes.
     pub owner: LogIndex,
-    /// Its bytes were erased.
+    /// The image's bytes were erased.
     pub is_erased: bool,
-    /// It is erased because a reviewer took it back. Other images may still need its bytes.
+    /// The image is erased because a reviewer took it back. Other images may still need its bytes.
     pub is_withdrawn: bool,
-    /// Some receivers retain it, and none waits for it.
+    /// Some receivers retain the image, and none waits for it.
     pub is_only_retained: bool,
-    /// The places at which it waits.
+    /// The places at which the image waits.
     pub waiting: Vec<(InboxId, InboxSeq)>,
-    /// Those at which it is retained.
+    /// The places at which the image is retained.
     pub retained: Vec<(InboxId, InboxSeq)>,
 }
 
 impl StoredImage {
-    /// Without its places.
+    /// Converts a row, leaving its lists of places empty.
     pub(crate) fn new(index: LogIndex, entry: &ImageEntry, description: Option<Description>) -> StoredImage {
         StoredImage {
             item: undelivered_item(index, entry, description),
@@ -128,8 +128,8 @@ impl StoredImage {
     }
 }
 
-/// The images that pages tell of without their root, ascending. Some may have left their places since. What `pieces` do
-/// not tell is empty. Of two pages with one row, the later one counts.
+/// Salvages the images in these pages without their root, ascending. Some may have left their places since. Fields that
+/// `pieces` do not supply are empty. If two pages have the same row, the later one wins.
 pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[SnapshotPiece]) -> Vec<StoredImage> {
     let mut rows = PackedTable::<1, COLUMNS>::default();
     let mut waiting = PackedTable::<2, 3>::default(); // record, inbox, place
