@@ -9,8 +9,7 @@
 //! |---|---|
 //! | `mod` | what a session remembers, and when it ends. The order of its tables' columns is a part of the format |
 //! | `content` | whether two attempts are the same image |
-//! | `deduplication` | whether an upload is a repetition, for those without a session of their own, as S3 clients make
-//! them |
+//! | `deduplication` | whether an upload without a session of its own, as S3 clients make them, is a repetition |
 
 mod content;
 mod deduplication;
