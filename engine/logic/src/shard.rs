@@ -283,7 +283,7 @@ impl fmt::Debug for Shard {
     }
 }
 
-/// The stages of the walk, as far as this core takes part in them.
+/// The stages of the data path, as far as this core takes part in them.
 struct ShardStages {
     clients: ClientStage,
     ingest: IngestStage,
@@ -297,10 +297,10 @@ struct ShardStages {
     /// When the next report to core 0 is due.
     next_report_at: Timestamp,
     cores: u16,
-    /// As last written.
+    /// The bookmark as last written.
     bookmark: Bookmark,
     shell_discards: Discards,
-    /// To and from other nodes.
+    /// Frames to and from other nodes.
     frames: u64,
 }
 
@@ -456,7 +456,7 @@ impl ShardStages {
                 let body = LeaderRequest::EndSession { session, key };
                 cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::EndSession, body, cx.out);
             }
-            ClientRequest::EndSession { .. } => cx.discard(DiscardReason::QueueFull), // It ends by itself later.
+            ClientRequest::EndSession { .. } => cx.discard(DiscardReason::QueueFull), // The session will expire later.
             ClientRequest::Probe { request, payload } => {
                 self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Probe { payload });
             }
@@ -474,7 +474,7 @@ impl ShardStages {
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
                 let objects = self.holder.stranded_after(cx, after);
-                // Counting takes a walk, so further pages go without.
+                // Counting takes a scan, so only the first page has the count.
                 let unconfirmed = if after == Default::default() { self.holder.unconfirmed_losses() } else { 0 };
                 cx.reply(conn, ClientReply::Missing { request, objects, unconfirmed });
             }

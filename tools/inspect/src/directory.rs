@@ -31,7 +31,7 @@ pub(crate) fn is_live(folder: &Path) -> bool {
     DataDir::in_use(&folder.join("..")).is_some()
 }
 
-/// A mistyped path must not look like a lost drive.
+/// Checks that the named drives are directories: a mistyped path must not look like a lost drive.
 pub(crate) fn check_named(drives: &[PathBuf]) -> Result<(), Error> {
     match drives.iter().find(|drive| !drive.is_dir()) {
         Some(drive) => Err(Error::File(format!("--drive {}: is no directory: check the path", drive.display()))),

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 static WARN: OnceLock<fn(fmt::Arguments<'_>)> = OnceLock::new();
 
-/// Each text names the remedy.
+/// An error that ends an inspection. Each text names the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file is missing, cannot be read, or is not what was asked for.
@@ -16,7 +16,7 @@ pub enum Error {
     /// A data directory is not one that can be read.
     #[error("{0}")]
     Data(String),
-    /// What was named does not go together.
+    /// The arguments contradict each other.
     #[error("{0}")]
     Usage(String),
 }

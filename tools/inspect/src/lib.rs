@@ -8,8 +8,8 @@
 //! | `salvage` | the images in whatever is left of stopped nodes |
 //! | `format1` | directories of the first format, with parsers of its own |
 //!
-//! `log::segments`, `snapshot` and `chunks` read one kind of file each for all commands, and return a `Fault` for each
-//! that they cannot use.
+//! `log::segments`, `snapshot` and `chunks` read one kind of file each for all commands, and return a `FileFault` for
+//! each that they cannot use.
 
 #![deny(clippy::print_stdout, clippy::print_stderr, reason = "whoever calls prints")]
 

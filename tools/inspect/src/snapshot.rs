@@ -18,7 +18,7 @@ use crate::error::{Error, FileFault};
 /// Reads the snapshots of one folder. They share page files, and each of those is checked once.
 #[derive(Default)]
 pub struct SnapshotReader {
-    /// If it is known, a snapshot of another one counts as damaged.
+    /// If the cluster is known, a snapshot of another cluster counts as damaged.
     cluster: Option<ClusterId>,
     checked: BTreeSet<PageFile>,
 }
@@ -29,7 +29,7 @@ pub struct InspectedSnapshot {
     pub found: Result<(SnapshotHeader, State), String>,
     /// The system has refused to read it, so it may be whole.
     pub is_unreadable: bool,
-    /// Copies of its page files, unless an earlier snapshot has named them.
+    /// Damaged copies of its page files, except those reported for an earlier snapshot.
     pub damaged_pages: Vec<PathBuf>,
     pub pages: PageFolder,
 }

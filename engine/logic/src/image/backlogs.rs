@@ -11,13 +11,13 @@ use crate::io::small_map::SmallMap;
 
 /// An image is queued when it has waited for this long after its last chunk was sent.
 pub(super) const QUEUED_AFTER: Duration = Duration::from_millis(200);
-/// A node is behind when so many are queued for it at all data cores of this node together,
+/// A node is behind when this many images are queued for it across all data cores of this node.
 const QUEUED_MIN: usize = 16;
-/// and so many at this one,
+/// At least this many of them must be queued at this core.
 const QUEUED_HERE_MIN: usize = 2;
-/// at so many ticks in a row.
+/// Both conditions must hold for this many ticks in a row.
 const TICKS_MIN: u32 = 10;
-/// Then it is relieved for this long.
+/// How long the images of a home that is behind are spread over all nodes.
 const SPREAD_TIME: Duration = Duration::from_secs(10);
 
 /// Tracks the nodes that fall behind one ingest, so that its images spread over all nodes.

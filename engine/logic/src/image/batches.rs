@@ -19,9 +19,9 @@ use crate::io::mutant::sized;
 pub(super) struct IntentBatcher {
     storing: BTreeMap<ImageId, BatchedIntent>,
     complete: BTreeMap<ImageId, BatchedIntent>,
-    /// For the next leader.
+    /// Sent, but not yet decided. Kept so that a new leader can be told the holders.
     sent: Vec<(ImageId, BatchedIntent)>,
-    /// One of `complete` may be able to go.
+    /// Whether an image in `complete` may be ready to send.
     is_due: bool,
 }
 
@@ -33,14 +33,14 @@ struct BatchedIntent {
 }
 
 impl IntentBatcher {
-    /// An image begins whose request is deferred. One that passes its input on needs no holders.
+    /// Adds an image whose request is deferred. A result that reuses its input's bytes needs no holders.
     pub fn add(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, has_bytes: bool) {
         let images = if has_bytes { &mut self.storing } else { &mut self.complete };
         images.insert(image, BatchedIntent { request, fingerprint, holders: Vec::new() });
         self.is_due |= !has_bytes;
     }
 
-    /// A core has all bytes. Whether it is still a target does not matter.
+    /// Records that a core has all bytes. The copy counts even if the upload has since replaced that holder.
     pub fn on_complete(&mut self, holder: Holder, ObjectId { image, fingerprint }: ObjectId, copies: u8) {
         let Some(batched) = self.storing.get_mut(&image).filter(|found| found.fingerprint == fingerprint) else {
             return;
@@ -58,13 +58,13 @@ impl IntentBatcher {
         self.storing.get(&image).is_some_and(|batched| batched.holders.iter().all(|holder| holder.address.node != node))
     }
 
-    /// Another leader is known: it does not know the holders.
+    /// Queues the sent images again, since a new leader does not know their holders.
     pub fn on_leader_change(&mut self, cx: &Context<'_>) {
         self.complete.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));
         self.is_due = true;
     }
 
-    /// Forgets what has ended.
+    /// Drops the images whose requests are closed.
     pub fn on_tick(&mut self, cx: &Context<'_>) {
         self.storing.retain(|_, batched| cx.requests.is_open(batched.request));
         self.sent.retain(|(_, batched)| cx.requests.is_open(batched.request));

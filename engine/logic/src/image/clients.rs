@@ -43,20 +43,20 @@ pub(crate) struct ClientStage {
     pub refusals: RecentRefusals,
 }
 
-/// A client.
+/// The state of a client whose handshake has succeeded.
 #[derive(Debug)]
 struct ConnectedClient {
     caller: Caller,
-    /// What it may do; everything if there is none.
+    /// The client's rights. `None` allows everything.
     grant: Option<Arc<Grant>>,
     terms: KeyRestrictions,
-    /// This node was avoided already when it came.
+    /// This node was already marked as slow when the client connected.
     connected_while_slow: bool,
-    // What it knows of the ring.
+    // The last ring epoch that the client was told.
     epoch: RingEpoch,
-    /// For which it knows the nodes, or empty.
+    /// The name whose home the client was told, or empty.
     name: String,
-    /// Its hello does not tell.
+    /// Learned from later requests, since the hello does not say.
     is_sender: bool,
 }
 
@@ -97,7 +97,7 @@ impl ClientStage {
                 return cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
             }
             Ok(grant) => grant,
-            // No later record can change that.
+            // The revocation of a sign-in is final, so there is no need to wait for newer grants.
             Err(_) if is_revoked && terms.parent.is_some() => {
                 return cx.disconnect(conn, Refusal::NotPermitted, "this sign-in was revoked: sign in again");
             }
@@ -144,7 +144,7 @@ impl ClientStage {
         cx.reply(conn, welcome);
     }
 
-    /// Refuses a hello. It does not tell whether the client would have sent, so each one counts.
+    /// Refuses a hello. It counts as a refused sender, since a hello does not say whether the client would send.
     fn reject_handshake(&mut self, cx: &mut Context<'_>, conn: ConnId, refusal: Refusal, text: &str) {
         self.refusals.add(cx.now.mono, refusal, 1);
         cx.disconnect(conn, refusal, text);
@@ -173,7 +173,7 @@ impl ClientStage {
         }
     }
 
-    /// Time passes.
+    /// Disconnects the clients that have waited too long for their key to be verified, and asks core 0 again.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         for (conn, _) in self.unknown_keys.take(|pending| pending.is_expired(cx.now.mono)) {
             cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
@@ -181,8 +181,8 @@ impl ClientStage {
         self.query_grants(cx);
     }
 
-    /// A client says something, so it is told if the ring has changed. `false` if its handshake did not succeed, or it
-    /// was dismissed.
+    /// Called for each client message: sends the client its new home if the ring has changed. Returns `false` if its
+    /// handshake did not succeed, or it was disconnected.
     pub fn on_message(&mut self, cx: &mut Context<'_>, conn: ConnId) -> bool {
         let Some(client) = self.conns.get_mut(&conn) else {
             if self.unknown_keys.remove(conn) {
@@ -246,8 +246,8 @@ impl ClientStage {
         }
     }
 
-    /// Whether a sender should connect anew, since this node has become slow. One that comes back may know no other
-    /// way.
+    /// Whether a sender should reconnect elsewhere, since this node has become slow. A sender that connected to the
+    /// slow node anyway may have no other route, so it stays.
     fn should_leave_slow_node(&self, cx: &Context<'_>, conn: ConnId) -> bool {
         is_own_node_slow(cx)
             && self.conns.get(&conn).is_some_and(|client| !client.connected_while_slow)
@@ -330,12 +330,12 @@ impl ClientStage {
         self.conns.contains_key(&conn)
     }
 
-    /// How many there are.
+    /// The number of connected clients.
     pub fn count(&self) -> u64 {
         self.conns.len() as u64
     }
 
-    /// A request for the leader.
+    /// Forwards a client's request to the leader.
     pub fn forward_to_leader(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, body: LeaderRequest) {
         if matches!(&body, LeaderRequest::Probe { payload } if VersionReport::decode(payload).is_some()) {
             let text = "only nodes may commit this payload, which reports a version; probe with other bytes";
@@ -380,7 +380,7 @@ impl ClientStage {
         );
     }
 
-    /// The status that a client asked for.
+    /// Replies with the node's status, redacted for the client's key.
     pub fn on_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -397,7 +397,7 @@ impl ClientStage {
         cx.reply(conn, ClientReply::Status { request, status, condition: Some(condition) });
     }
 
-    /// The leader's answer.
+    /// Passes the leader's answer to the client, without what its key may not see.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, answer: RequestOutcome) {
         if !self.is_connected(conn) {
             return cx.discard(DiscardReason::ClientGone);

@@ -1,4 +1,4 @@
-//! Stage delivery: pushes images to the receivers that are connected here, in the order of their inboxes.
+//! The delivery stage: pushes images to the receivers that are connected here, in the order of their inboxes.
 //!
 //! ```text
 //! OpenInbox -> InboxSubscribe (core 0) -> InboxOpened      InboxPull -> InboxEntries (as they come)
@@ -49,10 +49,10 @@ pub(crate) struct DeliveryStage {
     /// The newest session of each receiver.
     by_name: BTreeMap<String, ConnId>,
     pending: PendingChunks,
-    /// To be asked with the next request.
+    /// Acknowledgements that the next request to the leader will carry.
     acks: BTreeMap<InboxId, InboxSeq>,
     is_ack_pending: bool,
-    /// Not before: the leader refused, or was asked a moment ago.
+    /// The earliest time for that request. Delayed after each request and each refusal.
     next_ack_at: Timestamp,
     /// How many receivers are still to be checked for a new home, since the ring changed.
     homes_unchecked: usize,
@@ -61,7 +61,7 @@ pub(crate) struct DeliveryStage {
     stalls: StallDetector<DeliveryWait>,
 }
 
-/// What a receiver may wait for in vain.
+/// What a stalled delivery is waiting for.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum DeliveryWait {
     Inbox(String),
@@ -73,28 +73,28 @@ enum DeliveryWait {
 #[derive(Debug, Default)]
 struct ReceiverSession {
     name: String,
-    /// Once core 0 answered.
+    /// Set once core 0 has answered the subscription.
     inbox: Option<InboxId>,
-    /// To be sent, in order, the first one perhaps in part.
+    /// The images still to send, in order. The first may be partly sent.
     entries: VecDeque<InboxEntry>,
-    /// The last one asked of core 0 and received.
+    /// The last entry received from core 0.
     pulled: InboxSeq,
     is_pulling: bool,
-    /// By the receiver.
+    /// The last entry that the receiver has acknowledged.
     acked: InboxSeq,
     /// Body bytes permitted in all.
     credit: u64,
-    /// What was permitted at first; the rest was permitted as it took bytes.
+    /// The initial credit. The receiver granted the rest as it consumed bytes.
     first_credit: u64,
-    /// An image that the receiver has up to that byte.
+    /// Where a partly received image continues.
     resume: ResumePoint,
     /// Body bytes sent in all.
     sent_bytes: u64,
-    /// Of the first entry.
+    /// Whether the `Head` of the first entry was sent.
     is_head_sent: bool,
     /// Bytes of the first entry that were sent.
     sent_end: u64,
-    /// No holder could serve: wait.
+    /// Set while the session backs off because no holder could supply the next chunk.
     paused_until: Option<Timestamp>,
 }
 
@@ -116,10 +116,10 @@ pub(crate) struct ChunkKey {
 #[derive(Debug, Default)]
 struct PendingChunks {
     chunks: BTreeMap<ChunkKey, PendingChunk>,
-    /// Those that other holders were asked for.
+    /// The unanswered fetches from other holders.
     fetches: BTreeMap<RequestId, ChunkKey>,
     last_fetch: u64,
-    /// No image is fetched ahead while so many are under way; a busy holder halves it.
+    /// No image is prefetched while this many fetches are in flight. A busy holder halves it, and each tick adds one.
     ahead_max: usize,
 }
 
@@ -131,16 +131,16 @@ struct PendingChunk {
     peeks: Vec<PendingPeek>,
     /// The record of its image.
     index: LogIndex,
-    /// The other ones, in the order in which they are asked.
+    /// The other holders, in the order in which they are asked.
     holders: Vec<CoreAddress>,
-    /// Of the holders.
+    /// How many of `holders` have been asked.
     tried: usize,
     requested_at: Timestamp,
     /// A holder has it, but had too many other reads.
     was_busy: bool,
 }
 
-/// A client that only looks at a chunk.
+/// A client that waits to read a chunk without receiving its image.
 #[derive(Debug)]
 struct PendingPeek {
     conn: ConnId,
@@ -173,7 +173,7 @@ impl DeliveryStage {
             .insert(conn, ReceiverSession { name, credit, first_credit: credit, resume, ..ReceiverSession::default() });
     }
 
-    /// Core 0 knows the inbox or not.
+    /// Handles core 0's answer to a subscription: opens the inbox, or disconnects the receiver.
     pub fn on_subscribed(&mut self, cx: &mut Context<'_>, conn: ConnId, result: Result<(InboxId, InboxSeq), Refusal>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(DiscardReason::ClientGone) };
         self.stalls.clear(&DeliveryWait::Inbox(session.name.clone()));
@@ -211,7 +211,7 @@ impl DeliveryStage {
         }
     }
 
-    /// Core 0 has entries.
+    /// Queues the inbox entries that core 0 has sent.
     pub fn on_entries(
         &mut self,
         cx: &mut Context<'_>,
@@ -259,9 +259,10 @@ impl DeliveryStage {
                 "acknowledged an inbox that is not open on this connection",
             );
         };
-        // It may be ahead of what was sent here: an earlier connection delivered it. Applying clamps what is too much.
+        // The acknowledgement may be ahead of what was sent here, if an earlier connection delivered the images.
+        // Applying the record clamps it.
         if !is_outbox(&session.name) {
-            // A fast receiver would run out of places in its record before the next commit is due.
+            // Commit early: a fast receiver would fill its delivery record before the next commit is due.
             if upto.0 / ACK_BATCH_IMAGES > session.acked.0 / ACK_BATCH_IMAGES {
                 self.next_ack_at = Timestamp::ZERO;
             }
@@ -284,7 +285,7 @@ impl DeliveryStage {
     ) {
         self.is_ack_pending = false;
         let RequestOutcome::Other(LeaderReply::Acked { upto }) = answer else {
-            // Refused for now: asked again with the next ones, after a while.
+            // Refused for now: retry after a delay, together with newer acknowledgements.
             self.next_ack_at = cx.now.mono + NOTICE_RETRY;
             if let LeaderRequest::Ack { upto } = asked {
                 for (inbox, seq) in upto {
@@ -343,7 +344,7 @@ impl DeliveryStage {
         }
     }
 
-    /// A chunk for receivers was read here.
+    /// Handles a local read for receivers. If it failed, the chunk is fetched from another holder.
     pub fn on_read(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, chunk: ChunkKey, body: Option<Body>) {
         match body {
             Some(body) => self.on_bytes(cx, holder, chunk, body),
@@ -351,7 +352,7 @@ impl DeliveryStage {
         }
     }
 
-    /// A client wants to see a piece of an image that waits for somebody. Returns false if it is refused at once.
+    /// Serves a peek: a read of one chunk that does not consume the image. Returns false if it is refused at once.
     pub fn on_peek(
         &mut self,
         cx: &mut Context<'_>,
@@ -432,7 +433,7 @@ impl DeliveryStage {
         }
     }
 
-    /// The nodes that owe a chunk.
+    /// The nodes with an unanswered fetch.
     pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.pending
             .chunks
@@ -572,7 +573,7 @@ impl DeliveryStage {
         (DELIVERING_BYTES_MAX / self.sessions.len().max(1) as u64).max(DELIVERING_SHARE_MIN)
     }
 
-    /// Sends a receiver what it may get now, and has the next bytes read.
+    /// Sends a receiver what its credit and window allow, and starts reading the next chunks.
     fn push(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, conn: ConnId) {
         let share = self.share();
         loop {
@@ -639,7 +640,7 @@ impl DeliveryStage {
         }
     }
 
-    /// Has the next chunks for a receiver brought into the cache, as far as its credit goes.
+    /// Prefetches a receiver's next chunks into the cache, as far as its credit goes.
     fn read_ahead(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, conn: ConnId) {
         let share = self.share();
         let Some(session) = self.sessions.get(&conn) else { return };
@@ -661,7 +662,7 @@ impl DeliveryStage {
             }
         }
         if !is_requested && session.sent_end == 0 {
-            // They wait in the cache, which must keep those of all receivers until they are sent.
+            // Prefetched images wait in the cache, which must hold those of all receivers until they are sent.
             let bytes_max = READ_AHEAD_BYTES.min(holder.chunks.cache_bytes_max() / (2 * self.sessions.len() as u64));
             for entry in session.following(bytes_max, session.permitted(share)) {
                 let object = object_of(entry);
@@ -695,7 +696,8 @@ impl DeliveryStage {
         self.fail_exhausted(cx);
     }
 
-    /// No holder could send these chunks now. The receivers wait a while, and core 0 says who has the bytes then.
+    /// Gives up the chunks that no holder could send. Their receivers back off, and core 0 is asked for the current
+    /// holders.
     fn fail_exhausted(&mut self, cx: &mut Context<'_>) {
         let has_failed = |_: &ChunkKey, pending: &mut PendingChunk| pending.tried > pending.holders.len();
         for (ChunkKey { object, .. }, pending) in self.pending.chunks.extract_if(.., has_failed).collect::<Vec<_>>() {
@@ -742,11 +744,11 @@ fn is_home_here(cx: &Context<'_>, name: &str) -> bool {
     cx.view.has_leader && (is_outbox(name) || is_home())
 }
 
-/// The receiver belongs to another node, or only others can tell where it belongs.
+/// Sends a receiver to its home, and disconnects it. Also used while this node has no leader.
 fn redirect_home(cx: &mut Context<'_>, conn: ConnId, name: &str) {
     cx.reply(conn, ClientReply::HomeInfo(cx.view.ring.home_info(name)));
-    // A client takes `NotHome` for "no leader" only from the core of its name. From any other, it would come back for
-    // ever.
+    // A client reads `NotHome` as "no leader" only if it comes from its name's own core. After a `NotHome` from any
+    // other core it would reconnect here forever.
     if cx.view.ring.home(name).is_some_and(|home| home.node == cx.me.node && home.core_for(name) != cx.me) {
         return cx.disconnect(conn, Refusal::NoLeader, "the receiver's node has no contact with a leader");
     }
@@ -761,7 +763,7 @@ fn force_reopen(cx: &mut Context<'_>, conn: ConnId) {
 }
 
 /// The other holders of an image that are up, in the order in which this core asks them: those of its own node first,
-/// and slow or unreached nodes last. Among the rest, each node begins with another one.
+/// slow or unreachable nodes last. The rest are rotated by node id, to spread the load.
 fn other_holders(cx: &Context<'_>, holders: &[Holder]) -> Vec<CoreAddress> {
     let is_up = |address: &CoreAddress| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
@@ -846,7 +848,7 @@ impl PendingChunks {
         cx.send(address, PeerMessage::Fetch { request, image, fingerprint, offset });
     }
 
-    /// Fetches that nobody needs any more, and those that will not be answered, judged by who was asked and when.
+    /// The fetches that nobody needs any more, or for which `has_failed(holder, requested_at)` holds.
     fn expired_fetches(&self, has_failed: impl Fn(CoreAddress, Timestamp) -> bool) -> Vec<RequestId> {
         let is_over = |pending: &PendingChunk| {
             let asked = pending.tried.checked_sub(1).and_then(|last| pending.holders.get(last));
@@ -859,7 +861,7 @@ impl PendingChunks {
             .collect()
     }
 
-    /// Why this client may not wait for another piece to look at; `None` if it may.
+    /// Why this client may not have another pending peek; `None` if it may.
     fn why_full(&self, quota_owner: QuotaOwner) -> Option<&'static str> {
         let peeks = || self.chunks.values().flat_map(|pending| &pending.peeks);
         if peeks().filter(|peek| peek.quota_owner == quota_owner).count() >= PEEKS_PER_CLIENT_MAX {
@@ -873,7 +875,7 @@ impl PendingChunks {
 }
 
 impl ReceiverSession {
-    /// Body bytes that it may get in all: as it permitted, and at most a share of what this core sends.
+    /// Total body bytes that the receiver may get: its credit, with the initial credit capped at `share`.
     fn permitted(&self, share: u64) -> u64 {
         self.credit.min((self.credit - self.first_credit).saturating_add(share))
     }
@@ -897,13 +899,14 @@ impl ReceiverSession {
         self.entries.iter().take_while(fits).skip(1)
     }
 
-    /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the
-    /// inbox again would end a newer receiver that came meanwhile. A relay has no credit at first, and needs the heads.
+    /// Whether the session only claims the inbox, and receives by other means, such as HTTP. Acknowledgements there
+    /// must not end the session: reopening the inbox would supersede a newer receiver. A relay also starts without
+    /// credit, but needs the heads.
     fn only_claims(&self) -> bool {
         self.credit == 0 && !is_outbox(&self.name)
     }
 
-    /// Asks core 0 for what comes next, when little is left.
+    /// Asks core 0 for the next entries, unless a pull is already pending.
     fn pull(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         if self.inbox.is_some() && !self.is_pulling && !self.only_claims() {
             self.is_pulling = true;

@@ -18,7 +18,7 @@ use crate::io::small_map::SmallMap;
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
 #[derive(Debug, Default)]
 pub(super) struct HedgePolicy {
-    /// From the last chunk to acceptance; a peak that fades with each image.
+    /// Each node's latency from the last chunk to acceptance, as a peak that decays by 1/16 with each image.
     usual: SmallMap<NodeId, Duration>,
     last_tick: Timestamp,
     /// Since when this core has been running without a pause.
@@ -26,7 +26,7 @@ pub(super) struct HedgePolicy {
 }
 
 impl HedgePolicy {
-    /// Time passes.
+    /// Detects a pause of this core by a late tick.
     pub fn on_tick(&mut self, now: Now) {
         if now.mono > self.last_tick + TICK + TICK / 2 {
             self.awake_since = now.mono;
@@ -34,12 +34,13 @@ impl HedgePolicy {
         self.last_tick = now.mono;
     }
 
-    /// From when a wait for a holder counts that began at `since`. A pause of this core says nothing about others.
+    /// The time from which a wait that began at `since` counts against `node`. A pause of this core does not count, nor
+    /// does the time before the node last finished an image.
     pub fn counted_from(&self, cx: &Context<'_>, node: NodeId, since: Timestamp) -> Timestamp {
         since.max(self.awake_since).max(cx.lanes.finished_at(node))
     }
 
-    /// An image that was sent to this node was accepted so long after its last chunk.
+    /// Records the latency from an image's last chunk to its acceptance.
     pub fn on_accepted(&mut self, node: NodeId, elapsed: Duration) {
         let usual = self.usual.entry(node).or_default();
         *usual = elapsed.max(*usual - Duration::from_micros(micros(*usual) / 16));
@@ -49,7 +50,7 @@ impl HedgePolicy {
     /// is known.
     pub fn timeout(&self, cx: &Context<'_>, node: NodeId, upload_time: Duration) -> Option<Duration> {
         let usual = *self.usual.get(&node)?;
-        // Images that it holds up at the same time must not excuse each other.
+        // Once a node is hedged, ignore its usual latency: the images that it delays together have inflated that.
         let usual = if cx.lanes.is_hedged(node, cx.now) { Duration::ZERO } else { usual };
         Some(HEDGE_AFTER.max(HEDGE_FACTOR * usual).max(upload_time))
     }

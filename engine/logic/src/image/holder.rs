@@ -1,4 +1,4 @@
-//! Stage holder: keeps the bytes of images on the disk of this core.
+//! The holder stage: keeps the bytes of images on the disk of this core.
 //!
 //! ```text
 //! ingest --Store--> holder: chunk written, synced     the last one, and the checksum is right: --Stored--> leader
@@ -24,7 +24,7 @@
 //! | `erase_schedule` | when the free blocks are overwritten after an erasure |
 //! | `startup_cleanup` | when the free space is known after a start |
 //! | `moves` | compaction: moves chunks out of a file |
-//! | `sibling_cores`, `replacement` | the free space of the other cores; a full holder leaves an image to another node |
+//! | `sibling_cores`, `replacement` | the other cores' free space; a full holder leaves an image to another node |
 
 mod batch_reports;
 mod erase_schedule;
@@ -97,7 +97,7 @@ pub(crate) struct StoreRequest {
 pub(crate) struct HolderStage {
     pub chunks: ChunkStore,
     packed: PackedObjects,
-    /// Those that are not packed.
+    /// The objects that are not in `packed`.
     objects: BTreeMap<ObjectId, StoredObject>,
     /// Objects that the next turn packs, if they are idle by then.
     to_pack: Vec<ObjectId>,
@@ -108,14 +108,14 @@ pub(crate) struct HolderStage {
     owes_claims_reply: bool,
     /// The objects without a claim.
     undecided: BTreeSet<ObjectId>,
-    /// Objects that set space aside.
+    /// How many objects have reserved space.
     partial_images: usize,
     /// Payload of all chunks.
     image_bytes: u64,
     pub upload_idle_timeout: Duration,
     claims_complete: bool,
     pub claims_upto: LogIndex,
-    /// When undecided objects are looked through next.
+    /// When the undecided objects are next scanned for idle uploads.
     next_scan_at: Timestamp,
     /// The last one of `undecided` that core 0 was asked about in this round.
     queried_upto: ObjectId,
@@ -123,13 +123,13 @@ pub(crate) struct HolderStage {
     erase_schedule: EraseSchedule,
     startup_cleanup: StartupCleanup,
     spares: Spares,
-    /// From the bookmark: read again before they count.
+    /// Images that the bookmark lists as corrupt. Their chunks count only after they are read again.
     corrupt_at_start: Vec<RangeInclusive<ImageId>>,
     pub sample: DriveSample,
     pub scrub: ChunkScrubber,
 }
 
-/// Only what is undecided: the rest is many.
+/// Shows only the undecided objects, since the others are too many.
 impl fmt::Debug for HolderStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.undecided.iter().map(|object| (object, &self.objects[object]))).finish()
@@ -137,7 +137,7 @@ impl fmt::Debug for HolderStage {
 }
 
 impl HolderStage {
-    /// The files that were found on disk follow, and then the claims.
+    /// Creates an empty holder. The chunk files found on disk are loaded next, and then the claims.
     pub fn new(chunks: ChunkStore, config: &ShardConfig, now: Now) -> HolderStage {
         let throttle = RepairThrottle::new(config.copy_bytes_per_second, chunks.drives.count());
         HolderStage {
@@ -225,7 +225,7 @@ impl HolderStage {
             known.is_queried = true;
             self.verify(cx, object);
             if self.objects.get(&object).is_some_and(StoredObject::is_verifying) {
-                return; // Answered when that is known.
+                return; // The query is answered once the chunks are verified.
             }
             return self.report_progress(cx, object);
         }
@@ -243,7 +243,7 @@ impl HolderStage {
         }
     }
 
-    /// Asks for what the inputs so far made due.
+    /// Starts the repairs, moves, writes and scrub reads that the latest inputs have made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.resume_repairs(cx);
         self.pack();
@@ -264,7 +264,7 @@ impl HolderStage {
     fn confirm(&mut self, cx: &mut Context<'_>, ChunkId { object, number }: ChunkId, slot: Slot) {
         match self.chunk(ChunkId { object, number }) {
             Some(StoredChunk::Writing) => {}
-            Some(StoredChunk::Durable(known)) if known == slot => return, // Only a wrong decision confirms twice.
+            Some(StoredChunk::Durable(known)) if known == slot => return, // Only a mutant confirms twice.
             // Moved; or dropped meanwhile, and perhaps begun again.
             _ => return self.on_copy(cx, slot),
         }
@@ -305,7 +305,7 @@ impl HolderStage {
         }
     }
 
-    /// Tells everybody whom it concerns how much is here.
+    /// Reports an object's progress to its ingest and, if it is whole, to the leader.
     fn report_progress(&self, cx: &mut Context<'_>, object: ObjectId) {
         self.report_complete(cx, object);
         self.report_to_ingest(cx, object);
@@ -346,7 +346,7 @@ impl HolderStage {
         cx.send(CoreAddress { node: leader, core: CoreId(0) }, PeerMessage::Stored { image, fingerprint, incarnation });
     }
 
-    /// Another leader is known: it does not know what is whole.
+    /// Reports all whole, undecided objects again, since a new leader does not know them.
     pub fn on_leader_change(&mut self, cx: &mut Context<'_>) {
         for object in &self.undecided {
             self.report_to_leader(cx, *object);
@@ -370,7 +370,7 @@ impl HolderStage {
         let was_corrupt = self.was_corrupt(image);
         let known = self.objects.entry(object).or_insert_with(|| StoredObject::new(object, now));
         if (known.claim, known.is_new_copy) == (index, is_new_copy) {
-            return self.repairs.set_priority(object, priority); // A walk repeats it.
+            return self.repairs.set_priority(object, priority); // Core 0 repeats claims when it rescans its state.
         }
         self.to_pack.push(object);
         known.claim = index;
@@ -412,7 +412,7 @@ impl HolderStage {
         }
     }
 
-    /// The same for an image that was erased. Its bytes are overwritten at once.
+    /// Like `on_freed`, for an image that was erased. Its bytes are overwritten at once.
     pub fn on_erased(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex) {
         self.unpack(image, cx.now);
         let claimed = self.objects_of(image).filter(|(_, known)| known.claim == index);
@@ -424,12 +424,12 @@ impl HolderStage {
         }
     }
 
-    /// Something was erased, at the latest by this record.
+    /// Schedules the overwriting of free blocks after an erasure at or before `index`.
     pub fn on_erasure(&mut self, index: LogIndex, now: Now) {
         self.erase_schedule.on_erasure(&mut self.chunks, index, now.mono);
     }
 
-    /// All claims of the records applied at start were told.
+    /// Core 0 has sent all claims of the records that were applied at the start.
     pub fn on_claims_complete(&mut self, cx: &mut Context<'_>) {
         self.claims_complete = true;
         self.sweep(cx);
@@ -511,7 +511,7 @@ impl HolderStage {
         (self.partial_images as u64, claimed as u64 + self.packed.claimed(), self.image_bytes)
     }
 
-    /// Time passes: repairs, reads again, drops what nobody continues.
+    /// Runs the periodic work: repairs, the sweep, scrubbing, erasure, and dropping abandoned uploads.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
         let is_up = cx.view.has_leader && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
@@ -560,7 +560,7 @@ impl HolderStage {
                 tracing::info!(image = %object.image, "dropped an upload that nobody continued");
                 self.drop_object(cx, object);
             } else if cx.requests.has_capacity() {
-                // Asked again after as long.
+                // Retry after another idle timeout.
                 known.touched_at = now;
                 let withdraw = LeaderRequest::Withdraw {
                     image: object.image,
@@ -596,7 +596,7 @@ impl HolderStage {
         }
     }
 
-    /// A chunk that was found at start was read. What is not right was noted before.
+    /// Handles the read that verifies a chunk found at the start. `on_any_read` has already dealt with faults.
     pub fn on_verified(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), ChunkReadError>) {
         let Some(known) = self.objects.get_mut(&slot.object) else { return };
         let chunk = &mut known.chunks[slot.chunk as usize];
@@ -604,7 +604,7 @@ impl HolderStage {
             (StoredChunk::Verifying(found), Ok(())) if *found == slot => *chunk = StoredChunk::Durable(slot),
             (StoredChunk::Verifying(found), Err(_)) if *found == slot => {
                 *chunk = StoredChunk::Unverified(slot);
-                return; // The system refused; asked again with the next question.
+                return; // The OS refused the read. The next `StoreQuery` retries it.
             }
             (StoredChunk::Missing | StoredChunk::Unverified(_), _) => {}
             _ => return,
@@ -624,7 +624,7 @@ impl HolderStage {
         if known.is_verifying() {
             return;
         }
-        // The sender is asked for the others again.
+        // Skip chunks on unhealthy drives: the sender will resend those.
         let found = known
             .chunks
             .iter_mut()
@@ -680,8 +680,8 @@ impl HolderStage {
         Ok(())
     }
 
-    /// Another cluster may be away for long. What waits for it must leave room for the receivers of this one, on the
-    /// whole node.
+    /// Whether the whole node is over half full. A link may be down for long, and its outbox must leave space for local
+    /// receivers.
     fn is_half_full(&self) -> bool {
         let available_bytes = self.chunks.drives.available_bytes().saturating_add(self.siblings.free_bytes);
         available_bytes < self.image_bytes + self.siblings.image_bytes
@@ -751,7 +751,7 @@ impl HolderStage {
         self.chunks.forget(cx, object);
     }
 
-    /// These chunks have no place on this node's disk.
+    /// Handles chunks for which no extent could be allocated: refuses their uploads, or pauses their repairs.
     fn refuse_for_space(&mut self, cx: &mut Context<'_>, chunks: Vec<ChunkId>) {
         for id in chunks {
             let object = id.object;
@@ -783,7 +783,7 @@ impl HolderStage {
         }
     }
 
-    /// The chunk is not where it was thought to be. A spare takes its place, if there is one.
+    /// Forgets a chunk's slot. A spare takes its place, if there is one.
     fn vacate(&mut self, id: ChunkId) {
         let known = self.objects.get_mut(&id.object).expect("the caller found it");
         let spare = self.spares.take(id);
@@ -806,7 +806,7 @@ fn is_claimed(objects: &BTreeMap<ObjectId, StoredObject>, packed: &PackedObjects
     known.claim != LogIndex(0) && matches!(known.chunks[slot.chunk as usize], StoredChunk::Durable(own) if own == *slot)
 }
 
-/// The refusal of an image for which there is space, but not yet in a row.
+/// The refusal of an image for which there is enough space, but no contiguous extent yet.
 fn defragmenting_refusal(node: NodeId) -> Rejection {
     let refusal = if Mutant::NoSpaceWhileJoining.is_planted() { Refusal::NoSpace } else { Refusal::Busy };
     Rejection::new(refusal, format!("node {node} is defragmenting its store to make room for this image; try again"))

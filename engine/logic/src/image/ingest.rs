@@ -1,11 +1,11 @@
-//! Stage ingest: takes images from senders, feeds all their holders, and asks the leader to accept them.
+//! The ingest stage: takes images from senders, feeds all their holders, and asks the leader to accept them.
 //!
 //! ```text
 //! client --Begin--> Intent to the leader      client --Chunk--> Store to each holder, in parallel
 //! leader: enough holders have the bytes and it is the image's turn --Ready--> Accepted
 //! ```
-//! `placement` chooses the holders. Small images in company ask only when they have their copies, and together
-//! (`batcher`).
+//! `placement` chooses the holders. Concurrent small images ask only when they have their copies, and together
+//! (`batches`).
 //!
 //! | file | decides |
 //! |---|---|
@@ -14,10 +14,10 @@
 //!
 //! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the
 //! holders say from where. Only the ingest drives an image: it repeats the intent, asks holders that are silent, and
-//! replaces those that are gone or very late (`hedging`). Whatever it cannot carry out for good becomes a record, so
-//! that the image never arrives later.
+//! replaces those that are gone or very late (`hedged_writes`). Whatever it cannot carry out for good becomes a record,
+//! so that the image never arrives later.
 //!
-//! To the client: a `Begin` that resumes is answered by one `BeginAnswer`. Any other one means "go back to there".
+//! To the client: a `Begin` that resumes is answered by one `BeginReply`. Any other one means "go back to there".
 
 mod retransmits;
 mod upload;
@@ -71,7 +71,7 @@ pub(crate) struct IngestStage {
     backlogs: HolderBacklogs,
     redirects: CoreRedirects,
     stalls: StallDetector<ImageId>,
-    /// The holders that stalled uploads have waited for, since there last were none.
+    /// The holders that stalled uploads have waited for. Cleared when no upload is stalled.
     stalled_by: BTreeSet<NodeId>,
     pub refusals: RecentRefusals,
 }
@@ -89,7 +89,7 @@ impl IngestStage {
     ) {
         let image = begin.image;
         let invalid = validate(cx, &begin);
-        // Neither begins an upload, so the bounds on those would not slow a client that does nothing else.
+        // Invalid and repeated `Begin`s start no upload, so the bounds on uploads would not slow a flood of them.
         if (invalid.is_some() || self.uploads.contains_key(&image)) && quotas.on_repeated(quota_owner, cx.now.mono) {
             cx.out.push(Effect::ThrottleClient { conn });
         }
@@ -141,7 +141,7 @@ impl IngestStage {
         self.uploads.insert(image, Box::new(upload));
     }
 
-    /// Bytes of an image.
+    /// Passes a sender's chunk to its upload.
     pub fn on_chunk(&mut self, cx: &mut Context<'_>, conn: ConnId, head: ChunkHead, body: Body) {
         match self.uploads.get_mut(&head.image).filter(|upload| upload.conn == conn) {
             Some(upload) => match unsealed_refusal(cx, &upload.begin, head, body) {
@@ -158,7 +158,7 @@ impl IngestStage {
         self.keepalives.insert(conn, now.mono);
     }
 
-    /// A holder has all bytes of these.
+    /// Handles a holder's report that it has all bytes of these batched images.
     pub fn on_complete(&mut self, cx: &mut Context<'_>, holder: Holder, objects: &[ObjectId]) {
         // A holder repeats this whenever it is asked.
         if let Some(first) = objects.first()
@@ -172,12 +172,12 @@ impl IngestStage {
         }
     }
 
-    /// Another leader is known.
+    /// Resends the batched requests to the new leader.
     pub fn on_leader_change(&mut self, cx: &Context<'_>) {
         self.batcher.on_leader_change(cx);
     }
 
-    /// All pending inputs were given.
+    /// Sends the batches that are ready. Called after all pending inputs.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.batcher.turn(cx);
     }
@@ -217,7 +217,7 @@ impl IngestStage {
         }
     }
 
-    /// The leader decided, or cannot now.
+    /// Handles the leader's answer to an intent or a withdrawal, and replies to the sender.
     pub fn on_decided(&mut self, cx: &mut Context<'_>, object: ObjectId, answer: RequestOutcome, quotas: &mut Quotas) {
         let Some(upload) = find(&mut self.uploads, object) else { return cx.discard(DiscardReason::Outdated) };
         let image = object.image;
@@ -298,7 +298,7 @@ impl IngestStage {
         self.stalls.count()
     }
 
-    /// How many there are.
+    /// The number of uploads.
     pub fn count(&self) -> u64 {
         self.uploads.len() as u64
     }
@@ -323,7 +323,7 @@ impl IngestStage {
         }
     }
 
-    /// The nodes that owe an answer about an upload.
+    /// The nodes with an unanswered query about an upload.
     pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.uploads.values().flat_map(|upload| upload.queries()).map(|(holder, _)| holder.node)
     }
@@ -403,12 +403,13 @@ impl IngestStage {
             }
             left.insert(node);
         }
-        // What waits for such a node keeps the credit that the client needs to send it again.
+        // Chunks queued for such a node hold the credit that the client needs to resend them, so abort them.
         left.remove(&cx.me.node);
         cx.out.extend(left.into_iter().map(|node| Effect::AbortTransfers { node }));
     }
 
-    /// Results do not count: workers try what may be refused, and their inputs stay in the pool.
+    /// Counts a refusal for the status. Results do not count: workers try what may be refused, and their inputs stay in
+    /// the pool.
     fn count_refusal(&mut self, cx: &Context<'_>, begin: &Begin, refusal: Refusal) {
         if begin.input.is_none() {
             self.refusals.on_answer(cx.now.mono, refusal);
@@ -432,7 +433,7 @@ fn unsealed_refusal(cx: &Context<'_>, begin: &Begin, head: ChunkHead, body: Body
     Some(format!("{name:?} takes only sealed images, and this one is plain"))
 }
 
-/// The object on its way: other bytes under the same id are not meant.
+/// The upload of this object. An upload of other bytes under the same id does not match.
 fn find(uploads: &mut BTreeMap<ImageId, Box<IngestUpload>>, object: ObjectId) -> Option<&mut IngestUpload> {
     uploads.get_mut(&object.image).map(Box::as_mut).filter(|upload| upload.begin.fingerprint == object.fingerprint)
 }

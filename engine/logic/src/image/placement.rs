@@ -19,25 +19,25 @@ use crate::image::backlogs::HolderBacklogs;
 use crate::io::context::Context;
 use crate::io::view::{FillLevel, counterpart, fill_level, next_holder_with_space};
 
-/// What places one image.
+/// The facts that decide where one image is stored.
 #[derive(Debug)]
 pub(super) struct ImagePlacement {
-    /// If it names a route.
+    /// The inboxes that the image will probably reach, if it names a route.
     inboxes: Option<Vec<String>>,
-    /// Its home lacks space, or falls behind.
+    /// The image is placed by its id, because its home lacks space or falls behind.
     is_spread: bool,
-    /// For a pool, this node may be a holder.
+    /// If the image is for a pool, this node may keep a copy.
     may_stay: bool,
-    /// Nodes without space for it.
+    /// Nodes that have refused the image for lack of space.
     pub full: Vec<NodeId>,
 }
 
-/// Chooses holders for that image.
+/// Chooses holders for one image.
 pub(super) struct HolderSelector<'a, 'c> {
     pub cx: &'a Context<'c>,
     pub begin: &'a Begin,
     pub placement: &'a ImagePlacement,
-    /// The nodes that it has already.
+    /// The nodes that were already chosen.
     pub nodes: Vec<NodeId>,
 }
 
@@ -60,7 +60,7 @@ impl ImagePlacement {
         }
     }
 
-    /// Those by whose homes it is placed.
+    /// The receivers whose homes decide the placement.
     pub fn receivers<'a>(&'a self, begin: &'a Begin) -> &'a [String] {
         self.inboxes.as_ref().unwrap_or(&begin.receivers)
     }
@@ -133,8 +133,8 @@ impl HolderSelector<'_, '_> {
         next_holder_with_space(&self.cx.view.ring, &self.cx.view.capacities, &queue, holders, is_good)
     }
 
-    /// The core of a member that stores it. This core's counterpart needs no hand-over, and one connection for each
-    /// node. But a sender may resume an image of several chunks anywhere, so that goes to the core of its id.
+    /// The core of a member that stores the image. This core's counterpart needs no hand-over, and only one connection
+    /// for each node. But a sender may resume an image of several chunks anywhere, so that goes to the core of its id.
     fn core_on(&self, member: &Member) -> CoreAddress {
         if self.begin.fingerprint.length > CHUNK_BYTES_MAX as u64 {
             member.core_for(&self.begin.image.to_string())

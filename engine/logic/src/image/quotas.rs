@@ -24,12 +24,12 @@ use crate::io::view::GrantMap;
 
 /// See `RateQuota`.
 const BURST: Duration = Duration::from_secs(2);
-/// So many images may begin for one that may be refused.
+/// A final refusal costs as much of the refusal quota as this many announced images.
 const REFUSAL_WEIGHT: u64 = 10;
 /// An image with an idempotency key needs a session, and `helio send` asks in a second one whether it was sent before.
 const SESSIONS_PER_IMAGE: u64 = 2;
 
-/// Whose account it is.
+/// The key or connection to which usage is charged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum QuotaOwner {
     Key(KeyId),
@@ -41,7 +41,7 @@ impl QuotaOwner {
         key_of(caller).map_or(QuotaOwner::Conn(conn), QuotaOwner::Key)
     }
 
-    /// What its key allows. A derived key has the rights of the one that pays for it.
+    /// What the owner's key allows. A derived key is charged to its parent, and has the parent's rights.
     pub fn grant(self, grants: &GrantMap) -> Option<&Grant> {
         match self {
             QuotaOwner::Key(key) => grants.get(&key).map(|grant| &**grant),
@@ -68,10 +68,10 @@ struct Quota {
     abandoned: u64,
 }
 
-/// So many a second, and as many as in `BURST` at once.
+/// A rate limiter (GCRA, equivalent to a token bucket) that allows bursts of `BURST` times the rate.
 #[derive(Debug, Default)]
 struct RateQuota {
-    /// When all that was taken will have been earned.
+    /// The theoretical arrival time: when the bucket will be full again.
     due_at: Timestamp,
 }
 
@@ -85,12 +85,12 @@ impl RateQuota {
         is_allowed
     }
 
-    /// Something cost more than was known when it was taken.
+    /// Charges an extra cost that was unknown when the token was taken.
     fn spend(&mut self, now: Timestamp, cost: Duration) {
         self.due_at = (self.due_at.max(now) + cost).min(now + BURST);
     }
 
-    /// One of them did not count.
+    /// Returns one token.
     fn refund(&mut self, per_second: u64) {
         self.due_at = self.due_at - interval(per_second);
     }
@@ -130,7 +130,7 @@ impl Quotas {
             let most = UNACCEPTED_BYTES_MAX;
             return Some(format!("more than {most} bytes of unfinished images from one client; finish some"));
         }
-        // As if it were refused: that is known only later.
+        // Charge it as a refusal in advance. `refund_refusal` undoes that once the outcome is known.
         let is_allowed = quota.refusals.take(now, REFUSALS_PER_SECOND);
         if is_allowed {
             None
@@ -139,29 +139,29 @@ impl Quotas {
         }
     }
 
-    /// An image was announced again, or in vain. Returns whether the client should rest.
+    /// Counts a repeated or invalid `Begin`. Returns whether the client should be throttled.
     pub fn on_repeated(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> bool {
         !self.quota(quota_owner).repeated_begins.take(now, REPEATED_BEGINS_PER_SECOND)
     }
 
-    /// An image was not refused for good after all.
+    /// Refunds the charge of `begin`, since the image was not refused for good.
     pub fn refund_refusal(&mut self, quota_owner: QuotaOwner) {
         self.quota(quota_owner).refusals.refund(REFUSALS_PER_SECOND);
     }
 
-    /// An image was refused for good. It counts as several: as long as nothing is accepted, little is to be refused.
+    /// Charges an image that was refused for good, with `REFUSAL_WEIGHT` times the cost of announcing it.
     pub fn charge_refusal(&mut self, quota_owner: QuotaOwner, now: Timestamp) {
         self.quota(quota_owner)
             .refusals
             .spend(now, Duration::from_micros((REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND));
     }
 
-    /// Something was refused. Returns whether the client should rest: refusing costs as much as serving.
+    /// Counts a refused request. Returns whether the client should be throttled: refusing costs as much as serving.
     pub fn on_refused(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> bool {
         !self.quota(quota_owner).refusals.take(now, REFUSALS_PER_SECOND)
     }
 
-    /// Bytes that each client has under way now.
+    /// Updates each client's bytes in flight, decays its abandoned bytes, and drops idle accounts.
     pub fn on_tick(&mut self, now: Timestamp, elapsed: Duration, in_flight: &BTreeMap<QuotaOwner, u64>) {
         for (quota_owner, bytes) in in_flight {
             self.quota(*quota_owner).unaccepted = *bytes;
@@ -177,14 +177,14 @@ impl Quotas {
         });
     }
 
-    /// A connection ended with so many bytes under way. Others still store them.
+    /// Charges the bytes that were in flight when a connection ended, since the holders still store them.
     pub fn on_abandoned(&mut self, quota_owner: QuotaOwner, bytes: u64) {
         if let (QuotaOwner::Key(_), 1..) = (quota_owner, bytes) {
             self.quota(quota_owner).abandoned += bytes;
         }
     }
 
-    /// An image was accepted: its client does not only begin, or only open sessions.
+    /// Credits an accepted image: offsets abandoned bytes, and refunds the sessions that it needed.
     pub fn on_accepted(&mut self, quota_owner: QuotaOwner, bytes: u64) {
         if let Some(quota) = self.by_owner.get_mut(&quota_owner) {
             quota.abandoned = quota.abandoned.saturating_sub(bytes);

@@ -10,7 +10,7 @@ use proto::time::Timestamp;
 
 pub(super) const NO_LEADER_TEXT: &str = "no leader: fewer than a majority of the voters can be reached";
 
-/// Refusals within this time are forgotten together. That bounds the table.
+/// The time that one bucket covers. Counting in buckets bounds the table.
 const BUCKET_WIDTH: Duration = Duration::from_secs(10);
 
 /// Counts the recent refusals of senders.
@@ -37,7 +37,7 @@ impl RecentRefusals {
         }
     }
 
-    /// Counts any reason.
+    /// Counts a refusal for any reason, even a routine one.
     pub fn add(&mut self, now: Timestamp, refusal: Refusal, times: u64) {
         self.forget_old(now);
         let mut open = self.buckets.iter_mut().rev().take_while(|bucket| now < bucket.started_at + BUCKET_WIDTH);
@@ -47,7 +47,7 @@ impl RecentRefusals {
         }
     }
 
-    /// Forgets the older ones, and lists the others. A reason may occur several times.
+    /// The counts in the window, one for each bucket, so a reason may occur several times.
     pub fn recent(&mut self, now: Timestamp) -> Vec<(Refusal, u64)> {
         self.forget_old(now);
         self.buckets.iter().map(|bucket| (bucket.refusal, bucket.times)).collect()

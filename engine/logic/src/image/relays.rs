@@ -1,4 +1,4 @@
-//! Stage relays: which outboxes this core empties into other clusters.
+//! The relay stage: which outboxes this core empties into other clusters.
 //!
 //! ```text
 //! outbox --its home--> a relay (`relay`), run by the shell --> the other cluster
@@ -29,7 +29,7 @@ pub(crate) struct RelayStage {
 }
 
 impl RelayStage {
-    /// The ring, a link, or whether a leader is heard changed; or time passed.
+    /// Starts and stops relays to match the view. Called on each tick, and when the ring, a link or the leader changes.
     pub fn reconcile(&mut self, cx: &mut Context<'_>) {
         self.helping_until.retain(|_, until| cx.now.mono < *until);
         let wanted = if cx.view.has_leader { self.wanted(cx) } else { Vec::new() };
@@ -40,13 +40,13 @@ impl RelayStage {
         }
     }
 
-    /// The home of an outbox cannot reach the other cluster.
+    /// Runs a relay for a while, to help an outbox's home that cannot reach the other cluster.
     pub fn on_help(&mut self, cx: &mut Context<'_>, outbox: String) {
         self.helping_until.insert(outbox, cx.now.mono + RELAY_HELP_TIME);
         self.reconcile(cx);
     }
 
-    /// A relay reports.
+    /// Records a relay's status. If the home's relay is stuck, asks the next nodes on the ring for help.
     pub fn on_status(&mut self, cx: &mut Context<'_>, status: RelayStatus, is_stuck: bool) {
         if is_stuck && is_home(cx, &status.outbox) {
             for address in cx.relay_candidates(&status.outbox).take(1 + RELAY_HELPERS).collect::<Vec<_>>() {

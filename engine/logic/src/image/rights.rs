@@ -12,7 +12,7 @@ use proto::request_class::{RequestClass, RequestKind, Right};
 use crate::io::events::{Caller, Now};
 use crate::io::view::GrantMap;
 
-/// By what the cluster knows a caller; `None` without keys.
+/// The id of a caller's key; `None` without keys.
 pub(crate) fn key_of(caller: Caller) -> Option<KeyId> {
     match caller {
         Caller::Anyone => None,
@@ -125,7 +125,7 @@ fn check_image(grant: &Grant, begin: &Begin) -> Option<String> {
     })
 }
 
-/// Why the terms of a key forbid a request, whatever its grant allows.
+/// Why a key's restrictions forbid a request, whatever its grant allows.
 pub(crate) fn check_terms(terms: &KeyRestrictions, class: RequestClass<'_>) -> Option<String> {
     match class.right {
         Right::Redeem => None,

@@ -9,11 +9,11 @@ use proto::time::Timestamp;
 use crate::io::events::{Caller, ConnId};
 use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL, UNKNOWN_KEY_TIMEOUT};
 
-/// Those of one core, at most `UNKNOWN_KEY_CLIENTS_MAX`.
+/// The clients of one core that wait for their key to be verified; at most `UNKNOWN_KEY_CLIENTS_MAX`.
 #[derive(Debug, Default)]
 pub(super) struct UnknownKeys {
     waiting: BTreeMap<ConnId, UnknownKeyClient>,
-    /// Of the last query to core 0.
+    /// The number of the last query to core 0.
     round: u64,
     /// No query before this time.
     next_query_at: Timestamp,
@@ -24,7 +24,7 @@ pub(super) struct UnknownKeys {
 pub(super) struct UnknownKeyClient {
     pub hello: ClientRequest,
     pub caller: Caller,
-    /// The first query after it came.
+    /// The first query sent after the client connected.
     round: u64,
     until: Timestamp,
 }
@@ -42,7 +42,7 @@ impl UnknownKeyClient {
 }
 
 impl UnknownKeys {
-    /// Whether another one may wait.
+    /// Whether another client may wait.
     pub fn has_capacity(&self) -> bool {
         self.waiting.len() < UNKNOWN_KEY_CLIENTS_MAX
     }
@@ -63,7 +63,7 @@ impl UnknownKeys {
         Some(self.round)
     }
 
-    /// Takes those that need not wait any more.
+    /// Removes and returns the clients for which `is_over` holds.
     pub fn take(&mut self, is_over: impl Fn(&UnknownKeyClient) -> bool) -> Vec<(ConnId, UnknownKeyClient)> {
         self.waiting.extract_if(.., |_, pending| is_over(pending)).collect()
     }

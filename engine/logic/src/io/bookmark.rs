@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! magic "HELIOSC2", then numbers of 64 bits, then the CRC-32 of all that:
-//! images     due_ms, 1 in a pass or else 0, the first birth that it skips or 0, the number of places; file and block of each
+//! images     due_ms, 1 in a pass or else 0, the first birth that it skips or 0, the number of places;
+//!            file and block of each
 //! snapshots  due_ms, 1 in a pass or else 0, index
 //! bad        for each range of images: session and sequence of the first, and of the last
 //! erasures   if there were any: the record up to which their bytes are overwritten. Releases up to 0.6.0 skip it
@@ -28,7 +29,7 @@ pub(crate) const BAD_RANGES_MAX: usize = 90;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bookmark {
     pub images: ScrubProgress<ScrubCursor>,
-    /// At the last snapshot that was read. Core 0 only.
+    /// The scrub of the snapshots, whose cursor is the last one read. Core 0 only.
     pub snapshots: ScrubProgress<LogIndex>,
     /// Covers the images that read wrong or not at all, and are not repaired yet.
     pub corrupt: Vec<RangeInclusive<ImageId>>,
@@ -39,9 +40,9 @@ pub(crate) struct Bookmark {
 /// How far a pass over the chunks has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ScrubCursor {
-    /// It skips the chunks from this birth on. `None` until it has begun to read.
+    /// The pass skips the chunks from this birth on. `None` until it has begun to read.
     pub births_end: Option<u64>,
-    /// The first that is not read yet. A drive without one is read from its beginning.
+    /// For each drive, the first block not read yet. A drive without one is read from its beginning.
     pub positions: Vec<BlockPosition>,
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Context<'a> {
     pub counts: &'a mut NodeCounters,
     pub discards: &'a mut Discards,
     pub out: &'a mut Vec<Effect>,
-    /// In this step; every stage forgets them at its end.
+    /// The connections closed in this step. Every stage forgets them at its end.
     pub disconnected: Vec<ConnId>,
 }
 
@@ -71,7 +71,7 @@ impl Context<'_> {
         discards::count(self.discards, reason, 1);
     }
 
-    /// The same for one with bytes.
+    /// Discards a message with a body, and releases its buffer.
     pub fn discard_body(&mut self, reason: DiscardReason, body: Body) {
         self.discard(reason);
         self.release(body.buf);

@@ -157,7 +157,7 @@ impl Extent {
 /// further drive (promise P6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
-    /// No room on the filesystem.
+    /// No space on the filesystem.
     NoSpace,
     /// The device could not read. It may do so later.
     Unreadable,
@@ -179,13 +179,13 @@ pub struct FilesystemSpace {
 pub struct ChunkFileIndex {
     /// Which file.
     pub file: FileId,
-    /// Of its slots.
+    /// The signature of its slots.
     pub signature: u64,
-    /// The slots in it: a whole table, or a list. It is closed.
+    /// The file's slots: a whole table, or a list. The file is closed.
     pub table: Vec<u8>,
 }
 
-/// What only the machine can tell about a node. See `Condition`.
+/// Faults of the machine, which logic cannot detect itself. See `NodeCondition`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineFaults {
     /// What has run out, and where.
@@ -264,7 +264,7 @@ pub enum Input {
         /// The client connection.
         conn: ConnId,
     },
-    /// Bytes queue up on a lane, and are moving: on `Fetch` those from that core, and else those for it.
+    /// A lane has a backlog that is moving: bytes from that core on `Fetch`, and bytes for it on the other lanes.
     PeerKeepalive {
         /// The other core.
         at: CoreAddress,
@@ -285,7 +285,7 @@ pub enum Input {
         /// Bytes, for the messages that have them.
         body: Option<Body>,
     },
-    /// Bytes that another core sends here for storing queue up, and are moving.
+    /// Bytes that another core sends here for storing have a backlog that is moving.
     StoreQueued {
         /// That core.
         from: CoreAddress,
@@ -311,7 +311,7 @@ pub enum Input {
     },
     /// A node has refused a connection, because it is still reading its files.
     PeerLoading {
-        /// Which.
+        /// The node.
         node: NodeId,
     },
     /// A note of another core of this node (or this one).
@@ -323,7 +323,7 @@ pub enum Input {
     },
     /// Completion of `Effect::ChunkWrite`: the chunks are durable.
     ChunkWritten {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
     },
     /// Completion of `Effect::Overwrite`.
@@ -335,7 +335,7 @@ pub enum Input {
     },
     /// Completion of `Effect::ChunkRead`.
     ChunkRead {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
         /// The payload with its checksums as computed from what was read.
         result: Result<Body, DiskError>,
@@ -394,12 +394,12 @@ pub enum Input {
     FreeSpaceMeasured {
         /// Where.
         drive: DriveId,
-        /// The current room.
+        /// The free space now.
         free_space: FilesystemSpace,
     },
     /// Completion of `Effect::LogFlush`: its writes are durable.
     LogFlushed {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
     },
     /// Completion of `Effect::SegmentPrepare`: preallocated, zeroed, header durable.
@@ -411,52 +411,52 @@ pub enum Input {
     },
     /// Completion of `Effect::LogRead`.
     LogRead {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
         /// The bytes.
         result: Result<Vec<u8>, DiskError>,
     },
     /// Completion of `Effect::VoteWrite`: both copies are durable.
     VoteWritten {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
     },
     /// Completion of `Effect::SnapshotWrite`.
     SnapshotWritten {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
         /// Whether there was space.
         result: Result<(), DiskError>,
     },
     /// Completion of `Effect::SnapshotFinish`: it is durable under its name.
     SnapshotFinished {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
         /// Whether there was space.
         result: Result<(), DiskError>,
     },
     /// Completion of `Effect::SnapshotRead`.
     SnapshotRead {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
         /// The bytes; fewer than asked for at the end of the file.
         result: Result<Vec<u8>, DiskError>,
     },
     /// Completion of `Effect::IdentityWrite`.
     IdentityWritten {
-        /// Which.
+        /// The ticket of that effect.
         ticket: Ticket,
     },
-    /// A relay reports how it gets on.
+    /// A relay reports its status.
     Relay {
         /// Its outbox, and what the other cluster says.
         status: RelayStatus,
         /// It has not reached the other cluster for long.
         is_stuck: bool,
     },
-    /// A relay heard from the other cluster that too much waits for these.
+    /// A relay was told that these remote receivers have a full inbox.
     RemoteInboxesFull {
-        /// As this cluster calls them.
+        /// Their names in this cluster.
         receivers: Vec<String>,
     },
     /// The messages that the shell of this core has discarded since the start.
@@ -468,7 +468,7 @@ pub enum Input {
         /// How often.
         times: u64,
     },
-    /// On core 0: what is wrong with the machine has changed.
+    /// On core 0: the machine's faults have changed.
     MachineFaults(MachineFaults),
     /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
     End,
@@ -538,10 +538,10 @@ pub enum Effect {
     SmallPackets {
         /// The node.
         node: NodeId,
-        /// Which of the two.
+        /// True for small packets.
         is_small: bool,
     },
-    /// Tries on connections of their own which packets reach a node.
+    /// Tests which packet sizes reach a node, on separate connections, to detect a path MTU black hole.
     TestPackets {
         /// The node.
         node: NodeId,
@@ -659,14 +659,14 @@ pub enum Effect {
     SnapshotFinish {
         /// For the completion.
         ticket: Ticket,
-        /// Which.
+        /// The file.
         file: SnapshotFile,
     },
     /// Reads from a finished snapshot file.
     SnapshotRead {
         /// For the completion.
         ticket: Ticket,
-        /// Which.
+        /// The file.
         file: SnapshotFile,
         /// From where.
         offset: u64,
@@ -675,12 +675,12 @@ pub enum Effect {
     },
     /// Removes a snapshot file, finished or not. It is gone at the latest when its name is used again.
     SnapshotRemove {
-        /// Which.
+        /// The file.
         file: SnapshotFile,
     },
     /// Keep so much space allocated for snapshots, as far as the disk has it.
     Ballast {
-        /// How much.
+        /// The size of the ballast.
         bytes: u64,
     },
     /// Writes term and vote: first copy, sync, second copy, sync.
@@ -697,7 +697,7 @@ pub enum Effect {
         /// The file's content.
         bytes: Vec<u8>,
     },
-    /// Nothing is read from a client for a moment: it is refused again and again.
+    /// Pauses reading from a client for a moment, since it is refused again and again.
     ThrottleClient {
         /// The client connection.
         conn: ConnId,
@@ -731,7 +731,7 @@ pub enum Effect {
         /// What they send.
         relays: Vec<RelayTask>,
     },
-    /// The process ends in order.
+    /// The process shuts down cleanly.
     End {
         /// Nobody needs this node any more.
         is_removed: bool,
@@ -745,7 +745,7 @@ pub enum Effect {
     },
     /// A part of the configuration has no effect, and the operator should know.
     OptionIgnored(IgnoredOption),
-    /// The process must end: a promise could not be kept otherwise.
+    /// The process must end, since going on would break one of the promises in ARCHITECTURE.md.
     Fatal {
         /// What is wrong, for the operator.
         text: String,
@@ -785,13 +785,13 @@ pub enum CoreNote {
     Applied(Vec<ClaimChange>),
     /// From core 0: say when you can take more claims.
     ClaimsReadyQuery,
-    /// To core 0: the answer.
+    /// To core 0: the answer to `ClaimsReadyQuery`.
     ClaimsReady,
     /// From core 0, after a start or a received snapshot: all claims were sent.
     ClaimsComplete,
     /// To core 0, after start and with each report: stored images that no claim names.
     Unclaimed {
-        /// Which.
+        /// Their ids.
         images: Vec<ImageId>,
     },
     /// To core 0: who has the bytes of that record?
@@ -812,12 +812,13 @@ pub enum CoreNote {
     },
     /// From core 0, the answer to `Unclaimed`: no later record can name these images.
     Finished {
-        /// Which.
+        /// Their ids.
         images: Vec<ImageId>,
     },
-    /// To `Unclaimed`: these are decided and damaged. A core that has one of them whole tells the leader.
+    /// From core 0, in answer to `Unclaimed`: these are decided and damaged. A core that has one of them whole tells
+    /// the leader.
     Wanted {
-        /// Their bytes.
+        /// The objects that are wanted.
         objects: Vec<ObjectId>,
     },
     /// To core 0: deliver this inbox to me from now on. At most once per connection.
@@ -885,7 +886,7 @@ pub enum CoreNote {
         /// Counts the queries of the core. A newer one replaces an older one.
         round: u64,
     },
-    /// From core 0: the answer.
+    /// From core 0: the answer to `GrantsQuery`.
     GrantsReply {
         /// From the query.
         round: u64,
@@ -910,13 +911,13 @@ pub enum CoreNote {
         /// What it wants to see.
         chunk: Box<PeekedChunk>,
     },
-    /// To the own core: look for more receivers that belong elsewhere since the ring changed.
+    /// To the own core: continue checking which receivers have a new home since the ring changed.
     RecheckHomes,
     /// An operator gives up what cannot be read now.
     GiveUp,
     /// From core 0: read a few chunks of each drive.
     SampleRequest,
-    /// To core 0: that is done, and the report before this note has the faults.
+    /// To core 0: the answer to `SampleRequest`. The report before this note has the faults.
     Sampled {
         /// False if it has chunks, and could read none.
         has_read: bool,
@@ -931,7 +932,7 @@ pub enum CoreNote {
     RepairPace(RepairPace),
     /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_INTERVAL`.
     Lag(CoreLag),
-    /// To core 0: what this core has carried. Sent every `REPORT_INTERVAL`.
+    /// To core 0: this core's network traffic. Sent every `REPORT_INTERVAL`.
     Traffic(Box<CoreTraffic>),
     /// To core 0: see `Input::PeerStalled`.
     Stalled(NodeId),
@@ -941,7 +942,7 @@ pub enum CoreNote {
     SmallPackets {
         /// The node.
         node: NodeId,
-        /// Whether they are used.
+        /// Whether small packets are used.
         is_small: bool,
     },
     /// To core 0: this core waits for these nodes. Sent every `REPORT_INTERVAL`, if there are any.
@@ -953,7 +954,7 @@ pub enum CoreNote {
         /// Its request.
         request: proto::ids::RequestId,
     },
-    /// From core 0: the answer.
+    /// From core 0: the answer to `StatusQuery`.
     StatusReply {
         /// Who asked.
         conn: ConnId,
@@ -975,13 +976,13 @@ pub struct CoreReport {
     pub store: StoreStatus,
     /// Its relays.
     pub relays: Vec<RelayStatus>,
-    /// The outboxes whose relays have neither an image nor a complaint.
+    /// The outboxes whose relays have neither an unacknowledged image nor an error.
     pub idle_outboxes: Vec<String>,
     /// What it has done.
     pub counts: NodeCounters,
     /// What it has discarded.
     pub discards: Discards,
-    /// Its part of `Condition::recent_refusals`. A reason may occur several times.
+    /// Its part of `NodeCondition::recent_refusals`. A reason may occur several times.
     pub recent_refusals: Vec<(Refusal, u64)>,
     /// Frames to and from other nodes.
     pub frames: u64,
@@ -989,18 +990,18 @@ pub struct CoreReport {
     pub stalled_uploads: u64,
     /// The holders for which they wait.
     pub stalled_by: Vec<NodeId>,
-    /// The same for deliveries.
+    /// Deliveries that make no progress.
     pub stalled_deliveries: u64,
 }
 
-/// See `CoreNote::Applied`.
+/// What an applied record means for the bytes on one core. Sent in `CoreNote::Applied`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimChange {
     /// A record names this core as holder.
     Added(Claim),
     /// This core need not keep the bytes for that record any more.
     Freed(ImageId, LogIndex),
-    /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
+    /// Like `Freed`, because the bytes were reported lost. If they are there after all, they stay while they may help.
     Lost(ImageId, LogIndex),
     /// The same as `Freed`, because the image was erased.
     Erased(ImageId, LogIndex),
@@ -1033,9 +1034,9 @@ pub enum PacketTestResult {
 /// How long a core was held up since its last report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CoreLag {
-    /// By pauses.
+    /// The delay of its ticks, which pauses cause.
     pub ticks: Duration,
-    /// By writes, beyond what its own bytes explain.
+    /// The delay of its writes, beyond what its own bytes explain.
     pub writes: Duration,
     /// What it wrote meanwhile.
     pub written_bytes: u64,
@@ -1068,14 +1069,14 @@ pub struct StoreStatus {
     pub repaired_bytes: u64,
 }
 
-/// What a core that fetches missing chunks must leave room for.
+/// The cluster's load, by which a core paces its fetches of missing chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairPace {
     /// The cluster has accepted no image lately.
     pub is_idle: bool,
     /// Cores of this node that fetch.
     pub cores: u16,
-    /// They fetch at least so much together, whatever that costs the senders.
+    /// The minimum rate of those cores together, whatever that costs the senders.
     pub bytes_per_second_min: u64,
 }
 
@@ -1090,7 +1091,7 @@ pub struct Claim {
     pub index: LogIndex,
     /// The core need not have the bytes yet. It counts as a holder once it has told the leader that it does.
     pub is_new_copy: bool,
-    /// If the core lacks them.
+    /// How urgent the repair is, if the core lacks the bytes.
     pub priority: RepairPriority,
 }
 
@@ -1124,18 +1125,18 @@ pub struct InboxEntry {
     pub index: LogIndex,
     /// The image whose bytes it has: itself, unless it is a forward.
     pub original: ImageId,
-    /// The record of that one.
+    /// The record of `original`.
     pub owner: LogIndex,
 }
 
 /// A chunk of an image that waits in an inbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeekedChunk {
-    /// Of the first byte.
+    /// The offset of the chunk's first byte.
     pub offset: u64,
     /// The image.
     pub entry: InboxEntry,
-    /// The same, as a client is told.
+    /// The image as it is described to the client.
     pub placed: proto::inboxes::PlacedImage,
     /// The image after it in that inbox.
     pub next: Option<InboxEntry>,

@@ -30,7 +30,7 @@ pub(crate) struct LagMeter {
 struct PendingWrite {
     bytes: u64,
     started_at: Timestamp,
-    /// For its bytes, and those before it in the queue.
+    /// The time that a healthy disk may need for this write and those queued before it.
     allowed: Duration,
 }
 

@@ -19,10 +19,10 @@ use crate::io::small_map::SmallMap;
 /// Why a node gets no images for `SUSPECT_TTL`, if another one can take them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Suspicion {
-    /// It is down, or has refused a connection or an image. Any message of it ends that.
+    /// The node is down, or has refused a connection or an image. Any message from it ends the suspicion.
     Unavailable,
-    /// It has not answered about an image. Small messages do not prove that it carries images, so only a stored one
-    /// ends that.
+    /// The node has not answered about an image. Small messages do not prove that images get through, so only a stored
+    /// image ends the suspicion.
     Unresponsive,
 }
 
@@ -31,7 +31,7 @@ pub(crate) enum Suspicion {
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     moved_at: SmallMap<(CoreAddress, Lane), Timestamp>,
-    /// The begin of the oldest upload that it has advanced in this tick.
+    /// For each holder, the start of the oldest upload that it has advanced in this tick.
     oldest_advanced: SmallMap<CoreAddress, Timestamp>,
     nodes: SmallMap<NodeId, NodeHealth>,
 }
@@ -46,7 +46,7 @@ struct NodeHealth {
 }
 
 impl Lanes {
-    /// Bytes queue up on a lane, and arrive.
+    /// Records that a lane's backlog is moving.
     pub fn on_keepalive(&mut self, at: CoreAddress, lane: Lane, now: Now) {
         self.moved_at.insert((at, lane), now.mono);
     }
@@ -64,14 +64,15 @@ impl Lanes {
         health.suspicion = None;
     }
 
-    /// Any message of a node has come.
+    /// A message from a node has arrived, so it is no longer `Unavailable`.
     pub fn on_message(&mut self, node: NodeId) {
         if let Some(health) = self.nodes.get_mut(&node) {
             health.suspicion.take_if(|(suspicion, _)| *suspicion == Suspicion::Unavailable);
         }
     }
 
-    /// Time passes. `queries`: each holder that owes an answer, and since when.
+    /// Counts a holder's lane as moving if it has advanced an upload older than its overdue query. `queries`: each
+    /// holder with an unanswered query, and when that was sent.
     pub fn on_tick(&mut self, now: Now, queries: impl Iterator<Item = (CoreAddress, Timestamp)>) {
         for (holder, queried_at) in queries {
             let is_hedged = now.mono >= queried_at + RETRANSMIT_TIMEOUT;
@@ -98,7 +99,7 @@ impl Lanes {
         }
     }
 
-    /// Whether bytes queue up on a lane, and arrive.
+    /// Whether a lane has a backlog that is moving.
     pub fn is_moving(&self, at: CoreAddress, lane: Lane, now: Now) -> bool {
         self.moved_at.get(&(at, lane)).is_some_and(|moved_at| now.mono < *moved_at + LANE_MOVING_WINDOW)
     }

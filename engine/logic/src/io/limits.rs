@@ -27,13 +27,13 @@ pub const ISOLATED_AFTER: Duration = Duration::from_millis(2_500);
 pub const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node can be slow if its disks or pauses typically hold it up for this long (`io::lag`).
 pub const SLOW_LAG: Duration = Duration::from_millis(30);
-/// It is slow if most nodes are held up this many times less.
+/// A node is slow only if most nodes lag less by this factor.
 pub const SLOW_FACTOR: u64 = 4;
-/// It is avoided once it has been slow for this long.
+/// A node is avoided once it has been slow for this long.
 pub const SLOW_AFTER: Duration = Duration::from_secs(2);
-/// It has recovered once it has not been half as slow for this long. Each relapse doubles the time.
+/// A node has recovered once it has not been half as slow for this long. Each relapse doubles the time.
 pub const RECOVERED_AFTER: Duration = Duration::from_secs(10);
-/// The time grows up to this. A node that has stayed fast for as long starts afresh.
+/// The upper bound of the doubled `RECOVERED_AFTER`. A node that has stayed fast for as long starts afresh.
 pub const RECOVERED_AFTER_MAX: Duration = RECOVERED_AFTER.saturating_mul(32);
 /// While a node is avoided, every log gets an entry this often, so that the disks can be compared without load.
 pub const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,21 +47,21 @@ pub const DISK_BYTES_PER_SECOND_MIN: u64 = 50 << 20;
 pub const NETWORK_LAG: Duration = Duration::from_secs(5);
 /// The write to a holder is hedged after this long at the earliest.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(100);
-/// It must have taken this many times as long as it usually does, and as the other holders of the image did.
+/// A holder is hedged only after this many times its usual latency, and that of the image's other holders.
 pub const HEDGE_FACTOR: u32 = 4;
-/// The ingest then prefers other holders for this long.
+/// After a hedge, the ingest prefers other holders for this long.
 pub const HEDGED_AVOID_TIME: Duration = Duration::from_secs(1);
 
 const _: () = assert!(micros(LAG_TTL) < micros(SLOW_AFTER) && micros(SLOW_PROBE_INTERVAL) < micros(RECOVERED_AFTER));
 /// Seconds after which a node that is down counts as gone, if nobody chose another time.
 pub const GONE_AFTER_S: u32 = 900;
-/// Time between two looks of the leader at whether nodes are gone and images lack a copy.
+/// Time between the leader's checks for nodes that are gone and images that lack a copy.
 pub const COPY_SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Undelivered images that the leader looks through per tick for those that lack a copy.
 pub const COPY_SCAN_IMAGES_MAX: usize = 1024;
 /// A node that lost bytes, or had no space for them, gets no new copies for this long.
 pub const COPY_AVOID_TIME: Duration = Duration::from_secs(30);
-/// Image bytes that each node gets per second as new copies, on average, when it has no time for more.
+/// Bytes per second of new copies that each node still gets, on average, when senders keep it busy.
 pub const COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 /// Inbox entries handed to a delivering core at once.
 pub const INBOX_PULL_ENTRIES: usize = 64;
@@ -72,7 +72,7 @@ pub const DELIVERY_WINDOW: u64 = 384;
 pub const RELAY_WINDOW: u64 = SESSION_WINDOW - 1;
 /// How long a node sends an outbox whose home cannot reach the other cluster, unless it is asked again.
 pub const RELAY_HELP_TIME: Duration = Duration::from_secs(30);
-/// Nodes that are asked for that help.
+/// How many nodes an outbox's home asks for help.
 pub const RELAY_HELPERS: usize = 2;
 /// Chunks of one receiver being read ahead of sending.
 pub const READ_AHEAD_CHUNKS: usize = 4;
@@ -88,41 +88,41 @@ pub const REQUEST_RETRY: Duration = Duration::from_secs(1);
 pub const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 /// Uploads that one core passes on as ingest.
 pub const INGEST_UPLOADS_MAX: usize = 16_384;
-/// With more than half of them in use, an upload whose sender is silent for this long ends.
+/// With more than half of `INGEST_UPLOADS_MAX` in use, an upload whose sender is silent for this long ends.
 pub const IDLE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_secs(10);
-/// Part of them that one client may have.
+/// The part of `INGEST_UPLOADS_MAX` that one client may have.
 pub const UPLOADS_PER_CLIENT_MAX: usize = INGEST_UPLOADS_MAX / 4;
 /// A small image joins a batch if so many others pass through its core. With fewer, the further hop would not pay.
 pub const BATCH_CONCURRENT_UPLOADS_MIN: usize = 2;
 /// Bytes of images that one client may have on their way through a core without being accepted.
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
-/// After this time a client may leave as many bytes unfinished again.
+/// The time in which `UNACCEPTED_BYTES_MAX` of a client's abandoned bytes are forgotten.
 pub const ABANDONED_DECAY: Duration = Duration::from_secs(3_600);
 /// Queries that one client may ask a core, on average. Twice as many may come at once.
 pub const QUERIES_PER_SECOND: u64 = 500;
-/// What a core may have to refuse one client, on average.
+/// Refusals that one client may cause at a core, on average, before it is throttled.
 pub const REFUSALS_PER_SECOND: u64 = 1000;
-/// The same for announcing images that are under way. A client that reconnects resumes all of its uploads at once.
+/// Repeated or invalid `Begin`s that one client may send. A client that reconnects resumes all of its uploads at once.
 pub const REPEATED_BEGINS_PER_SECOND: u64 = UPLOADS_PER_CLIENT_MAX as u64 / 2;
 /// Changes that one client may ask for, beside images: each costs a record in every node's log.
 pub const RECORDS_PER_SECOND: u64 = 100;
 /// Image bytes that a core sends to all its receivers before they have taken some.
 pub const DELIVERING_BYTES_MAX: u64 = 256 << 20;
-/// Each may get so many, however many there are: a client raises its credit when it has taken 2 MiB.
+/// The smallest share of one receiver, however many there are: a client raises its credit when it has taken 2 MiB.
 pub const DELIVERING_SHARE_MIN: u64 = 3 << 20;
 /// Images that may wait for one receiver, unless somebody chose another number.
 pub const INBOX_IMAGES_MAX: u64 = 100_000;
-/// Their bytes, likewise.
+/// Bytes that may wait for one receiver, unless somebody chose another number.
 pub const INBOX_BYTES_MAX: u64 = 1 << 40;
 /// Images of which one core has only a part.
 pub const PARTIAL_IMAGES_MAX: usize = 16_384;
-/// Time between two looks at the images of a core that are not decided.
+/// Time between two scans of a core's undecided images.
 pub const UNDECIDED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Images that the leader keeps because they are not decided.
 pub const UNDECIDED_MAX: usize = 65_536;
-/// Clients of other clusters that the leader knows to have too much waiting there.
+/// Remote receivers with a full inbox that the leader remembers.
 pub const REMOTE_FULL_MAX: usize = 65_536;
-/// It lets one image for such a client through after this long, to find out whether there is space again.
+/// The leader lets one image for such a receiver through after this long, to find out whether there is space again.
 pub const REMOTE_FULL_RETRY: Duration = Duration::from_secs(5);
 /// Different images under one id that are asked for at the same time.
 pub const INTENTS_PER_IMAGE_MAX: usize = 4;
@@ -138,19 +138,19 @@ pub const HOME_CHECKS_MAX: usize = 256;
 pub const CONNECTIONS_MAX: usize = 16_384;
 /// Clients of one core whose keys the node does not know, and that wait until it has caught up with the leader.
 pub const UNKNOWN_KEY_CLIENTS_MAX: usize = 256;
-/// Least time between two read barriers for them: anybody can make a core ask, and each barrier is a record.
+/// Least time between two read barriers for unknown keys: anybody can make a core ask, and each barrier is a record.
 pub const UNKNOWN_KEY_QUERY_INTERVAL: Duration = Duration::from_millis(200);
-/// After this long they are told to try again.
+/// A client with an unknown key is told to try again after this long.
 pub const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names that core 0 looks through for one page of the inboxes that a key may read.
 pub const LIST_SCAN_NAMES_MAX: usize = 65_536;
 /// Images that core 0 looks at for one `Search` or `Preview`.
 pub const SEARCH_IMAGES_MAX: usize = 2048;
-/// Bytes of their paths and labels after which it ends earlier.
+/// A search ends early after this many bytes of paths and labels.
 pub const SEARCH_BYTES_MAX: usize = 256 << 10;
 /// Images that a query of history looks at in one step.
 pub const HISTORY_SCAN_IMAGES_MAX: usize = 4096;
-/// Pages of descriptions that it has read for one answer.
+/// Pages of descriptions that a query of history reads for one answer.
 pub const HISTORY_SCAN_READS_MAX: usize = 32;
 /// Images that one change of history deletes.
 pub const TRIM_IMAGES_MAX: u64 = 512;
@@ -158,26 +158,27 @@ pub const TRIM_IMAGES_MAX: u64 = 512;
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Chunks that a holder has not confirmed for this long are sent again.
 pub const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// So many uploads at the front of a connection repeat their requests and queries. The others are quiet.
+/// This many uploads at the front of a connection retransmit their requests and queries. The others are *quiet*.
 pub const FRONT_UPLOADS: usize = 4;
-/// Of a core's requests that open or end a session, so many repeat.
+/// How many of a core's requests to open or end a session are retransmitted.
 pub const FRONT_SESSIONS: usize = 4;
-/// Repetitions of one core in a tick, unless they help.
+/// Retransmissions of one core in a tick, beside the earned ones.
 pub const RETRANSMITS_PER_TICK: usize = 4;
-/// While images are accepted, it repeats one in this time.
+/// While images are being accepted, a core retransmits one upload in this time, beside the earned ones.
 pub const RETRANSMIT_SPACING: Duration = Duration::from_millis(250);
-/// An image that a repetition has got accepted allows so many more.
+/// Further retransmissions that a connection earns when one gets an image accepted.
 pub const RETRANSMITS_EARNED: usize = 2;
-/// Any upload repeats after this long at the latest, so that neither a holder nor the leader takes it for abandoned.
+/// Any upload retransmits after this long at the latest, so that neither a holder nor the leader takes it for
+/// abandoned.
 pub const QUIET_TIME_MAX: Duration = Duration::from_secs(20);
 const _: () = assert!(micros(QUIET_TIME_MAX) < micros(INTENT_TTL) + micros(WITHDRAW_AFTER));
 /// The sender of a quiet upload hears of it this often. It would begin again after twice as long.
 pub const QUIET_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// An answer is waited for so much longer at most while other bytes move on its lane.
+/// The longest extension of a wait for an answer while other bytes move on its lane.
 pub const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Round trips by which the waits for a distant node are longer than on a local network.
 pub const SLACK_ROUND_TRIPS: u64 = 4;
-/// They are longer by at most so many ticks.
+/// The upper bound of that extension, in ticks.
 pub const SLACK_TICKS_MAX: u8 = 30;
 /// The distance of a node is the shortest of so many round trips, so that a pause or a queue does not count.
 pub const ROUND_TRIPS_KEPT: usize = 16;
@@ -185,9 +186,9 @@ pub const ROUND_TRIPS_KEPT: usize = 16;
 pub const SUSPECT_TTL: Duration = Duration::from_secs(2);
 /// Clients that wait at one node until an image is received; more are told to try again.
 pub const RECEIPTS_MAX: usize = 65_536;
-/// Of these, so many are answered per tick when their time is up.
+/// How many expired waits for a receipt are answered per tick.
 pub const RECEIPTS_TICK_MAX: usize = 1024;
-/// A refused notice is repeated after this long.
+/// Acknowledgements that the leader has refused are sent again after this long.
 pub const NOTICE_RETRY: Duration = Duration::from_millis(200);
 /// A fetch without an answer goes to the next holder after this long.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -204,9 +205,9 @@ pub const OVERWRITE_STRAYS_WINDOW: Duration = Duration::from_secs(600);
 pub const OVERWRITE_SPARES_MAX: usize = 16;
 /// Extents that a core overwrites at a time on one drive.
 pub const OVERWRITE_EXTENTS_MAX: usize = 16;
-/// Their blocks.
+/// Blocks that a core overwrites at a time on one drive.
 pub const OVERWRITE_BLOCKS_MAX: u32 = 512;
-/// Files or extents in which one turn looks for them.
+/// Files or extents that one turn searches for blocks to overwrite.
 pub const OVERWRITE_SCAN_MAX: usize = 256;
 /// Extents of erased images on one drive that are overwritten ahead of the pass.
 pub const OVERWRITE_URGENT_MAX: usize = 1 << 18;
@@ -216,16 +217,16 @@ pub const READ_RETRY: Duration = Duration::from_secs(1);
 pub const READ_RETRIES_MAX: u32 = 10;
 /// Longest time between two attempts at the chunk files that a start could not read.
 pub const RESCAN_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// An absent chunk file is forgotten when its core has lacked no chunk for this long, while it was in step.
+/// An absent chunk file is forgotten when its core has been up and lacked no chunk for this long.
 pub const ABSENT_TTL: Duration = Duration::from_secs(3);
 /// Chunks that are read in a tick, to learn how much of a drive fails.
 pub const PROBE_READS: usize = 16;
 /// Chunks of each drive that a node reads before it tells the leader that its copies can be read. Each core reads at
 /// least one, and at most `PROBE_READS`.
 pub const SAMPLE_READS: usize = 64;
-/// The leader waits this long for such an answer.
+/// The oldest `CopiesQuery` whose answer the leader still accepts.
 pub const COPIES_TIMEOUT: Duration = Duration::from_secs(20);
-/// And relies on it for this long.
+/// The leader relies on a `CopiesReply` for this long.
 pub const COPIES_TTL: Duration = Duration::from_secs(3);
 /// A node ends when its rejoin has been refused for this long. Other holders may have been starting at the same time.
 pub const REJOIN_REFUSED_TIMEOUT: Duration = Duration::from_secs(5);
@@ -235,7 +236,7 @@ pub const REPAIRS_MAX: usize = 32;
 pub const REPAIR_QUEUE_MAX: usize = 65_536;
 /// Packed chunks that a core looks through per tick for those that need attention.
 pub const SWEEP_ROWS_MAX: usize = 32_768;
-/// Images that it unpacks per tick.
+/// Images that a sweep unpacks per tick.
 pub const SWEEP_IMAGES_MAX: usize = 1024;
 /// Records per tick in which a leader looks for holders of former incarnations.
 pub const STALE_HOLDER_SCAN_MAX: usize = 4096;
@@ -252,21 +253,21 @@ pub const FETCHES_AHEAD_MAX: usize = 48;
 const _: () = assert!(FETCHES_AHEAD_MAX + READ_AHEAD_CHUNKS <= FETCHES_MAX, "one receiver never makes a holder busy");
 /// Queries of one connection that wait until the state is up to date.
 pub const PENDING_QUERIES_MAX: usize = 16;
-/// Clients of one core that wait for a piece of an image that they only look at.
+/// Pending peeks of one core: reads of a chunk that do not consume its image.
 pub const PEEKS_MAX: usize = 64;
-/// Part of them that one client may have. Nothing is read ahead for such clients while as many chunks are on their way.
+/// The part of `PEEKS_MAX` that one client may have. Nothing is read ahead for peeks while as many chunks are pending.
 pub const PEEKS_PER_CLIENT_MAX: usize = PEEKS_MAX / 4;
 /// Listings that wait at one node until their inbox changes; more are told to try again.
 pub const WATCHES_MAX: usize = 65_536;
-/// Of these, so many are answered per tick when their time is up.
+/// How many expired watches are answered per tick.
 pub const WATCHES_TICK_MAX: usize = 1024;
-/// Such a listing does not count as a query if it finds at most so many images at once.
+/// A waiting listing does not count as a query if it finds at most this many images at once.
 pub const WATCH_FREE_IMAGES_MAX: usize = 8;
 /// Chunks that wait to be written.
 pub const WAITING_CHUNKS_MAX: usize = 4096;
 /// Proposals that wait for their commit; more are answered "busy".
 pub const PROPOSALS_MAX: usize = 65_536;
-/// Part of them, reserved for records that make images ready, acknowledge them or change the ring.
+/// The part of `PROPOSALS_MAX` reserved for records that make images ready, acknowledge them or change the ring.
 pub const PROPOSALS_RESERVED: usize = 16_384;
 
 const _: () = assert!(PROPOSALS_RESERVED < PROPOSALS_MAX);
@@ -281,11 +282,11 @@ pub const VOTERS_MIN: u8 = 3;
 /// Another node gets the vote of one that was down for so long. That moves no images, so it comes long before the node
 /// is gone.
 pub const VOTER_AWAY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two looks of the leader at who votes and who leaves.
+/// Time between the leader's checks of who votes and who leaves.
 pub const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Ticks between two messages of the leader to a node without a vote, and with more than 100 such nodes.
+/// Ticks between two heartbeats from the leader to an observer.
 pub const HEARTBEAT_TICKS_OBSERVER: u64 = 2;
-/// See `HEARTBEAT_TICKS_OBSERVER`.
+/// Replaces `HEARTBEAT_TICKS_OBSERVER` in a cluster with more than 100 observers.
 pub const HEARTBEAT_TICKS_LARGE_CLUSTER: u64 = 4;
 /// A node that is silent for more ticks passes the log on to nobody.
 pub const OBSERVER_SILENT_TICKS: u32 = 8;
@@ -320,7 +321,7 @@ pub const REMOVED_GRACE: Duration = Duration::from_secs(60);
 pub const BOOTSTRAP_RETRY: Duration = Duration::from_millis(200);
 /// Time between two searches for sessions that expired.
 pub const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
-/// The same after a search that has found some.
+/// Time until the next search for expired sessions, after one that has found some.
 pub const EXPIRY_CONTINUE: Duration = Duration::from_millis(100);
 /// Rows of expired sessions after which one record ends no more of them.
 pub const EXPIRED_ROWS_MAX: usize = 2048;
@@ -336,7 +337,7 @@ pub const DESCRIPTIONS_CACHED_BYTES: usize = 8 << 20;
 pub const DESCRIPTIONS_UNSTORED_BYTES: u64 = 32 << 20;
 /// Queries that wait for descriptions; more are answered "busy".
 pub const DESCRIPTION_QUERIES_MAX: usize = 4096;
-/// Those of them whose pages are read at once.
+/// How many of those queries have their pages read at once.
 pub const DESCRIPTION_READS_MAX: usize = 16;
 /// A page file takes no more once it has so many bytes.
 pub const PAGE_FILE_BYTES: u64 = 16 << 20;
@@ -346,7 +347,7 @@ pub const PAGES_REQUESTED_MAX: usize = 8;
 pub const SNAPSHOT_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Snapshots kept: if the newest is damaged, the one before it and the log after that one replace it.
 pub const SNAPSHOTS_KEPT: usize = 2;
-/// An older one is kept this long after a lagging node last read from it.
+/// An older snapshot is kept this long after a lagging node last read from it.
 pub const SNAPSHOT_PIN_TTL: Duration = Duration::from_secs(10);
 /// About how many bytes an item of the replicated state takes in a snapshot, outside of pages.
 pub const SNAPSHOT_ITEM_BYTES: u64 = 160;
@@ -365,7 +366,8 @@ pub const SUCCESSION_TICKS: u32 = 10;
 pub const SNAPSHOT_READS_MAX: usize = 64;
 /// A part of a snapshot that does not arrive is requested again after this long.
 pub const SNAPSHOT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// The slowest pace of parts that is waited out: that of 128 kbit/s. Twice this is within `SNAPSHOT_PIN_TTL`.
+/// The longest gap between snapshot parts that is tolerated: that of 128 kbit/s. Twice this is within
+/// `SNAPSHOT_PIN_TTL`.
 pub const SNAPSHOT_GAP_MAX: Duration = Duration::from_millis(4_200);
 /// After this many requests without an answer, the transfer of a snapshot is given up.
 pub const SNAPSHOT_REQUESTS_MAX: u32 = 20;
@@ -373,7 +375,7 @@ pub const SNAPSHOT_REQUESTS_MAX: u32 = 20;
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Work that has made no progress in so many reports is stalled.
 pub const STALL_CHECKS: u64 = 20;
-/// It is forgotten when it has not waited at so many. A client tries again sooner.
+/// Watched work is forgotten when it has not waited in this many checks. A client tries again sooner.
 pub const STALL_EXPIRY_CHECKS: u64 = 14;
 /// Pieces of work that one stage watches for stalls.
 pub const STALLS_MAX: usize = 1024;
@@ -389,7 +391,7 @@ pub const CLAIMS_MAX: usize = 1024;
 pub const UNCLAIMED_MAX: usize = 4096;
 /// Least time between two requests of a core to commit acknowledgements: each costs as much as an image.
 pub const ACK_INTERVAL: Duration = Duration::from_millis(100);
-/// But it asks at once after so many images of one receiver.
+/// Acknowledgements are committed without waiting for `ACK_INTERVAL` after this many images of one receiver.
 pub const ACK_BATCH_IMAGES: u64 = 128;
 /// Largest chunk that may be written together with others: 64 KiB and its header.
 pub const SMALL_CHUNK_BLOCKS: u32 = 17;
@@ -402,7 +404,7 @@ pub const SMALL_WRITES_MAX: usize = 2;
 pub const REQUEST_HOPS: u8 = 2;
 /// Workers that wait at the leader for an image; more are told to try again.
 pub const IDLE_WORKERS_MAX: usize = 16_384;
-/// The leader forgets one after this long without a repetition of its request.
+/// The leader forgets an idle worker after this long without a repetition of its request.
 pub const IDLE_WORKER_TTL: Duration = REQUEST_RETRY.saturating_mul(2);
 /// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is
 /// recorded alone.

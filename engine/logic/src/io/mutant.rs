@@ -41,12 +41,12 @@ mutants! {
     /// An append counts as durable, on this node and for the leader, before its flush is done. So a committed entry may
     /// not be on a majority of disks (P1).
     AckBeforeSync = "ack-before-sync",
-    /// A notice is answered "ready" when its record is proposed: the sender hears `Accepted` before anything is
+    /// An intent is answered "ready" when its record is proposed: the sender hears `Accepted` before anything is
     /// committed (P1).
     AcceptBeforeCommit = "accept-before-commit",
-    /// A node takes entries from one whose history it has not compared with its own (P10).
+    /// A node takes entries from one whose log it has not compared with its own (P10).
     FollowUncompared = "follow-uncompared",
-    /// The state keeps no checkpoints, so a snapshot of another history goes unnoticed (P10).
+    /// The state keeps no checkpoints, so a snapshot of a divergent log goes unnoticed (P10).
     NoCheckpoints = "no-checkpoints",
     /// A checksum that a node no longer knows counts as a different one.
     UnknownContradicts = "unknown-contradicts",
@@ -102,13 +102,13 @@ mutants! {
     ReplacedIsLost = "replaced-is-lost",
     /// A fetched snapshot replaces a log that has its last entry, and so the acknowledged entries after that (P1).
     InstallDropsEntries = "install-drops-entries",
-    /// Every waiting image repeats its request and queries each second, which fills a thin network (P15).
+    /// Every waiting image repeats its request and queries each second, which fills a slow network (P15).
     AllRepeat = "all-repeat",
     /// Every request for a session repeats each second, and each repetition becomes a record (P15).
     AllSessionsRepeat = "all-sessions-repeat",
     /// The fronts of all connections repeat, although images are being accepted.
     AllFrontsRepeat = "all-fronts-repeat",
-    /// An image that a repetition has got accepted wakes no other, so what was lost comes back slowly (P15).
+    /// A retransmission that gets an image accepted earns no further ones, so what was lost comes back slowly (P15).
     QuietStayQuiet = "quiet-stay-quiet",
     /// A quiet image never repeats, so its holder has it refused as abandoned (P9).
     QuietIsAbandoned = "quiet-is-abandoned",
@@ -194,7 +194,7 @@ mutants! {
     ScrubChasesSenders = "scrub-chases-senders",
     /// A pass ends when the first drive is read (P4).
     ScrubEndsWithOneDrive = "scrub-ends-with-one-drive",
-    /// An image hears "no space" although joining gaps would make room for it (P5).
+    /// An image is refused with "no space" although defragmenting would free enough (P5).
     NoSpaceWhileJoining = "no-space-while-joining",
     /// A holder is replaced although it works through the chunks that wait for its drive (P9).
     BusyIsSilent = "busy-is-silent",
@@ -231,7 +231,7 @@ mutants! {
     /// A core does not count the copies that it still looks for, so an operator who restores copies finds nothing
     /// missing (P10).
     RepairsUncounted = "repairs-uncounted",
-    /// The same for images whose last holder has just rejoined without them (P10).
+    /// A node does not count the images whose last holder has just rejoined without them (P10).
     RejoinUncounted = "rejoin-uncounted",
     /// A repeated `Done` takes a fresh image.
     DoneTakesFresh = "done-takes-fresh",
@@ -243,7 +243,7 @@ mutants! {
     GraceByWallClock = "grace-by-wall-clock",
     /// A postponed limit begins although it was set again meanwhile.
     CorrectionIgnored = "correction-ignored",
-    /// Slips age only by log time, which stands still while the cluster does.
+    /// Deduplication records age only by log time, which stands still while the cluster does.
     DedupByLogTime = "slip-by-log-time",
     /// Raft messages that arrive over a replaced connection are accepted.
     OldConnection = "old-link",
@@ -318,7 +318,7 @@ mutants! {
     SearchSkips = "search-skips",
     /// A query that must be fresh is answered from what the node has applied.
     QueryWithoutBarrier = "query-without-barrier",
-    /// A core hears that an image is decided before a walk has told its claim (P1).
+    /// A core hears that an image is decided before a scan of the state has sent its claim (P1).
     DecidedDuringWalk = "decided-during-walk",
     /// A root becomes durable before its pages (P4).
     RootBeforePages = "root-before-pages",
@@ -403,7 +403,7 @@ pub fn with_grants_max<R>(count: usize, action: impl FnOnce() -> R) -> R {
     action()
 }
 
-/// A limit, or what takes its place in `with_tiny_pages`.
+/// Returns `usual`, or `tiny` inside `with_tiny_pages`.
 pub fn sized<T>(usual: T, tiny: T) -> T {
     if IS_AVAILABLE && IS_TINY.get() { tiny } else { usual }
 }

@@ -20,10 +20,10 @@ const SPARE_BYTES: usize = 128;
 /// Rows of `N` integers, compressed by frame-of-reference encoding in whole bytes.
 #[derive(Clone)]
 pub struct PackedPage<const N: usize> {
-    /// No other content of a page of this table has it.
+    /// A version number, unique within the table. It changes with the page's content.
     pub stamp: u64,
     bases: [u64; N],
-    /// No value is larger.
+    /// An upper bound of each column.
     maxima: [u64; N],
     widths: [u8; N],
     offsets: [u8; N],
@@ -39,8 +39,8 @@ impl<const N: usize> PackedPage<N> {
         PackedPage::pack_after(rows, stamp, [0; N], [u64::MAX; N])
     }
 
-    /// A column that has left its former bounds gets room to go on: downwards as far as that is free, and upwards as
-    /// far as it spans. Otherwise a queue would be packed anew every few rows.
+    /// Packs rows with headroom for each column that has left its former bounds: downwards as far as that is free, and
+    /// upwards by its span. Otherwise a queue would be repacked every few rows.
     fn pack_after(rows: &[[u64; N]], stamp: u64, old_bases: [u64; N], old_limits: [u64; N]) -> PackedPage<N> {
         let mut bases = [u64::MAX; N];
         let mut maxima = [0; N];
@@ -107,7 +107,7 @@ impl<const N: usize> PackedPage<N> {
         (&self.bases, &self.maxima)
     }
 
-    /// A decoded page must be told each of its rows.
+    /// Raises `maxima` to cover a row. Call it for each row of a decoded page.
     pub(super) fn update_maxima(&mut self, row: &[u64; N]) {
         for (top, value) in self.maxima.iter_mut().zip(row) {
             *top = (*top).max(*value);
@@ -156,7 +156,7 @@ impl<const N: usize> PackedPage<N> {
         self.set(at, row);
     }
 
-    /// Another row must remain.
+    /// Removes a row, which must not be the only one.
     pub(super) fn remove(&mut self, at: usize) {
         match at {
             0 => self.head += self.stride,

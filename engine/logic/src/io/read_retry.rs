@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::io::limits::{READ_RETRIES_MAX, READ_RETRY, TICK};
 use crate::io::mutant::Mutant;
 
-/// The attempts at one part.
+/// The retry state of one unreadable part of the log or a snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct ReadRetry {
     waited: Duration,

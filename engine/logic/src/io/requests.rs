@@ -59,7 +59,8 @@ pub(crate) enum RequestOutcome {
 }
 
 impl RequestOutcome {
-    /// Translates what the leader said. It has one word for every record without a result.
+    /// Interprets the leader's reply. `Applied` covers every record without a result, so its meaning depends on the
+    /// request.
     pub fn new(purpose: LeaderCallPurpose, request: &LeaderRequest, reply: LeaderReply) -> RequestOutcome {
         let LeaderReply::Applied { index } = reply else { return RequestOutcome::Other(reply) };
         match request {
@@ -128,7 +129,7 @@ impl LeaderRequests {
         RequestId(self.last)
     }
 
-    /// Sends such a request, once.
+    /// Sends a request once, and ignores its answer.
     pub fn send_untracked(&mut self, me: CoreAddress, body: LeaderRequest, out: &mut Vec<Effect>) {
         out.push(send(me, self.next_id(), body, None, false));
     }

@@ -7,7 +7,7 @@
 use std::ops::Index;
 use std::{fmt, mem, vec};
 
-/// Its methods do what those of `BTreeMap` do, in the same order.
+/// A map in a sorted `Vec`. Its methods behave like those of `BTreeMap`, and iterate in the same order.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SmallMap<K, V> {
     /// Keys ascend strictly.

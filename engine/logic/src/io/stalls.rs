@@ -17,7 +17,7 @@ pub(crate) struct StallDetector<K> {
 
 #[derive(Debug)]
 struct StallWatch {
-    /// The most so far.
+    /// The highest progress so far.
     progress: u64,
     first_check: u64,
     last_check: u64,
@@ -36,7 +36,7 @@ impl<K: Ord> StallDetector<K> {
         self.watches.retain(|_, watch| self.check <= watch.last_check + STALL_EXPIRY_CHECKS);
     }
 
-    /// This waits now, and has come so far.
+    /// Notes that the work `key` is waiting in this check, at this progress.
     pub fn observe(&mut self, key: K, progress: u64) {
         let new = StallWatch { progress, first_check: self.check, last_check: self.check };
         let has_capacity = self.watches.len() < STALLS_MAX;
@@ -48,12 +48,12 @@ impl<K: Ord> StallDetector<K> {
         }
     }
 
-    /// This has made progress, or is done.
+    /// Stops watching work that has made progress, or is done.
     pub fn clear(&mut self, key: &K) {
         self.watches.remove(key);
     }
 
-    /// The same for all that have come further than they had.
+    /// Stops watching all work for which `is_further(key, progress)` holds.
     pub fn clear_if(&mut self, is_further: impl Fn(&K, u64) -> bool) {
         self.watches.retain(|key, watch| !is_further(key, watch.progress));
     }
@@ -63,7 +63,7 @@ impl<K: Ord> StallDetector<K> {
         self.stalled().count() as u64
     }
 
-    /// Which.
+    /// The keys of the stalled work.
     pub fn stalled(&self) -> impl Iterator<Item = &K> {
         self.watches
             .iter()

@@ -56,7 +56,7 @@ pub struct ShardConfig {
     pub session_idle_timeout: Duration,
     /// Least time between two scrubs of all stored chunks, the log and the snapshots; zero for no scrubs.
     pub scrub_period: Duration,
-    /// Whether that time grows with what the drives store.
+    /// Whether `scrub_period` grows with what the drives store.
     pub scrub_stretches: bool,
     /// Most image bytes per second that this node fetches for new copies and repairs; 0 for no cap.
     pub copy_bytes_per_second: u64,
@@ -73,7 +73,7 @@ pub enum StartMode {
     Bootstrap,
     /// It was a member and lost its data directory: the leader admits it again, unless that directory has last copies.
     Rejoin,
-    /// The same, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce
+    /// Like `Rejoin`, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce
     /// continues.
     RequestRejoin,
     /// It rejoins although that may give up last copies.
@@ -96,7 +96,7 @@ pub struct ShardOnDisk<'a> {
 /// A directory for chunk files as found.
 #[derive(Clone, Debug)]
 pub struct DriveInfo {
-    /// Which one.
+    /// The drive's number.
     pub drive: DriveId,
     /// What the node's status calls it.
     pub path: String,
@@ -125,7 +125,7 @@ pub struct GroupOnDisk<'a> {
 
 /// The page files as found. They are too large to be handed over whole.
 pub trait PageSource: fmt::Debug {
-    /// Which there are, with their lengths.
+    /// The files that exist, with their lengths.
     fn files(&self) -> BTreeMap<SnapshotFile, u64>;
 
     /// Bytes of a file; fewer at its end, and none if it does not exist.

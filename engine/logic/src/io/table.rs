@@ -19,9 +19,9 @@ pub struct PackedTable<const K: usize, const N: usize> {
     // No page is empty. The last key of the page before < its key here <= its first key.
     pages: BTreeMap<[u64; K], Arc<PackedPage<N>>>,
     rows: u64,
-    /// The last one that a page got.
+    /// The last stamp that a page got.
     stamp: u64,
-    /// The same at the last `mark_stored`.
+    /// `stamp` at the last `mark_stored`.
     stored_stamp: u64,
     changed_rows: u64,
 }
@@ -160,7 +160,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         Some(page)
     }
 
-    /// Appends a page as it was stored, and returns its stamp and rows. `None` if it is none, or its keys do not
+    /// Appends a page as it was stored, and returns its stamp and rows. `None` if it is malformed, or its keys do not
     /// ascend.
     pub fn push_page(&mut self, bytes: &[u8]) -> Option<(u64, Vec<[u64; N]>)> {
         let mut page = PackedPage::decode(bytes)?;

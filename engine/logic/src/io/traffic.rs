@@ -17,14 +17,14 @@ pub struct NetworkBytes {
     pub sent: u64,
 }
 
-/// What happened since the last report.
+/// A core's network traffic since its last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreTraffic {
     /// The bytes.
     pub bytes: NetworkBytes,
     /// The nodes to or from which images went for storing.
     pub active: BTreeSet<NodeId>,
-    /// The nodes with which they queued up.
+    /// The nodes with which images had a backlog.
     pub queued: BTreeSet<NodeId>,
 }
 

@@ -18,7 +18,7 @@ use proto::versions::Version;
 pub type RouteMap = BTreeMap<String, Arc<Route>>;
 /// What each key allows.
 pub type GrantMap = BTreeMap<KeyId, Arc<Grant>>;
-/// Of the keys that have any. They change only together with the grants.
+/// The restrictions of the keys that have any. They change only together with the grants.
 pub type KeyTerms = BTreeMap<KeyId, KeyRestrictions>;
 
 /// What every core knows about the cluster. Core 0 replaces it as a whole when anything in it changes.
@@ -40,7 +40,7 @@ pub struct View {
     pub restored: u64,
     /// Whether `restored` may be about to change.
     pub is_unsettled: bool,
-    /// Whether clients wait for that.
+    /// Whether the node holds clients off until `restored` is settled.
     pub is_starting: bool,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
@@ -81,8 +81,8 @@ impl View {
         revoked(&self.grants, &self.revoking)
     }
 
-    /// The guide for a name, without the addresses of nodes that are up and do not answer this one: a client on this
-    /// machine would wait for them, too. Any other node tells them.
+    /// The home information for a name, without the addresses of nodes that are up but do not answer this one: a client
+    /// on this machine would wait for them, too. Any other node gives those addresses.
     pub fn guide(&self, name: &str) -> HomeInfo {
         let mut guide = self.ring.home_info(name);
         let is_hidden = |has_leader: &&mut NodeContact| {
@@ -99,8 +99,8 @@ impl View {
         !self.pools.contains(name) && !self.routes.contains_key(name)
     }
 
-    /// The guide for a sender that is connected to `node`. If moving gains nothing, it names `node` as the home,
-    /// without an address: senders then stay on their core. A slow node lets them go.
+    /// The home information for a sender that is connected to `node`. If moving gains nothing, it names `node` as the
+    /// home, without an address, so the sender stays on its core. A slow node lets its senders go.
     pub(crate) fn guide_for_sender(&self, name: &str, node: NodeId) -> HomeInfo {
         let mut guide = self.guide(name);
         if !self.attracts_senders(name)

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! file     4096 a table of 16,384 slots, one for each block   1 MiB + 4096 the blocks, 4096 bytes each
-//! slot     0 "SLT1"   4 CRC-32 of bytes 8..64   8 session   16 sequence   24 chunk number u32   28 length u32   32 block u32
-//!          48 CRC-64 of the payload   56 birth: higher in younger slots
+//! slot     0 "SLT1"   4 CRC-32 of bytes 8..64   8 session   16 sequence   24 chunk number u32   28 length u32
+//!          32 block u32   48 CRC-64 of the payload   56 birth: higher in younger slots
 //! chunk    0 "HELIOCH1"   8 session   16 sequence   24 offset in the image   32 length u32   40 CRC-64 of the payload
 //!          48 CRC-32 of bytes 0..48   512 payload
 //! ```
@@ -44,7 +44,7 @@ pub struct OldChunks {
 
 struct OldChunkFile {
     path: Arc<Path>,
-    /// Counts the cores of all nodes.
+    /// Identifies the file's core among those of all nodes.
     store: usize,
 }
 
@@ -117,7 +117,8 @@ impl OldChunks {
         self.choose(image, &[slots.as_slice(), headers.get(&image.id).map_or(&[][..], Vec::as_slice)].concat())
     }
 
-    /// A core has the image as it was uploaded there last, or first. Chunks that the core lacks are taken from others.
+    /// Picks chunks that match the image's checksum: tries each core's newest and oldest copies, and takes those that
+    /// it lacks from other cores.
     fn choose(&self, image: &Format1Image, chunks: &[OldChunk]) -> Result<Option<OldImageBytes>, Error> {
         let mut copies: BTreeMap<u64, Vec<OldChunk>> = BTreeMap::new();
         for chunk in chunks {

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! LOCK                         a running node holds its flock
-//! identity                     0 "HELIOIDY"   8 version u16   16 node   24 nonce u128   40 is member u8   44 incarnation u32
-//!                              48 cluster u128   64 members u16   66 voters u16   68 members, 26 bytes each; voters; CRC-32
+//! identity                     0 "HELIOIDY"   8 version u16   16 node   24 nonce u128   40 is member u8
+//!                              44 incarnation u32   48 cluster u128   64 members u16   66 voters u16
+//!                              68 members, 26 bytes each; voters; CRC-32
 //! vote                         a sector at 0 and at 4096: 0 "HELIOVOT"   16 counter   64 healing u8
 //! log/N.seg, log/rounds        see `log`
 //! snapshots/N.snap             see `snapshot`
@@ -50,7 +51,7 @@ pub struct OldDirectory {
     pub member: Option<OldMember>,
     pub segments: Numbered,
     pub snapshots: Numbered,
-    /// For each core.
+    /// The chunk files of each core.
     pub chunk_files: Vec<Numbered>,
     _lock: Option<File>,
 }

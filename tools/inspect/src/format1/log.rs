@@ -1,4 +1,4 @@
-//! Merges the logs of all nodes into one history.
+//! Merges the logs of all nodes into one.
 //!
 //! ```text
 //! segment  0 "HELIOSEG"   8 version u16   16 number   24 signature   32 cluster u128   48 nonce u128   508 CRC-32
@@ -7,14 +7,15 @@
 //!          16 flush round   32 term   40 index   48 commit hint   56 offset at which the round began u32
 //!          60 kind u8: 1 record, 2 end of the segment   61 flags u8: 2 the round began in the segment before
 //!          64 payload of n bytes; its CRC-32, begun with that of the header
-//! rounds   a sector for each flush: 0 "HELIORND"   32 segment and 40 offset u32 of its start   48 and 56 of its end   88 nonce u128
+//! rounds   a sector for each flush: 0 "HELIORND"   32 segment and 40 offset u32 of its start   48 and 56 of its end
+//!          88 nonce u128
 //! ```
 //! Files are only appended to: an entry replaces all earlier ones with the same or a higher index.
 //!
-//! Commit hints lag, so they cannot say where the history ends. It ends at the entry with the highest term and index,
-//! as it would after an election among these nodes: that log has every committed entry (Raft paper, section 5.4.1). It
-//! may also have a few that nobody heard a confirmation for. From there the history is followed backwards. Entries with
-//! the same index and term are equal, so one that is damaged in one log comes from another.
+//! Commit hints lag, so they cannot say where the merged log ends. It ends at the entry with the highest term and
+//! index, as it would after an election among these nodes: that log has every committed entry (Raft paper, section
+//! 5.4.1). It may also have a few that nobody heard a confirmation for. From there the log is followed backwards.
+//! Entries with the same index and term are equal, so one that is damaged in one log comes from another.
 
 use std::collections::BTreeMap;
 
@@ -82,18 +83,18 @@ struct OldEntry<'a> {
     end: SegmentOffset,
 }
 
-/// The walk through one node's log.
+/// The state of a scan through one node's log.
 #[derive(Default)]
 struct OldLogScan {
     /// By index: the node's log at this point, since the last gap.
     terms: BTreeMap<u64, u64>,
-    /// Of `terms`.
+    /// The index up to which `terms` is known to be committed.
     committed_upto: u64,
     is_after_gap: bool,
     /// A round with damage, and the last whole entry in it. A power cut leaves any part of the last round, so damage
-    /// there is a gap in the history only if another round follows.
+    /// there is a gap only if another round follows.
     broken: Option<(u64, EntryId)>,
-    /// Of the last whole entry.
+    /// The end of the last whole entry.
     end: SegmentOffset,
     has_damage: bool,
 }
@@ -127,7 +128,7 @@ impl OldLogs {
         ending(directory, &scan)
     }
 
-    /// The history, which is known to reach at least to the index `committed`.
+    /// The merged log, which is known to reach at least the index `committed`.
     pub fn merged(&self, committed: u64) -> MergedEntries<'_> {
         // What follows damage in a last round counts if other logs mend that damage.
         let mut longer: Vec<EntryId> = self.torn_ends.iter().copied().filter(|id| *id > self.last).collect();
@@ -202,7 +203,8 @@ impl OldLogs {
     }
 }
 
-/// Rounds are flushed one after the other, so the start of a round proves that everything before it was durable.
+/// Judges how a log ends. Rounds are flushed one after the other, so the start of a round proves that everything before
+/// it was durable.
 fn ending(directory: &OldDirectory, scan: &OldLogScan) -> Result<LogEnding, Error> {
     let Some((first, _)) = directory.segments.first() else { return Ok(LogEnding::Lost) };
     let bytes = directory::read(&directory.path.join("log/rounds"), SMALL_FILE_BYTES_MAX)?;

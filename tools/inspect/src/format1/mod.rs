@@ -95,7 +95,8 @@ impl OldCluster {
     }
 }
 
-/// Every committed entry is in the logs of a majority of the voters, so any other majority has it at least once.
+/// Reports a gap unless the logs of a majority of the voters are here. Any majority has every committed entry at least
+/// once.
 fn minority(
     directories: &[OldDirectory],
     endings: &[LogEnding],

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! header   0 "HELIOSNP"   8 version u16   16 index   24 term   32 cluster u128   508 CRC-32
-//! piece    0 CRC-32 of bytes 4..32+n, begun with that of the header   4 n u32   8 number, from 0   16 kind u8: 1 part, 2 end
-//!          32 a flatbuffer of n bytes (`State::add_piece`); zeros up to a multiple of 512
+//! piece    0 CRC-32 of bytes 4..32+n, begun with that of the header   4 n u32   8 number, from 0
+//!          16 kind u8: 1 part, 2 end
+//!          32 a flatbuffer of n bytes (`OldState::add_piece`); zeros up to a multiple of 512
 //! ```
 
 use std::cmp::Reverse;

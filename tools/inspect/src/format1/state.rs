@@ -17,13 +17,15 @@
 //! 9 Lost         holder, records
 //!
 //! Piece          head, inboxes, sessions, images, undelivered
-//! head           cluster, copies, image_bytes_max, log_time_ms, ring (epoch, members (node, incarnation, ...)), rejoined
+//! head           cluster, copies, image_bytes_max, log_time_ms, ring (epoch, members (node, incarnation, ...)),
+//!                rejoined
 //! inbox          inbox, name, acked, acked_record
 //! session        session, sender, low_water, used_ms
 //! image          image, fingerprint, [(inbox, record)]
 //! undelivered    record, image, fingerprint, sender, name, receivers, holders
 //!
-//! image: (session, sequence)     fingerprint: (length, CRC-64)     holder: node u64, incarnation u32, core u16, padding u16
+//! image: (session, sequence)     fingerprint: (length, CRC-64)
+//! holder: node u64, incarnation u32, core u16, padding u16
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
@@ -97,7 +99,7 @@ struct OldUndelivered {
 #[derive(Default)]
 pub struct OldState {
     applied: u64,
-    /// An entry was skipped. From then on a doubtful image is kept: it had better arrive twice than never.
+    /// An entry was skipped. From then on a doubtful image is kept: better that it arrives twice than never.
     has_gap: bool,
     image_bytes_max: Option<u64>,
     time_ms: u64,
@@ -243,7 +245,7 @@ impl OldState {
         self.enqueue(index, image, receivers, holders(body, 2)?)
     }
 
-    /// Stands in for the records that a gap may have held.
+    /// Creates placeholders for a session and inboxes whose records may have been in a gap.
     fn make_up(&mut self, session: u64, receivers: &[u64]) {
         if !self.sessions.contains_key(&session) {
             self.open_session(session, SENDER_UNKNOWN, 1, self.time_ms);

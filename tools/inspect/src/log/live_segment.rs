@@ -105,7 +105,8 @@ impl LiveSegment {
         Ok(reader.entry(shown.offset).is_ok_and(|found| self.identify(&found) == *shown))
     }
 
-    /// Whether a later entry of this segment proves that the bytes at `offset` were durable. Reads the whole rest.
+    /// Whether a later entry of this segment proves that the bytes at `offset` were durable. Reads the rest of the
+    /// file.
     pub fn proves_itself(&mut self) -> io::Result<bool> {
         self.read_upto(u32::MAX)?;
         let bad = LogPosition { segment: self.header.segment, offset: self.offset };

@@ -11,12 +11,12 @@ use super::segments::LogFolder;
 use crate::error::FileFault;
 use crate::snapshot::SnapshotReader;
 
-/// Learned entry by entry, in the order of the log: an entry replaces all from its index on.
+/// The names of inboxes and senders, learned in the order of the log. An entry replaces all from its index on.
 #[derive(Debug, Default)]
 pub struct ClientNames {
     inboxes: BTreeMap<u64, String>,
     sessions: BTreeMap<u64, String>,
-    // Those of snapshots. They are committed, so no entry replaces them.
+    // The names from snapshots. They are committed, so no entry replaces them.
     old_inboxes: BTreeMap<InboxId, Arc<str>>,
     old_sessions: BTreeMap<SessionId, Arc<str>>,
 }

@@ -6,7 +6,7 @@ use disk::log_files::SegmentMap;
 use logic::group::log::layout::{ENTRY_ALIGN_BYTES, SEGMENT_HEADER_BYTES};
 use logic::group::log::{DecodedEntry, EntryError, EntryKind, LogPosition, SegmentHeader, SegmentReader};
 
-/// Its header was intact when it was opened.
+/// A memory-mapped segment whose header was intact when it was opened.
 pub struct MappedSegment {
     pub path: PathBuf,
     pub header: SegmentHeader,
@@ -20,7 +20,7 @@ pub struct MappedSegment {
 pub struct SegmentDamage {
     pub offset: u32,
     pub reason: EntryError,
-    /// From there on.
+    /// The bytes in use from `offset` on.
     pub used_bytes: u32,
 }
 

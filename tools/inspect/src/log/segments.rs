@@ -26,7 +26,7 @@ pub struct LogFolder {
     /// Ascending.
     pub segments: Vec<MappedSegment>,
     pub faults: Vec<FileFault>,
-    /// It ends a command once the rest is shown.
+    /// An error that fails the command once the readable part is shown.
     pub error: Option<Error>,
     /// Whose log it is.
     pub store: Option<StoreId>,
@@ -59,7 +59,7 @@ impl LogFolder {
         Ok(log)
     }
 
-    /// Whatever goes wrong is one of the faults.
+    /// Reads a folder of segments. Never fails: problems are recorded in `faults`.
     pub fn from_folder(folder: &Path) -> LogFolder {
         LogFolder::read(folder, None)
     }
@@ -74,7 +74,7 @@ impl LogFolder {
 
     fn read(folder: &Path, only: Option<&Path>) -> LogFolder {
         let mut log = LogFolder { folder: folder.to_owned(), is_live: is_live(folder), ..LogFolder::default() };
-        // First, so that the segments have all that it proves.
+        // Read the ring of rounds first, so that the segments have all that it proves.
         let ring_path = folder.join("rounds");
         let ring = SegmentMap::open(&ring_path).and_then(|map| map.touch(0, map.len()).map(|()| map.to_vec()));
         let age = fs::metadata(&ring_path).ok().and_then(|found| found.modified().ok()?.elapsed().ok());

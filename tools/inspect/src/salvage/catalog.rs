@@ -15,7 +15,7 @@ use proto::routes::Route;
 use proto::rules::Rules;
 use proto::snapshot::{SnapshotPiece, UndeliveredItem};
 
-/// An image in one inbox. Two histories use the same ids, so its bytes and its description are part of it.
+/// Identifies an image in one inbox. Divergent logs use the same ids, so its bytes and description are part of the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InboxCopyKey {
     pub object: ObjectId,
@@ -33,7 +33,7 @@ pub enum DeliveryState {
     /// It was received, deleted or refused, and is not retained.
     Finished,
     Retained,
-    /// It may be any of these, or wait.
+    /// The image may be in any of these states, or waiting.
     Doubtful,
     Waiting,
 }
@@ -57,7 +57,7 @@ pub struct RecordedImage {
     pub accepted_ms: Option<u64>,
 }
 
-/// How an image stands in one inbox.
+/// The delivery state of an image in one inbox.
 #[derive(Clone)]
 pub struct InboxCopy {
     pub image: Arc<RecordedImage>,
@@ -90,7 +90,7 @@ pub struct SalvageCatalog {
     pub erased: BTreeSet<ObjectId>,
     /// Results that were taken back. That says nothing about the bytes which they shared.
     pub withdrawn: BTreeSet<ObjectId>,
-    /// Those that an undo past a gap names: its record, and the pool.
+    /// Results named by an undo past a gap, with the undo's record and the pool.
     pub perhaps_withdrawn: BTreeMap<ObjectId, (u64, String)>,
     /// Forwards that could not be followed: their record, id and source.
     pub unfollowed: Vec<(u64, ImageId, (InboxId, InboxSeq))>,
@@ -99,7 +99,7 @@ pub struct SalvageCatalog {
     pub ring: Ring,
     /// By name.
     pub routes: BTreeMap<String, Arc<Route>>,
-    /// The last known record that changed any of them.
+    /// The last known record that changed a route.
     pub routes_revision: u64,
     records: BTreeMap<(u64, Fingerprint), Arc<RecordedImage>>,
 }
@@ -208,7 +208,7 @@ impl SalvageCatalog {
         })
     }
 
-    /// The image that a record passes on. Its label tells, also where places are unknown.
+    /// The input whose bytes a record passes on. It is found by its label, which also works where places are unknown.
     fn passed_by(&self, ready: &Ready) -> Option<&RecordedImage> {
         let image = input_of(&ready.description).filter(|_| ready.reuses_input())?;
         let (_, input) =
@@ -239,7 +239,7 @@ impl SalvageCatalog {
         Arc::new(image)
     }
 
-    /// Notes an image for all its receivers. Doubt replaces nothing that is known.
+    /// Adds an image for all its receivers. `Doubtful` does not replace a known state.
     pub fn add(&mut self, image: &Arc<RecordedImage>, state: DeliveryState) {
         self.records.entry((image.index, image.object.fingerprint)).or_insert_with(|| image.clone());
         for key in image.receivers.iter().map(|inbox| image.key(*inbox)) {

@@ -47,11 +47,11 @@ struct SalvagedChunk {
 
 #[derive(Default)]
 pub struct SalvagedChunks {
-    /// Of which objects each directory has chunks.
+    /// For each directory, the objects of which it has chunks.
     pub held: Vec<BTreeSet<ObjectId>>,
     /// Ascending by number and checksum.
     objects: BTreeMap<ObjectId, Vec<SalvagedChunk>>,
-    /// All others are left out.
+    /// If set, only these objects are indexed.
     wanted: Option<BTreeSet<ObjectId>>,
     slotless: Vec<ChunkLocation>,
     searched_bytes: AtomicI64,
@@ -70,7 +70,7 @@ impl SalvagedChunks {
         SalvagedChunks::find_only(directories, None)
     }
 
-    /// The same, but memory grows only with the objects that are wanted.
+    /// Like `find`, but memory grows only with the `wanted` objects.
     pub fn find_only(directories: &[SalvageDirectory], wanted: Option<BTreeSet<ObjectId>>) -> SalvagedChunks {
         let mut chunks = SalvagedChunks { wanted, ..SalvagedChunks::default() };
         let mut buffer = vec![0; TABLE_BYTES];
@@ -107,7 +107,7 @@ impl SalvagedChunks {
         Some(SalvagedBytes { length, chunks, last: Mutex::default() })
     }
 
-    /// What a chunk would be if it were one of those without a slot.
+    /// Candidates for a missing chunk, read from the blocks whose slots are damaged.
     fn guesses(&self, number: u64, length: u64) -> impl Iterator<Item = SalvagedChunk> {
         let bytes = chunk_length(number, length);
         let cost = bytes.max(BLOCK_BYTES) as i64;

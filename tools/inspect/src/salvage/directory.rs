@@ -33,8 +33,8 @@ pub enum InUsePolicy {
     Read,
 }
 
-/// With `InUsePolicy::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock
-/// file.
+/// What is left of one data directory or drive. With `InUsePolicy::Refuse`, no node can start on it while this value
+/// lives, unless it has lost its lock file.
 pub struct SalvageDirectory {
     /// Absolute, without symbolic links.
     pub path: PathBuf,

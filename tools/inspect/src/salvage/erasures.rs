@@ -1,6 +1,6 @@
 //! Finds the erasures in one directory's log, also before its snapshot and past its gaps.
 //!
-//! A record names an id, which another history may have used for other bytes. So only this directory says which bytes
+//! A record names an id, which a divergent log may have used for other bytes. So only this directory says which bytes
 //! are meant, and records past a fork do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use proto::record::RecordBody;
 use super::catalog::{DeliveryState, SalvageCatalog, input_of};
 use super::log::SalvagedLog;
 
-/// `held` are the objects of which the directory or its drives have chunks.
+/// Marks the erased images in `catalog`. `held` are the objects of which the directory or its drives have chunks.
 pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog, held: impl Iterator<Item = ObjectId>) {
     let mut everywhere = BTreeMap::new(); // each with the index of its last record
     let mut in_one_inbox = BTreeMap::new();
@@ -29,7 +29,7 @@ pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog, held: impl Iterator
     let mut recorded = BTreeSet::new();
     for (key, status) in &mut catalog.images {
         let image = &status.image;
-        // If an image has kept its place, the record was refused, or its row has the mark.
+        // If an image has kept its place, the record was refused, or its row is marked as erased.
         let counts = |index: &u64| *index > image.index && (*index > catalog.exact_upto || status.place.is_none());
         if let Some(index) = everywhere.get(&image.original) {
             recorded.insert(image.original);

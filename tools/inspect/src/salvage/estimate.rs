@@ -46,9 +46,9 @@ struct Estimate<'a> {
     /// Records of forwards so far, in all and by receiver. Any of them may have been ignored.
     forwards: u64,
     forwards_to: BTreeMap<String, u64>,
-    /// Images since the last gap whose senders have not moved on.
+    /// Images since the last gap that are not yet below their session's low-water mark.
     under_way: BTreeSet<ImageId>,
-    /// Those that were under way at a gap. Their record may have been ignored, and repeated there.
+    /// Images that were in flight at a gap. Their record may have been ignored, and repeated in the gap.
     unplaced: BTreeSet<ImageId>,
 }
 
@@ -154,7 +154,7 @@ impl Estimate<'_> {
         }
     }
 
-    /// Acknowledgements from `fork` on may mean the images of another history.
+    /// Estimates an image's delivery state. Acknowledgements from `fork` on may refer to the images of a divergent log.
     fn need_of(&self, key: &InboxCopyKey, open: &UnfinishedImage, fork: u64) -> DeliveryState {
         let nothing = InboxCount::default();
         let count = self.inboxes.get(&key.inbox).unwrap_or(&nothing);

@@ -60,7 +60,7 @@ pub fn numbered(folder: &Path, prefix: &str, suffix: &str) -> Vec<(u64, PathBuf)
     found
 }
 
-/// Any part of a directory may be missing, so that alone is worth no warning.
+/// Turns an error into a warning. Any part of a directory may be missing, so `NotFound` gets none.
 pub fn or_warn<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
     if let Some(error) = outcome.as_ref().err().filter(|error| error.kind() != ErrorKind::NotFound) {
         warn!("warning: {}: cannot be read completely: {error}; if that can be cured, run again", path.display());

@@ -1,7 +1,7 @@
 //! Merges the catalogs of all directories into one list of images to salvage.
 //!
 //! An image is left out only on evidence: a record of these very bytes is finished, or the snapshot of each node that
-//! has them is done with their id. Another node's snapshot proves nothing, since it may be of another history.
+//! has them is done with their id. Another node's snapshot proves nothing, since its log may have diverged.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +53,7 @@ pub struct SalvagedInbox {
 }
 
 impl Salvage {
-    /// Erased images are never listed.
+    /// Reads all directories, and lists their images. Erased images are never listed.
     pub fn read(directories: &[SalvageDirectory], scope: SalvageScope) -> Result<Salvage, Error> {
         let cluster = directory::cluster_of(directories)?;
         let chunks = SalvagedChunks::find(directories);
@@ -138,7 +138,7 @@ fn id_of(object: &ObjectId) -> String {
     format!("{}-{:016x}", object.image, object.fingerprint.checksum)
 }
 
-/// The local names, as the longest history knows them.
+/// The local inboxes, as the longest complete log knows them.
 fn registered(catalogs: &[SalvageCatalog]) -> BTreeMap<String, SalvagedInbox> {
     let mut inboxes = BTreeMap::new();
     let Some(catalog) = catalogs.iter().max_by_key(|catalog| catalog.exact_upto) else { return inboxes };
@@ -169,8 +169,8 @@ fn images_of(catalogs: &[SalvageCatalog]) -> impl Iterator<Item = &Arc<RecordedI
     catalogs.iter().flat_map(|catalog| catalog.images.values()).map(|status| &status.image)
 }
 
-/// What each history says about each image. One that has lost its description gets it from another, or it would be
-/// saved twice.
+/// What each catalog says about each image. An image that has lost its description gets it from another catalog, or it
+/// would be saved twice.
 fn views_of(catalogs: &[SalvageCatalog]) -> BTreeMap<InboxCopyKey, Vec<(&SalvageCatalog, InboxCopy)>> {
     let is_nameless = |image: &RecordedImage| image.description == Description::default();
     let named = images_of(catalogs).filter(|image| !is_nameless(image));
@@ -191,7 +191,7 @@ fn views_of(catalogs: &[SalvageCatalog]) -> BTreeMap<InboxCopyKey, Vec<(&Salvage
     known
 }
 
-/// The sources of the forwards that no history could follow: each place, and `None` for the unknown places of its
+/// The sources of the forwards that no catalog could follow: each place, and `None` for the unknown places of its
 /// inbox.
 fn unfollowed(catalogs: &[SalvageCatalog]) -> BTreeSet<(InboxId, Option<u64>)> {
     let exact_upto = catalogs.iter().map(|catalog| catalog.exact_upto).max().unwrap_or(0);
@@ -201,7 +201,7 @@ fn unfollowed(catalogs: &[SalvageCatalog]) -> BTreeSet<(InboxId, Option<u64>)> {
     left.flat_map(|&(.., (inbox, place))| [(inbox, Some(place.0)), (inbox, None)]).collect()
 }
 
-/// Every image with a record, for each of its receivers. The history that knows it for longest decides.
+/// Every image with a record, for each of its receivers. The catalog with the latest certain state decides.
 fn recorded(catalogs: &[SalvageCatalog], last: u64, has_gap: bool) -> Vec<(RecordedInbox, InboxCopy)> {
     let unfollowed = unfollowed(catalogs);
     let mut copies = Vec::new();
@@ -216,7 +216,7 @@ fn recorded(catalogs: &[SalvageCatalog], last: u64, has_gap: bool) -> Vec<(Recor
         copy.state = match copy.state {
             // It stands in for its forward, which may wait in another inbox.
             need if may_be_source && (is_erased || need.may_be_retained()) => DeliveryState::Doubtful,
-            // So may a forward whose record is lost.
+            // A forward whose record is lost may also still need it.
             _ if is_erased && has_gap => DeliveryState::Finished,
             _ if is_erased => DeliveryState::Erased,
             DeliveryState::Waiting if copy.upto < last => DeliveryState::Doubtful,
@@ -226,7 +226,7 @@ fn recorded(catalogs: &[SalvageCatalog], last: u64, has_gap: bool) -> Vec<(Recor
         if let Some((_, named)) = views.iter().find(|(_, view)| view.image.sender.is_some()) {
             copy.image = named.image.clone();
         }
-        // Only a history that has this image can say what its ids mean.
+        // Only a catalog that has this image can say what its ids mean.
         let receiver_of = |inbox: &InboxId| views.iter().find_map(|(catalog, _)| catalog.receivers.get(inbox));
         let unknown = || RecordedInbox { name: format!("{UNKNOWN}-{}", key.inbox.0), ..RecordedInbox::default() };
         let receivers = match receiver_of(&key.inbox).filter(|_| !is_erased) {

@@ -23,7 +23,7 @@ pub struct SalvagedEntry {
 }
 
 impl SalvagedEntry {
-    /// The first entry of a term has none.
+    /// The decoded record. The first entry of a term has none.
     pub fn record(&self) -> Option<Record> {
         decode_record(&self.payload).ok()
     }
@@ -37,12 +37,12 @@ pub struct SalvagedLog {
     pub loose: Vec<(u64, SalvagedEntry)>,
     /// Whether the node is known to have written nothing after the last entry.
     pub has_end: bool,
-    /// The first index at which another directory has another history.
+    /// The first index at which another directory's log diverges from this one.
     pub fork: Option<u64>,
     commit: u64,
     /// Where an entry follows if none is lost.
     next: LogPosition,
-    /// The last one whose end was found.
+    /// The last flush round whose end was found.
     round: u64,
 }
 
@@ -103,7 +103,8 @@ impl SalvagedLog {
         self.commit = self.commit.max(header.commit.0);
     }
 
-    /// Raft never has two entries with one index and term, nor two committed ones with one index.
+    /// The first index at which two logs diverge. Raft never has two entries with one index and term, nor two committed
+    /// ones with one index.
     fn fork_from(&self, other: &SalvagedLog) -> Option<u64> {
         let commit = self.commit.min(other.commit);
         self.entries.iter().find_map(|(&index, own)| {
@@ -112,7 +113,7 @@ impl SalvagedLog {
         })
     }
 
-    /// Logs that have the same entry also have the same one before it.
+    /// Fills gaps from `other`. By Raft's Log Matching Property, logs that share an entry also share the one before it.
     fn fill_from(&mut self, other: &SalvagedLog) {
         for (&index, entry) in other.entries.iter().rev() {
             if self.entries.get(&(index + 1)).is_some_and(|next| other.entries.get(&(index + 1)) == Some(next)) {
@@ -136,8 +137,8 @@ pub fn compare(logs: &mut [SalvagedLog]) {
     }
 }
 
-/// Entries decode only under their segment's header. Other files have all of it but the signature, which counts up with
-/// the segments.
+/// Rebuilds a damaged segment header, without which no entry decodes. Other files have all of it but the signature,
+/// which counts up with the segments.
 fn restore_header(bytes: &mut Vec<u8>, segment: SegmentId, directory: &SalvageDirectory, rounds: &[RoundRecord]) {
     let Some(store) = directory.store().filter(|_| segment.0 > 0) else { return };
     bytes.resize(bytes.len().max(SEGMENT_BYTES_MIN as usize), 0);

@@ -8,7 +8,8 @@ use proto::ids::{Fingerprint, ObjectId};
 use super::catalog::InboxCopy;
 use super::chunks::SalvagedChunks;
 
-/// Several images may have had the same bytes. An image counts as erased only if no other one is intact.
+/// Sets the `original` of each copy that lacks one. Several images may have had the same bytes, so a copy counts as
+/// erased only if none of them is intact.
 pub fn find<'a>(copies: impl Iterator<Item = &'a mut InboxCopy>, chunks: &SalvagedChunks, erased: &BTreeSet<ObjectId>) {
     let mut open: BTreeMap<Fingerprint, Vec<&mut InboxCopy>> = BTreeMap::new();
     for copy in copies.filter(|copy| copy.image.lacks_owner && !erased.contains(&copy.image.bytes())) {

@@ -13,7 +13,7 @@ use super::log::SalvagedLog;
 use super::snapshots::SnapshotFragments;
 use super::{estimate, forwards, rows};
 
-/// `objects` are all that any directory has chunks of. Sets the log's fork if it shows one.
+/// Builds the catalog, and sets the log's fork if it shows one. `objects` are all that any directory has chunks of.
 pub fn replay(
     base: &State,
     later: &SnapshotFragments,
@@ -44,7 +44,8 @@ pub fn replay(
     catalog
 }
 
-/// Notes every accepted image as finished. Returns false if a record must be of another history.
+/// Applies the records up to the first gap, and notes every accepted image as finished. Returns false if a record must
+/// belong to a divergent log.
 fn apply_exactly(catalog: &mut SalvageCatalog, state: &mut State, log: &SalvagedLog) -> bool {
     for piece in pieces_of(state) {
         catalog.learn_piece(&piece);
@@ -147,7 +148,7 @@ fn note_waiting(catalog: &mut SalvageCatalog, state: &mut State) {
     }
 }
 
-/// Past a gap, every change is taken to have counted.
+/// Collects the routes. Past a gap, every change is assumed to have been applied.
 fn note_routes(catalog: &mut SalvageCatalog, state: &State, later: &SnapshotFragments, log: &SalvagedLog) {
     catalog.routes = state.routes().rules().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
     catalog.routes_revision = state.routes().revision().0;

@@ -31,8 +31,8 @@ pub struct SnapshotFragments {
     pub rows: Vec<StoredImage>,
 }
 
-/// The state is empty if no snapshot is whole. One past a fork may stem from the other history, so it only counts as
-/// pieces.
+/// The state of the newest whole snapshot, or an empty one, and the fragments of newer ones. A snapshot past a fork may
+/// stem from the divergent log, so it only counts as fragments.
 pub fn read(directory: &SalvageDirectory, log: &SalvagedLog, cluster: ClusterId) -> (State, SnapshotFragments) {
     let pages = PageFolder::list(&directory.path.join("snapshots")).unwrap_or_default();
     let mut pieces = Vec::new();

@@ -26,7 +26,7 @@ pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog) {
             results.entry(result).or_insert_with(Vec::new).push((index, change.name, reviewer));
         }
     }
-    // If a result has kept a place, the record was refused, or its row has the mark.
+    // If a result has kept a place, the record was refused, or its row is marked as withdrawn.
     let placed = catalog.images.iter().filter(|(_, status)| status.place.is_some());
     let placed = BTreeSet::from_iter(placed.map(|(key, _)| key.object));
     for InboxCopy { image, .. } in catalog.images.values() {

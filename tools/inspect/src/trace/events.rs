@@ -187,14 +187,14 @@ struct OpenRecord {
     index: u64,
     holders: Vec<Holder>,
     receivers: Vec<TracedReceiver>,
-    /// Of them.
+    /// The `receivers` that still wait for the image.
     waiting: Vec<TracedReceiver>,
     retained: Vec<TracedReceiver>,
     /// Whose bytes it has.
     original: ImageId,
-    /// With a `Freed` event, or before a snapshot.
+    /// Its `Freed` event was emitted, or happened before a snapshot.
     is_over: bool,
-    /// With a `PerhapsAcked` event.
+    /// The inboxes for which a `PerhapsAcked` event was emitted.
     hinted: Vec<InboxId>,
 }
 
@@ -205,7 +205,7 @@ pub struct ImageTrace {
     // None: an earlier entry is missing and no snapshot covers it, so places are not known.
     state: Option<State>,
     last: u64,
-    /// When the state was last known.
+    /// Whether the cluster could retain images when its state was last known.
     has_history: bool,
     open: Vec<OpenRecord>,
     pub events: Vec<TraceEvent>,

@@ -18,7 +18,7 @@ use self::snapshots::SnapshotQueue;
 use self::source::TraceSource;
 use crate::error::Error;
 
-/// The results.
+/// The result of `trace`.
 pub struct TraceReport {
     pub trace: ImageTrace,
     pub directories: Vec<ComparedDirectory>,

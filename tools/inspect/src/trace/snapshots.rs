@@ -10,7 +10,7 @@ use crate::error::FileFault;
 
 /// The snapshots that are still to be used.
 pub struct SnapshotQueue {
-    /// Ascending, each with the sources that have it.
+    /// The snapshots by ascending index, each with the sources that have it.
     left: VecDeque<(LogIndex, Vec<usize>)>,
     /// Damaged snapshots among those that were read, each with its source.
     pub faults: Vec<(usize, FileFault)>,

@@ -53,7 +53,7 @@ pub struct SnapshotCheck {
     pub damaged_pages: Vec<PathBuf>,
     /// No copy has some page of descriptions.
     pub lacks_names: bool,
-    /// As the start judges, which reads only the header of older ones.
+    /// Whether a start would accept it. A start reads only the header of older snapshots.
     pub is_usable: bool,
 }
 
@@ -108,7 +108,7 @@ impl GroupReport {
         }
     }
 
-    /// Whether the snapshot that a start uses does.
+    /// Whether the snapshot that a start uses lacks a page of descriptions.
     pub fn lacks_names(&self) -> bool {
         self.snapshots.iter().rfind(|snapshot| snapshot.is_usable).is_some_and(|snapshot| snapshot.lacks_names)
     }

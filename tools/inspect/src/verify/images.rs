@@ -39,7 +39,7 @@ pub(super) struct CoreCheck<'a> {
     /// Where the chunks of each image begin in `found`, and where the last ones end.
     starts: Vec<usize>,
     found: Vec<ChunkChecksum>,
-    /// Places in `found`.
+    /// For each file, the indexes into `found` of the chunks that failed their check.
     damaged: BTreeMap<PathBuf, Vec<usize>>,
 }
 

@@ -20,7 +20,7 @@ use crate::chunks;
 use crate::directory::check_named;
 use crate::error::{Error, FileFault};
 
-/// The time that the flush of a running node gets, at each look.
+/// How long each attempt waits for the flush of a running node.
 const SETTLE_MS: [u64; 5] = [20, 200, 200, 1000, 2000];
 /// How often the images that seem to be missing from a running node are looked for again. They may just have been moved
 /// or freed.

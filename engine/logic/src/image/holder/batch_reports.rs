@@ -7,8 +7,8 @@ use proto::peer::PeerMessage;
 use crate::io::context::Context;
 use crate::io::events::Effect;
 
-/// Joins the reports that were made last, if one of them is for this ingest. So nothing waits, and no report can
-/// outlive a drive that fails.
+/// Reports a complete object, by extending a `StoredBatch` for this ingest at the end of the effects if there is one.
+/// So no report is delayed, and none can outlive a drive that fails.
 pub(super) fn report(cx: &mut Context<'_>, ingest: CoreAddress, object: ObjectId) {
     for effect in cx.out.iter_mut().rev() {
         let Effect::Send { to, message: PeerMessage::StoredBatch { objects, .. }, .. } = effect else { break };

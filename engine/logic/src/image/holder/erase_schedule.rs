@@ -27,9 +27,10 @@ pub(super) struct EraseSchedule {
     last_erasure: LogIndex,
     /// Nothing is left of the erasures up to this record, on any drive.
     pub overwritten_upto: LogIndex,
-    /// A pass that begins earlier is not the last.
+    /// A pass that begins before this time is not the last.
     quiet_at: Timestamp,
-    /// Nor is one that begins before the reads and writes up to this one have ended: they keep extents.
+    /// The last read or write in flight at the erasure. It may pin an extent, so a pass that begins before it has ended
+    /// is not the last.
     awaited: Option<Ticket>,
     /// Until then, a copy that no record names may be of an erased image.
     strays_until: Timestamp,
@@ -65,7 +66,7 @@ impl EraseSchedule {
         }
     }
 
-    /// A chunk file was read.
+    /// A newly loaded chunk file may hold erased bytes, so a pending erasure needs another pass.
     pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         if self.last_erasure > self.overwritten_upto {
             self.strays_until = now + OVERWRITE_STRAYS_WINDOW;
@@ -73,7 +74,7 @@ impl EraseSchedule {
         }
     }
 
-    /// A copy that no record names was dropped, or a spare.
+    /// An unclaimed copy or a spare was dropped. Soon after an erasure, that needs another pass.
     pub fn on_stray(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         if now < self.strays_until {
             self.overwritten_upto = self.overwritten_upto.min(LogIndex(self.last_erasure.0 - 1));
@@ -86,7 +87,7 @@ impl EraseSchedule {
         matches!(self.phase, PassPhase::Waiting { until } if now >= until)
     }
 
-    /// Time passes. `is_reconciled`: the core has asked about all chunks that its start has found.
+    /// Advances the pass. `is_reconciled`: the core has asked core 0 about all chunks that it found at its start.
     pub fn on_tick(&mut self, chunks: &mut ChunkStore, is_reconciled: bool, now: Timestamp) {
         self.phase = match self.phase {
             PassPhase::Waiting { until } if now >= until => {

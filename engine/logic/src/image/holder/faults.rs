@@ -32,17 +32,17 @@ impl HolderStage {
         }
     }
 
-    /// A chunk was read, for whatever purpose.
+    /// Called after every read: frees the spares of a good chunk, and schedules the repair of a bad one.
     pub fn on_any_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), ChunkReadError>) {
         let id = ChunkId::from_slot(&slot);
         let object = slot.object;
         if read.is_ok() && !self.spares.contains(object) {
             return;
         }
-        // Only this decides which of two slots counts.
+        // Only unpacking decides which of two slots is the current one.
         self.unpack(object.image, cx.now);
         if self.chunk(id).and_then(|chunk| chunk.slot()) != Some(slot) {
-            // Nothing would try a spare again, so it would be reported for ever.
+            // Nothing rereads a spare, so it would be reported as unreadable forever.
             return self.chunks.drives.forget_unreadable(slot.extent);
         }
         self.to_pack.push(object);
@@ -56,7 +56,7 @@ impl HolderStage {
                 self.chunks.free(slot.extent);
                 self.vacate(id);
             }
-            // A spare may be on a drive that works. They take turns.
+            // A spare may be on a drive that works, so the slots are tried in rotation.
             Err(ChunkReadError::Failed) => {
                 self.spares.keep(slot);
                 self.vacate(id);
@@ -69,7 +69,7 @@ impl HolderStage {
         }
     }
 
-    /// A drive takes no more writes. Returns those that were under way.
+    /// Retires a drive from writing. Returns the tickets of its writes in flight.
     pub fn on_drive_failed(&mut self, cx: &mut Context<'_>, drive: DriveId) -> Vec<Ticket> {
         let (tickets, unwritten): (Vec<Ticket>, Vec<ChunkId>) = self.chunks.retire(drive).into_iter().unzip();
         let mut affected = BTreeSet::new();
@@ -137,8 +137,8 @@ impl HolderStage {
         }
     }
 
-    /// What the next start should know of the images, once this one knows its claims. Freeing writes nothing, so it
-    /// will find bad chunks again.
+    /// What the next start should know; `None` until all claims are known. Freeing a corrupt chunk writes nothing, so
+    /// the next start would find it again.
     pub fn bookmark(&self) -> Option<Bookmark> {
         let mut images = self.repairs.corrupt.iter().map(|object| object.image);
         let mut corrupt: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();

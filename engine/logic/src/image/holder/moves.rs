@@ -19,16 +19,16 @@ use crate::io::limits::{REPAIR_SCAN_MAX, REPAIRS_MAX};
 /// The chunks that are being moved out of a file.
 #[derive(Debug, Default)]
 pub(super) struct ChunkMoves {
-    /// What is drained, and the next block to look at.
+    /// The file being drained with the end of its block range, and the next block to look at.
     pub cursor: Option<((FileId, u32), u32)>,
-    /// The originals, and when each began.
+    /// The original slots, and when each move began.
     pub in_flight: Vec<(Slot, Timestamp)>,
     /// Copies from before the start, which are being read to free their originals.
     pub verifying: Vec<Slot>,
 }
 
 impl ChunkMoves {
-    /// The move of this chunk has ended. Returns it, if there was one.
+    /// Removes and returns the move of this chunk, if there is one.
     pub fn take(&mut self, id: ChunkId) -> Option<(Slot, Timestamp)> {
         let cursor = self.in_flight.iter().position(|(slot, _)| ChunkId::from_slot(slot) == id)?;
         Some(self.in_flight.swap_remove(cursor))
@@ -83,7 +83,8 @@ impl HolderStage {
         self.moves.cursor = Some(((file, end), block));
     }
 
-    /// The original was read, or a copy from before the start. What is not right was noted before.
+    /// Handles the read of an original, or of a copy from before the start. `on_any_read` has already dealt with
+    /// faults.
     pub fn on_move_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, ChunkReadError>) {
         if let Some(at) = self.moves.verifying.iter().position(|checked| *checked == slot) {
             self.moves.verifying.swap_remove(at);
@@ -104,7 +105,7 @@ impl HolderStage {
         }
     }
 
-    /// A chunk is durable that no upload or repair waits for.
+    /// Handles a durable chunk that no upload or repair waits for: completes its move, or frees it.
     pub(super) fn on_copy(&mut self, cx: &mut Context<'_>, copy: Slot) {
         let id = ChunkId::from_slot(&copy);
         let moved = self.moves.take(id);

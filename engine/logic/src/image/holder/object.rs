@@ -11,35 +11,34 @@ use crate::image::store::slot::Slot;
 /// What this core has of an object.
 #[derive(Debug, Default)]
 pub(super) struct StoredObject {
-    /// By number, all of them.
+    /// All chunks, indexed by their number.
     pub chunks: Vec<StoredChunk>,
     /// The record that names this core as holder; 0 while the image is undecided.
     pub claim: LogIndex,
-    /// Undecided, and that was reported.
+    /// The object is undecided, and has been reported as complete.
     pub is_whole: bool,
-    /// Claimed, and the leader does not know yet that it is whole.
+    /// The object is a new replica: claimed, but the leader does not know yet that it is whole.
     pub is_new_copy: bool,
     /// Its ingest wants to hear when it is whole.
     pub is_queried: bool,
-    /// Its ingest tells the leader.
+    /// The ingest reports the copy to the leader, in a batch.
     pub is_batched: bool,
-    /// An operator is sending its chunks.
+    /// Until then, an operator may be sending its chunks from a former data directory.
     pub restoring_until: Timestamp,
     pub touched_at: Timestamp,
-    /// Who sent the last chunk, or asked last.
+    /// The ingest that last sent a chunk or a query.
     pub ingest: Option<CoreAddress>,
-    /// Who sent the first of several chunks.
+    /// The node that sent the first of several chunks.
     pub first_ingest: Option<NodeId>,
-    /// Set aside for missing chunks.
+    /// Blocks reserved for the missing chunks.
     pub reserved_blocks: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StoredChunk {
     Missing,
-    /// Being written.
     Writing,
-    /// Found at start, or in doubt for another reason. Whether its bytes are on the disk only reading tells.
+    /// Found at the start, or in doubt for another reason. Only a read can show whether the bytes are intact.
     Unverified(Slot),
     /// Being read, to see whether it is right.
     Verifying(Slot),
@@ -71,8 +70,8 @@ impl StoredObject {
         self.chunks.iter().all(|chunk| matches!(chunk, StoredChunk::Durable(slot) if drives.is_healthy(slot)))
     }
 
-    /// The number of the chunk to repair next. What a read may settle comes first, and what only has to move comes
-    /// last.
+    /// The number of the chunk to repair next: unverified ones first, then unreadable and missing ones, and last those
+    /// that only have to leave a retired drive.
     pub fn next_to_repair(&self, drives: &Drives) -> Option<u32> {
         let rank = |chunk: &StoredChunk| match chunk {
             _ if chunk.slot().is_some_and(|slot| drives.is_unreadable(&slot)) => Some(1),

@@ -24,14 +24,14 @@ use crate::io::mutant::{Mutant, sized};
 use crate::io::small_map::SmallMap;
 use crate::io::table::PackedTable;
 
-/// A chunk.
+/// The decoded row of one chunk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChunkRow {
     pub image: ImageId,
     pub chunk: u32,
     pub file: FileId,
     block: u32,
-    /// 0 until it is judged.
+    /// The record that claims the chunk; 0 if none is known yet.
     pub claim: LogIndex,
 }
 
@@ -61,11 +61,11 @@ pub(super) struct PackedObjects {
     rows: PackedTable<5, 6>,
     /// How many objects have a claim.
     claimed: u64,
-    /// How many rows have none.
+    /// How many rows have no claim.
     unclaimed: u64,
-    /// Claims that need a repair while too many others do.
+    /// Claims whose repair is deferred because the repair queue is full.
     deferred: SmallMap<RepairPriority, PackedTable<2, 6>>,
-    /// Those of them that are new copies.
+    /// How many deferred claims are new copies.
     deferred_new_copies: u64,
 }
 
@@ -128,7 +128,7 @@ impl PackedObjects {
         self.deferred.entry(priority).or_default().insert(row);
     }
 
-    /// The most urgent one.
+    /// The image of the most urgent deferred claim.
     pub fn first_deferred(&self) -> Option<ImageId> {
         self.deferred.values().find_map(|table| table.from([0, 0]).next()).map(|row| image_of(row[0], row[1]))
     }
@@ -189,7 +189,7 @@ impl HolderStage {
         self.sweep = Some(ImageId::default());
     }
 
-    /// Takes a claim without making an `Object`, if that is possible.
+    /// Applies a claim without making a `StoredObject`. Returns false if the image must be unpacked for that.
     pub(super) fn claim_packed(&mut self, claim: Claim) -> bool {
         let object = ObjectId { image: claim.image, fingerprint: claim.fingerprint };
         if self.objects.contains_key(&object) {
@@ -228,7 +228,7 @@ impl HolderStage {
         )
     }
 
-    /// Afterwards, and until the turn ends, `objects` has all that is known of the image.
+    /// Turns an image's rows into entries of `objects`, which has all that is known of it until the turn ends.
     pub(super) fn unpack(&mut self, image: ImageId, now: Now) {
         let rows = self.packed.take(image).into_iter().map(|row| (row.claim, row.slot(&self.chunks.drives)));
         let mut rows: Vec<(LogIndex, Slot)> = rows.collect();
@@ -255,7 +255,7 @@ impl HolderStage {
         }
     }
 
-    /// Packs those of `to_pack` that need no `Object` any more.
+    /// Packs the objects in `to_pack` that need no `StoredObject` any more.
     pub(super) fn pack(&mut self) {
         for object in self.to_pack.drain(..) {
             let is_settled = |known: &&StoredObject| {
@@ -271,7 +271,7 @@ impl HolderStage {
         }
     }
 
-    /// Time passes, and all claims are known.
+    /// Unpacks the next deferred claims and the next rows that need attention. Call only when all claims are known.
     pub(super) fn sweep(&mut self, cx: &mut Context<'_>) {
         let images_max = sized(SWEEP_IMAGES_MAX, 16);
         for _ in 0..images_max {

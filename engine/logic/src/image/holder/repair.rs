@@ -32,7 +32,7 @@ use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
-/// Requests of repairs have this bit, those of deliveries never.
+/// This bit is set in the request ids of repairs, and never in those of deliveries.
 const REPAIR_BIT: u64 = 1 << 63;
 
 /// Whether a `Fetched` or `FetchFailed` is for a repair.
@@ -47,12 +47,12 @@ impl HolderStage {
         self.repairs.queue.len() as u64 + self.packed.deferred() + u64::from(may_be_more)
     }
 
-    /// Core 0 tells what the fetching must leave room for.
+    /// Applies core 0's pace, which keeps repairs from slowing the senders.
     pub fn on_pace(&mut self, pace: RepairPace) {
         self.repairs.throttle.set_pace(pace);
     }
 
-    /// Continues what is late, begins what is due, and tells the leader what is lost.
+    /// Moves timed-out fetches to the next holder, begins due repairs, and reports the outcomes to the leader.
     pub(super) fn repair(&mut self, cx: &mut Context<'_>) {
         self.repairs.default_priority = RepairPriority { copies: cx.view.copies.saturating_sub(1), is_received: true };
         let is_late = |repair: &ChunkRepair| {
@@ -76,7 +76,7 @@ impl HolderStage {
         self.report_copied(cx);
     }
 
-    /// Goes on as soon as a rest is over.
+    /// Continues repairs as soon as the throttle's pause is over.
     pub(super) fn resume_repairs(&mut self, cx: &mut Context<'_>) {
         if self.repairs.throttle.take_resumed(cx.now.mono) && cx.view.has_leader {
             self.begin_due(cx);
@@ -85,7 +85,7 @@ impl HolderStage {
 
     fn begin_due(&mut self, cx: &mut Context<'_>) {
         if self.repairs.is_loss_report_pending {
-            return; // What the leader is told to be lost must not come back meanwhile.
+            return; // A copy that is being reported as lost must not be repaired meanwhile.
         }
         let now = cx.now.mono;
         for _ in 0..REPAIR_SCAN_MAX {
@@ -103,7 +103,7 @@ impl HolderStage {
     fn begin_repair(&mut self, cx: &mut Context<'_>, id: ChunkId) {
         let chunk = self.chunk(id).expect("the caller found it");
         if self.is_readable(id) && !self.has_space_for(id) {
-            return; // It is served from its failed drive until there is room.
+            return; // It is served from its failed drive until there is space.
         }
         self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono);
         match chunk.slot() {
@@ -131,7 +131,7 @@ impl HolderStage {
             .is_some_and(|chunk| matches!(chunk, StoredChunk::Missing) || chunk.slot().is_some_and(is_unreadable))
     }
 
-    /// This core's own drive was tried. What is not right was noted before.
+    /// Handles a repair's read from the local drive. `on_any_read` has already dealt with faults.
     pub fn on_repair_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, ChunkReadError>) {
         let id = ChunkId::from_slot(&slot);
         let object = slot.object;
@@ -156,7 +156,7 @@ impl HolderStage {
         self.on_repaired(cx, object);
     }
 
-    /// Core 0 knows who has the bytes of a record; nobody if none of its receivers waits any more.
+    /// Handles core 0's list of a record's holders, which is empty if no receiver waits for the image any more.
     pub fn on_holders(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex, holders: &[Holder]) {
         let object = self.objects_of(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
         let Some(object) = object else { return };
@@ -212,7 +212,7 @@ impl HolderStage {
             return self.repairs.pause(object, now);
         } else if self.objects[&object].is_new_copy && self.is_gone(id) {
             self.request_history_trim(cx, object);
-            self.repairs.lost.insert(object); // Another node may have room.
+            self.repairs.lost.insert(object); // Another node may have space.
         } else {
             self.request_history_trim(cx, object);
             return self.begin_replacement(cx, object);
@@ -286,7 +286,7 @@ impl HolderStage {
         self.repairs.end(object);
         self.to_pack.push(object);
         if known.sum() != Some(object.fingerprint) {
-            // Some chunk is not what was accepted, and only all of them together tell.
+            // Some chunk differs from what was accepted, and the image's checksum cannot say which. Fetch them all.
             for chunk in &mut known.chunks {
                 if let Some(slot) = std::mem::replace(chunk, StoredChunk::Missing).slot() {
                     self.image_bytes -= u64::from(slot.length);
@@ -307,7 +307,7 @@ impl HolderStage {
         }
     }
 
-    /// The leader noted what is lost, or could not.
+    /// The leader has answered the report of lost copies, with any outcome.
     pub fn on_lost_answer(&mut self) {
         self.repairs.is_loss_report_pending = false;
     }
@@ -325,8 +325,8 @@ impl HolderStage {
             Some(cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::Copied, copied, cx.out));
     }
 
-    /// The claim of an object ends. The answer to a report of its copy must not be taken for that of a later copy. The
-    /// other copies are reported anew.
+    /// Ends the repair of an object that loses its claim. A pending `Copied` request is dropped, so that its answer is
+    /// not taken for that of a later copy. The other copies in it are reported again.
     pub(super) fn abandon_repair(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         if self.repairs.copied.contains(&object)
             && let Some(request) = self.repairs.copied_request.take()
@@ -336,7 +336,7 @@ impl HolderStage {
         self.repairs.end(object);
     }
 
-    /// The leader noted what is whole, or could not.
+    /// Handles the leader's answer to a `Copied` request. Without success, the copies are reported again.
     pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &RequestOutcome) {
         self.repairs.copied_request = None;
         if let (LeaderRequest::Copied(HolderCopies { records, .. }, _), RequestOutcome::Other(LeaderReply::Noted)) =
@@ -394,7 +394,7 @@ impl HolderStage {
         following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
     }
 
-    /// How many more of its own copies may turn out to be stranded or lost. Unheard claims count as one.
+    /// How many more of this core's copies may turn out to be stranded or lost. Claims not yet received count as one.
     pub fn unconfirmed_losses(&self) -> u64 {
         if Mutant::RepairsUncounted.is_planted() {
             return 0;
@@ -404,7 +404,7 @@ impl HolderStage {
         self.repairs().saturating_sub(others) + u64::from(!self.claims_complete)
     }
 
-    /// Writes a chunk, unless it is here. After an error the caller still holds the body.
+    /// Writes a chunk that an operator supplies, unless it is here. After an error the caller still holds the body.
     pub fn take_back(
         &mut self,
         cx: &mut Context<'_>,

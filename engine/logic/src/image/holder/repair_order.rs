@@ -1,7 +1,7 @@
-//! A priority queue of repairs: the next one is the most urgent object whose time has come.
+//! A priority queue of repairs: the next one is the most urgent object that is due.
 //!
-//! An object that was taken comes again after a while, until it is removed. Such retries get at most every other turn
-//! while other objects wait, so those that cannot be repaired hold up nobody.
+//! An object that was taken becomes due again after a delay, until it is removed. Such retries get at most every other
+//! turn while other objects wait, so objects that cannot be repaired do not starve the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,12 +38,12 @@ impl RepairQueue {
         self.entries.contains_key(&object)
     }
 
-    /// In the order of their ids.
+    /// The queued objects from `first` on, in the order of their ids.
     pub fn iter_from(&self, first: ObjectId) -> impl Iterator<Item = ObjectId> {
         self.entries.range(first..).map(|(object, _)| *object)
     }
 
-    /// Does nothing if it is there.
+    /// Queues an object, unless it is queued already.
     pub fn add(&mut self, object: ObjectId, due_at: Timestamp, priority: RepairPriority) {
         if !self.contains(object) {
             self.insert(object, QueuedRepair { due_at, priority, was_tried: false });
@@ -56,7 +56,7 @@ impl RepairQueue {
         }
     }
 
-    /// It comes again after a while.
+    /// Schedules a retry after `FETCH_RETRY`.
     pub fn postpone(&mut self, object: ObjectId, now: Timestamp) {
         if let Some(entry) = self.remove_entry(object) {
             self.insert(object, QueuedRepair { due_at: now + FETCH_RETRY, was_tried: true, ..entry });
@@ -67,7 +67,8 @@ impl RepairQueue {
         self.remove_entry(object);
     }
 
-    /// Without `may_retry`, a retry comes only if nothing else is due.
+    /// Returns the next due object, and schedules its retry. Without `may_retry`, a retry is returned only if nothing
+    /// else is due.
     pub fn take(&mut self, now: Timestamp, may_retry: bool) -> Option<ObjectId> {
         for _ in 0..REPAIR_SCAN_MAX {
             let Some(&(due_at, object)) = self.delayed.first().filter(|(due_at, _)| *due_at <= now) else { break };

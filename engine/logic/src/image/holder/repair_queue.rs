@@ -19,29 +19,29 @@ pub(super) struct Repairs {
     pub queue: RepairQueue,
     /// No other holder has the chunks of these.
     pub lost: BTreeSet<ObjectId>,
-    /// Of `queue`: new copies that have had no fault.
+    /// The objects in `queue` that are new copies and have had no fault.
     pub new_copies: BTreeSet<ObjectId>,
-    /// Of `queue`: a chunk read wrong, or not at all.
+    /// The objects in `queue` with a chunk that was corrupt or unreadable.
     pub corrupt: BTreeSet<ObjectId>,
-    /// Of `queue`: neither a drive nor another holder gave a chunk that may be here.
+    /// The objects in `queue` with a chunk that may still be here, but that no drive or other holder could supply.
     pub stranded: BTreeSet<ObjectId>,
-    /// Of `queue`: there is no space, and the leader is to hear it.
+    /// The objects in `queue` that lack space here. The leader will be asked to replace this holder.
     pub to_replace: BTreeSet<ObjectId>,
-    /// At most `REPAIRS_MAX`.
+    /// The chunk repairs in flight; at most `REPAIRS_MAX`.
     pub active: BTreeMap<ObjectId, ChunkRepair>,
-    /// Of `queue`: the last write found free blocks, but not enough in a row.
+    /// The objects in `queue` whose last write found free blocks, but no contiguous extent.
     pub unplaced: BTreeSet<ObjectId>,
     pub throttle: RepairThrottle,
-    /// Got a chunk, and are next; at most `REPAIRS_MAX`.
+    /// Objects that have just got a chunk, and go first; at most `REPAIRS_MAX`.
     continuing: BTreeSet<ObjectId>,
-    /// Of an object whose claim is not at hand.
+    /// The priority of an object whose claim is not at hand.
     pub default_priority: RepairPriority,
     pub done_bytes: u64,
     pub by_request: BTreeMap<RequestId, ObjectId>,
     pub last_request: u64,
     /// The leader was told of lost copies, and has not answered.
     pub is_loss_report_pending: bool,
-    /// Whole since the leader was told last.
+    /// New copies that are whole, and that the leader has yet to confirm.
     pub copied: BTreeSet<ObjectId>,
     /// The leader was told of new copies, and has not answered.
     pub copied_request: Option<RequestId>,
@@ -51,17 +51,17 @@ pub(super) struct Repairs {
 #[derive(Debug)]
 pub(super) struct ChunkRepair {
     pub id: ChunkId,
-    /// From this core's drive, which is tried first.
+    /// The chunk is being read from this core's drive, which is tried first.
     pub is_reading: bool,
-    /// There is no space for what is being fetched.
+    /// There is no space for the chunk. The fetch only proves that another holder has it.
     pub wants_replacement: bool,
-    /// The other ones, once core 0 has answered.
+    /// The other holders, once core 0 has answered.
     pub holders: Option<Vec<CoreAddress>>,
-    /// Of `holders`, for this chunk.
+    /// How many of `holders` have failed to supply this chunk.
     pub tried: usize,
-    /// Of these, how many do not have it.
+    /// How many of those answered `NotHeld`.
     pub refused: usize,
-    /// Of the query, request or write that is under way.
+    /// When the current query, fetch or write began.
     pub since: Timestamp,
     started_at: Timestamp,
     is_retry: bool,
@@ -74,12 +74,12 @@ impl Repairs {
         Repairs { last_request: entropy >> 1, throttle, ..Repairs::default() }
     }
 
-    /// Whether so many wait that nobody should look for more.
+    /// Whether the queue is full, so that scrubbing and probing should pause.
     pub fn is_backlogged(&self) -> bool {
         self.queue.len() >= sized(REPAIR_QUEUE_MAX, 8)
     }
 
-    /// Whether there is memory for another one that should not wait behind those.
+    /// Whether an urgent repair may still be queued. Those may fill the queue to twice its limit.
     pub fn accepts_urgent(&self) -> bool {
         self.queue.len() < 2 * sized(REPAIR_QUEUE_MAX, 8)
     }
@@ -114,7 +114,7 @@ impl Repairs {
         self.active.insert(id.object, repair);
     }
 
-    /// That chunk is durable. The object's next one comes before those of other objects.
+    /// Records that the active chunk of an object is durable. Its next chunk goes before those of other objects.
     pub fn finish(&mut self, object: ObjectId, now: Timestamp) {
         if let Some(repair) = self.active.remove(&object) {
             self.by_request.retain(|_, other| *other != object);
@@ -126,24 +126,24 @@ impl Repairs {
         }
     }
 
-    /// A claimed object lacks a chunk, which is fetched from then on.
+    /// Queues a claimed object for repair, due at `from`.
     pub fn enqueue(&mut self, object: ObjectId, from: Timestamp) {
         self.queue.add(object, from, self.default_priority);
         self.new_copies.remove(&object);
         self.copied.remove(&object);
     }
 
-    /// Its claim says how urgent that is.
+    /// Sets an object's priority, which comes from its claim.
     pub fn set_priority(&mut self, object: ObjectId, priority: RepairPriority) {
         self.queue.set_priority(object, priority);
     }
 
-    /// A new copy is whole. The leader hears it.
+    /// Notes that a new copy is whole, for the next report to the leader.
     pub fn mark_copied(&mut self, object: ObjectId) {
         self.copied.insert(object);
     }
 
-    /// The object is whole, or gone.
+    /// Forgets an object that is whole, or gone.
     pub fn end(&mut self, object: ObjectId) {
         self.queue.remove(object);
         self.new_copies.remove(&object);
@@ -172,7 +172,7 @@ impl Repairs {
         if let Some(object) = self.continuing.pop_first() {
             return Some(object);
         }
-        // Each may wait for a silent node.
+        // Limit the active retries, since each may wait for an unresponsive node.
         let may_retry = self.active.values().filter(|repair| repair.is_retry).count() < REPAIRS_MAX / 2;
         let mut due = std::iter::from_fn(|| self.queue.take(now, may_retry)).take(REPAIR_SCAN_MAX);
         due.find(|object| !self.active.contains_key(object) && !self.lost.contains(object))

@@ -14,14 +14,14 @@ use crate::io::context::Context;
 use crate::io::mutant::Mutant;
 
 impl HolderStage {
-    /// The default history gives way to a repair.
+    /// Asks the leader to trim the default history, to make space for a repair.
     pub(super) fn request_history_trim(&self, cx: &mut Context<'_>, object: ObjectId) {
         let change = HistoryChange::for_cluster(HistoryAction::Trim { bytes: object.fingerprint.length });
         cx.requests.send_untracked(cx.me, LeaderRequest::ChangeHistory(change), cx.out);
     }
 
-    /// Asks for the chunk all the same, unless no node could take this one's place: if no holder has it, a successor is
-    /// of no use.
+    /// Fetches the chunk despite the lack of space, as proof that another holder has it: otherwise a replacement would
+    /// be useless. Pauses the repair if no node could replace this one.
     pub(super) fn begin_replacement(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let repair = self.repairs.active.get_mut(&object).expect("the caller found it");
         let holds = |node| node == cx.me.node || repair.holders.iter().flatten().any(|holder| holder.node == node);
@@ -35,14 +35,14 @@ impl HolderStage {
         self.fetch(cx, object, offset);
     }
 
-    /// Another holder has sent that chunk.
+    /// Another holder has proved that it has the chunk, so this one can be replaced.
     pub(super) fn confirm_replacement(&mut self, cx: &Context<'_>, object: ObjectId) {
         let is_given_up = Mutant::YieldAtOnce.is_planted();
         if is_given_up { &mut self.repairs.lost } else { &mut self.repairs.to_replace }.insert(object);
         self.repairs.pause(object, cx.now.mono);
     }
 
-    /// Nothing waits for the answer: each further attempt at a repair asks again.
+    /// Asks the leader to replace this holder for `to_replace`. No answer is awaited: each further repair asks again.
     pub(super) fn request_replacements(&mut self, cx: &mut Context<'_>) {
         let holder = Holder { address: cx.me, incarnation: cx.view.incarnation };
         let objects = std::mem::take(&mut self.repairs.to_replace);

@@ -6,10 +6,10 @@ use crate::io::context::Context;
 use crate::io::limits::{PROBE_READS, SAMPLE_READS};
 use crate::io::mutant::Mutant;
 
-/// Core 0 asks for one at a time.
+/// The state of one sample. Core 0 asks for one at a time.
 #[derive(Debug, Default)]
 pub(crate) struct DriveSample {
-    /// Under way.
+    /// The number of reads in flight.
     reads: usize,
     has_read: bool,
 }
@@ -29,7 +29,7 @@ impl DriveSample {
         self.has_read |= is_good;
     }
 
-    /// Once all reads have ended: false if none succeeded, which may also be for lack of file descriptors.
+    /// Whether any read succeeded; `None` until all have ended. Reads may also fail for lack of file descriptors.
     pub fn has_read(&self) -> Option<bool> {
         (self.reads == 0).then_some(self.has_read)
     }

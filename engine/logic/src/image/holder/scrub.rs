@@ -21,15 +21,16 @@ const RATE_MIN: u64 = 5 << 20;
 const OBJECT_COST: u64 = 16 << 10;
 /// A pass that was held up makes up for at most this much time.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
-/// The speed is measured over this time, and at least over one part in so many of the period: a burst is no fault.
+/// The speed is measured over this time, and at least over `period / SAMPLE_PARTS`, so that bursts average out.
 const SAMPLE_TIME: Duration = Duration::from_secs(10);
 const SAMPLE_PARTS: u32 = 100;
-/// A period that stretches has a second for so many bytes of the fullest drive: a tenth of what a hard disk reads.
+/// A period that may stretch is long enough to read the fullest drive at this many bytes a second: a tenth of what a
+/// hard disk reads.
 const DRIVE_RATE: u64 = 20_000_000;
-/// But it is no longer than this.
+/// The upper bound of a stretched period.
 const STRETCHED_PERIOD_MAX: Duration = Duration::from_secs(30 * 86_400);
 
-/// The passes of one core.
+/// Schedules and paces the scrub passes of one core.
 #[derive(Debug)]
 pub(crate) struct ChunkScrubber {
     /// Time between the beginnings of two passes, at least; 0 if there are none.
@@ -44,7 +45,7 @@ pub(crate) struct ChunkScrubber {
     pass: Option<ScrubPass>,
     /// How long a pass takes, if that is longer than `period`; else 0.
     late_duration: Duration,
-    /// By faults or a pause, since the last pass ended.
+    /// A fault or a pause has occurred since the last pass ended.
     is_disturbed: bool,
     /// The last pass was disturbed and late, so what it read first, or left out, is long unchecked.
     was_held_up: bool,
@@ -54,20 +55,20 @@ pub(crate) struct ChunkScrubber {
 struct ScrubPass {
     scans: DriveScans,
     started_at: Timestamp,
-    /// The most work that a whole pass would have been meanwhile.
+    /// The largest amount of work that a whole pass has had since this one began.
     total: u64,
     /// Work per second.
     rate: u64,
-    /// The work so far was due by then.
+    /// When the work done so far was due at `rate`. New bursts wait until then.
     charged_until: Timestamp,
     sample: RateSample,
 }
 
-/// A stretch of a pass.
+/// A measurement of a pass's speed over some time.
 #[derive(Debug)]
 struct RateSample {
     started_at: Timestamp,
-    /// The work of a whole pass at that time.
+    /// The work of a whole pass at `started_at`.
     total: u64,
     done: u64,
 }
@@ -98,7 +99,7 @@ impl ChunkScrubber {
         }
     }
 
-    /// For the bookmark.
+    /// The progress to save in the bookmark.
     pub(super) fn progress(&self) -> ScrubProgress<ScrubCursor> {
         ScrubProgress { due: self.next.wall, cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
     }
@@ -120,17 +121,17 @@ impl ChunkScrubber {
         micros(self.late_duration).div_ceil(1_000_000)
     }
 
-    /// A chunk has read wrong, or not at all.
+    /// Notes that a chunk was corrupt or unreadable.
     pub(super) fn on_fault(&mut self) {
         self.is_disturbed = true;
     }
 
-    /// It waits for many repairs or new copies.
+    /// Notes that scrubbing pauses for a backlog of repairs or new copies.
     pub(super) fn on_pause(&mut self) {
         self.is_disturbed = true;
     }
 
-    /// Whether a pass is late after faults or a pause, so that more faults may lie before it.
+    /// Whether a pass is late after faults or a pause, so that undetected faults are likely.
     pub(super) fn expects_faults(&self) -> bool {
         (self.is_disturbed || self.was_held_up) && !self.late_duration.is_zero()
     }
@@ -138,7 +139,7 @@ impl ChunkScrubber {
     /// Begins a pass when it is due, and adapts its rate to what is stored.
     pub(super) fn on_tick(&mut self, now: Now, objects: usize, bytes: StoredBytes) {
         let needed = time_for(scale(bytes.node, bytes.fullest_drive, bytes.core), DRIVE_RATE);
-        // A pass keeps its time when images go.
+        // The period of a running pass does not shrink when images are freed.
         self.period = needed.clamp(if self.pass.is_some() { self.period } else { self.period_min }, self.period_max);
         self.plan(now, bytes.core + objects as u64 * OBJECT_COST);
     }
@@ -146,7 +147,7 @@ impl ChunkScrubber {
     /// Reads the chunks that are due, as far as they are claimed.
     pub(super) fn turn(&mut self, cx: &mut Context<'_>, chunks: &mut ChunkStore, is_claimed: impl Fn(&Slot) -> bool) {
         let now = cx.now.mono;
-        // It would pass the files that are still being read.
+        // While files are still being loaded, the scan would skip them.
         let Some(pass) = self.pass.as_mut().filter(|_| !chunks.drives.is_loading()) else { return };
         for slot in pass.scans.advance(&chunks.drives, pass.charged_until <= now, is_claimed) {
             pass.charge(now, u64::from(slot.length) + if slot.chunk == 0 { OBJECT_COST } else { 0 });
@@ -164,7 +165,7 @@ impl ChunkScrubber {
         }
     }
 
-    /// `total` is the work of a whole pass now.
+    /// Starts a due pass, or updates the rate and lateness of the running one. `total` is the work of a whole pass now.
     fn plan(&mut self, now: Now, total: u64) {
         let sample = RateSample { started_at: now.mono, total, done: 0 };
         // A quarter faster than needed, for the times at which the drives are busy.

@@ -13,17 +13,17 @@ use crate::io::mutant::Mutant;
 
 /// Bytes that are read without a pause from the fullest drive. Others get less, so that all end together.
 const BURST_BYTES: u64 = 8 << 20;
-/// Reads under way on each drive.
+/// The most reads in flight on each drive.
 const READS_MAX: usize = 16;
-/// Their bytes.
+/// The most bytes being read from each drive.
 const READING_BYTES_MAX: u64 = CHUNK_BYTES_MAX as u64;
 /// Slots of each drive that are looked at in one turn.
 const SLOTS_PER_TURN_MAX: usize = 256;
 
-/// The walks of one pass.
+/// The scans of one pass, one for each drive.
 #[derive(Debug)]
 pub(super) enum DriveScans {
-    /// They begin at these places, once all files are known.
+    /// The scans begin at this cursor, once all files are loaded.
     Due(ScrubCursor),
     Running {
         births_end: u64,
@@ -31,15 +31,15 @@ pub(super) enum DriveScans {
     },
 }
 
-/// Over one drive.
+/// The scan of one drive.
 #[derive(Debug)]
 pub(super) struct DriveScan {
     next: BlockPosition,
-    /// That are left.
+    /// The bytes left in the current burst.
     burst_bytes: u64,
-    /// Under way, ascending.
+    /// The reads in flight, by ascending position.
     reads: Vec<Slot>,
-    /// Those of `reads` that must begin again.
+    /// The entries of `reads` that the OS refused, and that must be repeated.
     refused: Vec<Slot>,
     is_done: bool,
 }

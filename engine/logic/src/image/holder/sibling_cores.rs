@@ -30,12 +30,12 @@ impl SiblingCores {
         self.others().find(|(_, space)| space.free_bytes >= bytes).map(|(core, _)| core)
     }
 
-    /// Whether one of them could use another chunk file.
+    /// Whether another core is short of space, and could use another chunk file.
     pub fn need_a_file(&self) -> bool {
         self.others().any(|(_, space)| space.free_bytes < FILE_BYTES / 8)
     }
 
-    /// Beginning with the one after this core.
+    /// The other cores, beginning with the one after this core.
     fn others(&self) -> impl Iterator<Item = (CoreId, CoreSpace)> {
         let cores = (1..self.spaces.len()).map(|step| (self.own + step) % self.spaces.len());
         cores.map(|core| (CoreId(core as u16), self.spaces[core]))

@@ -42,7 +42,7 @@ impl Spares {
         self.slots.contains_key(&object)
     }
 
-    /// The chunks that have any.
+    /// The chunks that have spares.
     pub fn chunks(&self) -> impl Iterator<Item = ChunkId> {
         self.slots.values().flatten().map(ChunkId::from_slot)
     }
@@ -57,7 +57,7 @@ impl Spares {
         Some(slot)
     }
 
-    /// The chunk has proved good.
+    /// Frees the spares of a chunk whose current copy has proved intact.
     pub fn free(&mut self, chunks: &mut ChunkStore, id: ChunkId) {
         while let Some(slot) = self.take(id) {
             chunks.free(slot.extent);

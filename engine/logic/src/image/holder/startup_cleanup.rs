@@ -16,12 +16,12 @@ pub(super) struct StartupCleanup {
 }
 
 impl StartupCleanup {
-    /// Chunks were found.
+    /// Starts the cleanup, since chunks were found on disk.
     pub fn begin(&mut self, now: Timestamp) {
         self.until = Some(now + QUIET_TIME);
     }
 
-    /// They are still being sorted out.
+    /// Restarts the quiet time, if the cleanup is still running.
     pub fn prolong(&mut self, now: Timestamp) {
         self.until = self.until.map(|_| now + QUIET_TIME);
     }

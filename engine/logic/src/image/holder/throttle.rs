@@ -23,7 +23,7 @@ const IDLE_WEIGHT: u64 = 2 * LANE_CREDIT_BYTES;
 const QUEUED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64 / 2;
 /// A chunk weighs its bytes, and at least this much.
 const WEIGHT_MIN: u64 = CHUNK_BYTES_MAX as u64 / 8;
-/// A chunk without news for this long waits for a silent or distant node, and keeps no other one waiting.
+/// A fetch without activity for this long waits for a silent or distant node, and no longer counts against the window.
 const SILENT_AFTER: Duration = TICK.saturating_mul(2);
 
 /// Delay-based congestion control for the fetches of repairs.
@@ -33,14 +33,14 @@ pub(super) struct RepairThrottle {
     drives: u64,
     /// The operator's cap for the node; 0 if there is none.
     bytes_per_second: u64,
-    /// The cap allows the next chunk from then on.
+    /// The earliest time at which the cap allows the next chunk.
     cap_until: Timestamp,
-    /// The minimum rate demands it from then on.
+    /// The time at which the minimum rate demands the next chunk.
     min_rate_due: Timestamp,
     window: u64,
-    /// By source, and the logarithm of the weight.
+    /// The lowest latency seen, by source and logarithm of the weight.
     base_latency: SmallMap<(Option<NodeId>, u32), Duration>,
-    /// A window of less than a chunk is kept by resting until then.
+    /// A window smaller than one chunk is enforced by pausing until then.
     paused_until: Timestamp,
     is_paused: bool,
 }
@@ -50,7 +50,7 @@ impl RepairThrottle {
         RepairThrottle { bytes_per_second, drives: drives as u64, ..RepairThrottle::default() }
     }
 
-    /// The next repair measures anew, since networks and disks change.
+    /// Sets the pace. When no core fetches, the measurements are reset, since networks and disks change.
     pub fn set_pace(&mut self, pace: RepairPace) {
         if pace.cores == 0 {
             self.base_latency.clear();
@@ -59,7 +59,7 @@ impl RepairThrottle {
         self.pace = pace;
     }
 
-    /// Whether another chunk may be fetched beside those under way: their bytes, and the time of their last news.
+    /// Whether another chunk may be fetched. `in_flight` has the bytes and the last activity of each fetch.
     pub fn allows(&self, now: Timestamp, in_flight: impl Iterator<Item = (u64, Timestamp)>) -> bool {
         let moving = in_flight.filter(|(_, last_activity)| now < *last_activity + SILENT_AFTER);
         let weight: u64 = moving.map(|(bytes, _)| bytes.max(WEIGHT_MIN)).sum();
@@ -72,7 +72,7 @@ impl RepairThrottle {
         has_capacity && now >= self.cap_until
     }
 
-    /// A chunk is asked for.
+    /// Charges a new fetch against the cap and the minimum rate.
     pub fn on_started(&mut self, now: Timestamp, bytes: u64) {
         let cores = self.cores();
         if let Some(cost) = transfer_time(bytes * cores, self.bytes_per_second) {
@@ -85,8 +85,8 @@ impl RepairThrottle {
         }
     }
 
-    /// A chunk from another node, or from this one, is durable `elapsed` after it was asked for. Rests never make
-    /// copying slower than `COPY_BYTES_PER_SECOND`.
+    /// Adapts the window to a chunk that became durable `elapsed` after it was requested. `source` is `None` for a
+    /// local read. Pauses never make copying slower than `COPY_BYTES_PER_SECOND`.
     pub fn on_done(&mut self, now: Timestamp, source: Option<NodeId>, bytes: u64, elapsed: Duration) {
         if self.pace.is_idle {
             return;
@@ -106,8 +106,8 @@ impl RepairThrottle {
         }
     }
 
-    /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an
-    /// image would meet several.
+    /// Whether a pause has ended since the last call. If only ticks ended pauses, chunks would come in bursts, and a
+    /// sender's image would queue behind several.
     pub fn take_resumed(&mut self, now: Timestamp) -> bool {
         let has_resumed = self.is_paused && now >= self.paused_until;
         self.is_paused &= !has_resumed;
@@ -132,7 +132,7 @@ fn transfer_time(bytes: u64, bytes_per_second: u64) -> Option<Duration> {
     (bytes * 1_000_000).checked_div(bytes_per_second).map(Duration::from_micros)
 }
 
-/// On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
+/// Advances `until` by `cost`. On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
 fn charge(until: &mut Timestamp, now: Timestamp, cost: Duration) {
     *until = (*until).max(now - TICK) + cost;
 }

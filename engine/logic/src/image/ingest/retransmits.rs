@@ -1,12 +1,12 @@
 //! Retransmission control: which waiting uploads resend their request and query their holders. If all did, a backlog
 //! would fill the network with retransmissions.
 //!
-//! A connection's images are accepted in order, so only those at its front repeat, once they have waited there for a
-//! second. If that gets one accepted, something was lost, and probably for its followers, too: two of them repeat at
-//! once. So the repetitions double with each round trip while they help, and stop when they do not.
+//! A connection's images are accepted in order, so only those at its front retransmit, after waiting there for a
+//! second. If that gets one accepted, a message was lost, and probably for its followers, too: the connection *earns*
+//! two immediate retransmissions. As in TCP's slow start, they double with each round trip while they help.
 //!
-//! With many connections, all images are at a front. While some are accepted, the others probably only queue. So a core
-//! then repeats few, the oldest first.
+//! With many connections, all images are at a front. While some are being accepted, the others are probably only
+//! queued, so a core then retransmits few, the oldest first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,10 +25,10 @@ use crate::io::mutant::Mutant;
 /// Chooses the waiting uploads that retransmit their requests.
 #[derive(Debug, Default)]
 pub(super) struct Retransmits {
-    /// Since the last tick.
+    /// The retransmissions that each connection has earned since the last tick.
     earned: BTreeMap<ConnId, usize>,
     flowing_until: Timestamp,
-    /// Until then, it repeats only what was earned while images flow.
+    /// While images are being accepted, only earned retransmissions are sent before this time.
     next_at: Timestamp,
 }
 
@@ -49,7 +49,7 @@ impl Retransmits {
         }
     }
 
-    /// Time passes. Holders give up an upload of which they have not heard for `idle_timeout`.
+    /// Retransmits the uploads that are due. Holders give up an upload of which they have not heard for `idle_timeout`.
     pub fn on_tick(
         &mut self,
         cx: &mut Context<'_>,

@@ -38,15 +38,15 @@ use crate::io::requests::LeaderCallPurpose;
 pub(super) struct IngestUpload {
     pub quota_owner: QuotaOwner,
     pub conn: ConnId,
-    /// They announced the same image before; the newest ones hear its outcome, too.
+    /// Earlier connections that announced the same image, newest first. They are told its outcome, too.
     pub displaced: Vec<ConnId>,
     pub begin: Begin,
-    /// To the leader.
+    /// The intent or withdrawal that is open at the leader.
     pub request: RequestId,
     pub started_at: Timestamp,
     /// Since when it is the client's turn to send.
     pub sender_turn_since: Timestamp,
-    /// When it began, or last repeated.
+    /// When the upload began, or last retransmitted.
     pub retransmitted_at: Timestamp,
     /// The last tick at which it was not at the front of its connection.
     pub quiet_at: Option<Timestamp>,
@@ -59,11 +59,11 @@ pub(super) struct IngestUpload {
     received_end: u64,
     /// What the client was told is stored.
     reported_end: u64,
-    /// When it last got a `Progress`.
+    /// When the client was last sent a `Progress`.
     reported_at: Timestamp,
     /// Its holders report here, and not to the leader.
     is_batched: bool,
-    /// No target any more, but it still tells the leader when it has the bytes.
+    /// The slow replica that a hedged write replaced. It may still finish first.
     hedged: Option<NodeId>,
 }
 
@@ -77,7 +77,7 @@ enum UploadPhase {
     Withdrawn,
 }
 
-/// What a holder says in `PeerMessage::StoreTold`.
+/// What a holder says in `PeerMessage::StoreProgress`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoreProgress {
     pub stored_end: u64,
@@ -85,22 +85,22 @@ pub(crate) struct StoreProgress {
     pub first_ingest: Option<NodeId>,
 }
 
-/// A core that is to hold the bytes.
+/// The progress of an upload at one replica.
 #[derive(Debug)]
 struct Replica {
     address: CoreAddress,
-    /// By the ring; another core of its node may stand in for it.
+    /// The core that placement chose. Another core of its node may stand in for it.
     planned: CoreAddress,
     stored_end: u64,
-    /// When something was last sent to it or heard of it.
+    /// The last message to or from it. Drives retransmission.
     last_activity: Timestamp,
-    /// Since when it owes an answer.
+    /// Set while a progress query is unanswered.
     queried_at: Option<Timestamp>,
     /// Since when it lacks bytes that were sent, and has confirmed none.
     unconfirmed_since: Timestamp,
-    /// It was asked, so it says when all bytes are on its disk.
+    /// A replica that was queried reports when all bytes are on its disk.
     was_queried: bool,
-    /// When it did.
+    /// When it reported the whole image as durable.
     completed_at: Option<Timestamp>,
 }
 
@@ -118,7 +118,7 @@ impl Replica {
         }
     }
 
-    /// For how long it has been waited for since `since`, without the time in which bytes were moving towards it.
+    /// How long this replica has been awaited since `since`, without the time in which bytes were moving towards it.
     fn waited(&self, cx: &Context<'_>, since: Timestamp) -> Duration {
         cx.lanes.waited(self.address, Lane::Store, since, cx.now)
     }
@@ -129,7 +129,7 @@ impl Replica {
 }
 
 impl IngestUpload {
-    /// It has no holders yet, and its request is deferred.
+    /// Creates an upload without holders, whose request to the leader is deferred.
     pub fn new(
         cx: &mut Context<'_>,
         conn: ConnId,
@@ -160,7 +160,7 @@ impl IngestUpload {
         }
     }
 
-    /// Chooses its first holders.
+    /// Chooses the first holders, and sends the intent unless the upload is batched.
     pub fn start(&mut self, cx: &mut Context<'_>, redirects: &CoreRedirects) {
         if !self.is_batched {
             self.send_intent(cx);
@@ -300,7 +300,7 @@ impl IngestUpload {
         None
     }
 
-    /// The image is accepted: its holders took no longer than this.
+    /// Records each holder's latency for the hedge policy, now that the image is accepted.
     pub fn on_accepted(&self, cx: &mut Context<'_>, hedging: &mut HedgePolicy) {
         for replica in &self.replicas {
             hedging.on_accepted(replica.address.node, cx.now.mono - self.sender_turn_since);
@@ -338,7 +338,7 @@ impl IngestUpload {
         cx.requests.send_deferred(cx.me, cx.now, self.request, cx.out);
     }
 
-    /// Takes further holders until there are as many as make the image accepted.
+    /// Adds replicas until there are as many as acceptance needs.
     pub fn add_replicas(&mut self, cx: &Context<'_>) {
         let needs_none = self.phase == UploadPhase::Withdrawn || self.begin.reuses_input;
         let copies = if needs_none { 0 } else { usize::from(cx.view.copies) };
@@ -363,7 +363,7 @@ impl IngestUpload {
         }
     }
 
-    /// Sends what `is_overdue` finds again.
+    /// Resends the request to the leader, and queries the inactive replicas.
     pub fn retransmit(&mut self, cx: &mut Context<'_>) {
         self.retransmitted_at = cx.now.mono;
         cx.requests.retransmit(cx.me, cx.now, self.request, cx.out);
@@ -380,7 +380,7 @@ impl IngestUpload {
         }
     }
 
-    /// One that does not repeat finds out nothing, so its sender must not take the silence for a loss.
+    /// Sends a `Progress` as a keep-alive. Otherwise the sender of a queued upload would take the silence for a loss.
     pub fn keep_sender_alive(&mut self, cx: &mut Context<'_>) {
         let last_activity = self.retransmitted_at.max(self.reported_at).max(self.sender_turn_since);
         if self.phase != UploadPhase::Withdrawn && cx.now.mono >= last_activity + QUIET_PROGRESS_INTERVAL {
@@ -455,7 +455,7 @@ impl IngestUpload {
         !self.is_resuming() && !self.is_sent()
     }
 
-    /// Whether it has been behind others of its connection within the last `RETRANSMIT_TIMEOUT`.
+    /// Whether the upload has been queued behind others of its connection within the last `RETRANSMIT_TIMEOUT`.
     pub fn is_quiet(&self, now: Now) -> bool {
         self.quiet_at.is_some_and(|quiet_at| now.mono < quiet_at + RETRANSMIT_TIMEOUT)
     }
@@ -471,20 +471,20 @@ impl IngestUpload {
         cx.requests.age(cx.now, self.request) + REQUEST_RETRY >= INTENT_TTL && !cx.requests.is_deferred(self.request)
     }
 
-    /// On its acceptance: whether that came after the answers to its queries. If it had only been queued, they would
-    /// still be behind it.
+    /// Whether an accepted upload probably lost a message: its queries were all answered before the acceptance. Had it
+    /// only been queued, the answers would still be behind it.
     pub fn needed_retransmission(&self) -> bool {
         let has_queried =
             self.retransmitted_at > self.started_at || self.replicas.iter().any(|replica| replica.was_queried);
         has_queried && self.replicas.iter().all(|replica| replica.queried_at.is_none())
     }
 
-    /// What the client has uploaded.
+    /// The bytes that the client has uploaded.
     pub fn bytes(&self) -> u64 {
         if self.begin.reuses_input { 0 } else { self.received_end }
     }
 
-    /// What all holders have.
+    /// The end of the prefix that all holders have.
     pub fn stored_end(&self) -> u64 {
         self.replicas.iter().map(|replica| replica.stored_end).min().unwrap_or(0)
     }
@@ -493,12 +493,12 @@ impl IngestUpload {
         self.replicas.iter().map(|replica| replica.address)
     }
 
-    /// The holders that owe an answer, and since when.
+    /// The holders with an unanswered query, and when it was sent.
     pub fn queries(&self) -> impl Iterator<Item = (CoreAddress, Timestamp)> {
         self.replicas.iter().filter_map(|replica| Some((replica.address, replica.queried_at?)))
     }
 
-    /// Those of them that have owed it for `STALL_TIMEOUT`, while their lanes stood still.
+    /// The holders whose query has been unanswered for `STALL_TIMEOUT`, while their lanes made no progress.
     pub fn unresponsive_holders(&self, cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
         let is_silent = |&(at, queried_at): &(CoreAddress, Timestamp)| {
             cx.lanes.waited(at, Lane::Store, queried_at, cx.now) >= STALL_TIMEOUT
@@ -546,8 +546,8 @@ impl IngestUpload {
         HolderSelector { cx, begin: &self.begin, placement: &self.placement, nodes }
     }
 
-    /// All targets have said how much they have. If only some have bytes, another copy may lie where the upload began.
-    /// Returns the position of a target without bytes, and the core that should take its place.
+    /// Called when all replicas have answered. If only some have bytes, another copy may lie where the upload began.
+    /// Returns the position of a replica without bytes, and the core that should take its place.
     fn first_holder(&self, cx: &Context<'_>, first_ingest: NodeId) -> Option<(usize, CoreAddress)> {
         let position = self.replicas.iter().rposition(|replica| replica.stored_end == 0)?;
         Some((position, self.selector(cx).first_holder(first_ingest, self.replicas[position].address.node)?))
@@ -560,7 +560,7 @@ impl IngestUpload {
             cx.lanes.suspect(lost, Suspicion::Unavailable, cx.now);
         }
         let Some(address) = self.selector(cx).next_holder() else {
-            // The next look asks those again that had no space.
+            // The next attempt may try the nodes that had no space again.
             self.placement.full.clear();
             self.full_cores.clear();
             return false;
@@ -637,7 +637,7 @@ impl IngestUpload {
         }
     }
 
-    /// Without news, the client would begin again and send everything twice.
+    /// Tells the client how much is durable. Without such news, it would begin again and send everything twice.
     fn send_progress(&mut self, cx: &mut Context<'_>) {
         self.reported_at = cx.now.mono;
         cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: self.stored_end() });

@@ -16,7 +16,7 @@ use crate::io::limits::CACHE_TTL;
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
 pub struct ChunkCache {
-    /// By object and offset, each with its age.
+    /// By object and offset, each with its key in `ages`.
     chunks: BTreeMap<(ObjectId, u64), (u64, Body)>,
     /// The same entries and when they came, oldest first.
     ages: BTreeMap<u64, (ObjectId, u64, Timestamp)>,
@@ -64,7 +64,7 @@ impl ChunkCache {
         self.bytes
     }
 
-    /// Their bound.
+    /// The capacity in bytes.
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max
     }

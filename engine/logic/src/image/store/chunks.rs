@@ -35,7 +35,7 @@ impl ChunkId {
         ChunkId { object: slot.object, number: slot.chunk }
     }
 
-    /// Of its first byte in the image.
+    /// The offset of the chunk's first byte in the image.
     pub fn offset(self) -> u64 {
         u64::from(self.number) * CHUNK_BYTES_MAX as u64
     }
@@ -57,9 +57,9 @@ pub(crate) struct FetchRequest {
 /// Why a chunk is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
-    /// Receivers that are connected here.
+    /// For receivers that are connected here.
     Deliver { object: ObjectId, offset: u64 },
-    /// Another core that lacks the bytes.
+    /// For another core that lacks the bytes.
     Fetch(FetchRequest),
     /// To check that it is still what was written.
     Scrub,
@@ -73,7 +73,7 @@ pub(crate) enum ReadPurpose {
     Probe,
     /// To learn whether a drive can be relied on.
     Sample,
-    /// To learn that the spares of the chunk may go.
+    /// To verify a chunk, so that its spares can be freed.
     Spare,
 }
 
@@ -84,7 +84,7 @@ pub(crate) enum ChunkReadError {
     Corrupt,
     /// The drive reported an error or is late, or the file is forbidden. This says nothing about the bytes.
     Failed,
-    /// The system did not let it happen now. This says nothing about the bytes.
+    /// The OS refused the read for now. This says nothing about the bytes.
     Refused,
 }
 
@@ -93,20 +93,20 @@ pub(crate) enum ChunkReadError {
 pub(crate) struct ChunkStore {
     pub drives: Drives,
     cache: ChunkCache,
-    /// For their turn, or for a file with space.
+    /// Chunks that wait for the next write, or for a file with space.
     waiting: VecDeque<(ChunkId, Body)>,
     writing: BTreeMap<Ticket, Vec<(ChunkId, Slot)>>,
-    /// Of `writing`.
+    /// How many writes in `writing` are of small chunks.
     small_writes: usize,
     reads: BTreeMap<Ticket, (Slot, ReadPurpose)>,
-    /// By first block of the extent.
+    /// The extents being read, by their first block.
     pins: BTreeMap<(FileId, u32), ExtentPin>,
 }
 
 #[derive(Debug, Default)]
 struct ExtentPin {
     readers: u32,
-    /// Freed while being read.
+    /// Set if the extent was freed while being read.
     pending_free: Option<Extent>,
 }
 
@@ -135,7 +135,7 @@ impl ChunkStore {
         self.waiting.push_back((id, body));
     }
 
-    /// Forgets chunks of an image that wait for room, and those in the cache.
+    /// Drops an object's chunks from the write queue and the cache.
     pub fn forget(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let mut released = Vec::new();
         self.waiting.retain(|(id, body)| {
@@ -179,7 +179,7 @@ impl ChunkStore {
         abandoned
     }
 
-    /// Time passes: learns more about the drives that fail.
+    /// Reads the next chunks of each drive that has had read errors, to learn how much of it fails.
     pub fn probe(&mut self, cx: &mut Context<'_>) {
         for slot in self.drives.take_probes() {
             self.read(cx, slot, ReadPurpose::Probe);
@@ -196,12 +196,12 @@ impl ChunkStore {
         self.writing.keys().next_back().max(self.reads.keys().next_back()).copied()
     }
 
-    /// Whether that one and all before it have ended.
+    /// Whether the transfer `last` and all before it have ended.
     pub fn has_ended(&self, last: Option<Ticket>) -> bool {
         self.writing.keys().next().into_iter().chain(self.reads.keys().next()).all(|first| Some(*first) > last)
     }
 
-    /// Asks for what the inputs so far made due.
+    /// Starts the waiting writes, and the file actions and overwrites that are due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.start_waiting(cx);
         while let Some(step) = self.drives.take_action() {
@@ -290,7 +290,7 @@ impl ChunkStore {
             Ok(body) => body,
             Err(DiskError::Refused) if Mutant::RefusedIsCorruption.is_planted() => return Err(ChunkReadError::Corrupt),
             Err(DiskError::Refused) => return Err(ChunkReadError::Refused),
-            // An order to give up does not count: its remedy loses nothing.
+            // An order to give up does not apply here: fixing the permissions loses nothing.
             Err(DiskError::Forbidden) => {
                 self.drives.mark_unreadable(slot);
                 return Err(ChunkReadError::Failed);
@@ -342,8 +342,8 @@ impl ChunkStore {
         }
     }
 
-    /// Chunks that wait for a file that cannot be made now. Smaller ones may still have space. While a file is drained,
-    /// only its own chunks give up, and not while one of them is about to make room.
+    /// Removes and returns the waiting chunks for which no file can be made now. Smaller ones may still fit. While a
+    /// file is drained, only the chunks being moved fail, and not while one of their writes is about to free space.
     pub fn take_unplaceable(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
         if self.writing.values().flatten().any(|(id, _)| is_moved(*id)) {
             return Vec::new();

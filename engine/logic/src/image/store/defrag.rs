@@ -1,7 +1,7 @@
 //! Defragments a full store, so that large chunks find contiguous free blocks.
 //!
-//! Each joined gap costs moving the chunks around it. So a core joins only as many as the images need that arrive. The
-//! first large image after many small ones hears "busy" meanwhile.
+//! Joining gaps means moving the chunks between them, so a core joins only as many as recent images need. Meanwhile,
+//! the first large image after many small ones is refused as "busy".
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
 use crate::image::store::space::{DefragAttempts, Draining, DriveSpace};
 use crate::io::limits::TICK;
 
-/// A core wants room for so many of the largest chunks, whatever arrives.
+/// A core wants contiguous space for at least this many of the largest chunks.
 const WANTED_CHUNKS_MIN: u64 = 4;
 /// An image counts as recent for one to two periods of ten minutes.
 const RECENT_TICKS: u64 = micros(Duration::from_secs(600)) / micros(TICK);
-/// Gaps are joined only at some ticks. At the others, a chunk that waits in vain is refused.
+/// Ticks between two attempts. At the ticks in between, a chunk that finds no space is refused.
 const DEFRAG_TICKS: u64 = 4;
-/// To join gaps, at most so many of the largest chunks move at a time. That must make room for one more.
+/// One attempt moves at most the bytes of this many of the largest chunks. It must free space for one more.
 const DEFRAG_CHUNKS_MAX: u32 = 16;
 /// After so many attempts in a row without a gain, what does not fit is refused for good.
 const FAILURES_MAX: u8 = 3;
-/// Joining is sure to gain only while more than one block in so many is free.
+/// Defragmenting is sure to gain only while more than one block in this many is free.
 const SURE_PARTS: u64 = 8;
 
 /// The largest images that a core was offered lately.
@@ -45,14 +45,14 @@ impl RecentDemand {
         }
     }
 
-    /// Free space for two of them.
+    /// How many of the largest chunks should fit: enough for two of the largest recent images.
     pub fn wanted_chunks(&self) -> u64 {
         WANTED_CHUNKS_MIN.max(2 * self.bytes[0].max(self.bytes[1]).div_ceil(CHUNK_BYTES_MAX as u64))
     }
 }
 
 impl DriveSpace {
-    /// Time passes. If the core lacks space in a row, empties the stretch with the most small gaps.
+    /// Called on each tick. If the core lacks contiguous space, drains the range with the most small gaps.
     pub(super) fn defragment(&mut self, is_wanted: bool) {
         if !is_wanted {
             self.defrag = DefragAttempts::default();
@@ -68,19 +68,19 @@ impl DriveSpace {
             let has_gained = self.free_chunks > chunks;
             self.defrag.failures = if has_gained { 0 } else { self.defrag.failures.saturating_add(1) };
             if !has_gained && self.free_blocks == blocks {
-                return; // It would end as the last one did.
+                return; // Nothing has changed, so another attempt would fail, too.
             }
         }
         self.defrag.last = Some((self.free_blocks, self.free_chunks));
         let Some((id, file)) = self.candidates().max_by_key(|(_, file)| file.fragmented_blocks()) else { return };
         let (gained, blocks) = file.most_fragmented(DEFRAG_CHUNKS_MAX * CHUNK_BLOCKS);
         if gained >= CHUNK_BLOCKS {
-            // Each chunk may take the place of the one before it, so room for the first one is enough.
+            // Each chunk may take the place of the one before it, so space for the first one is enough.
             self.drain(Draining { file: id, blocks, takes_chunks: true });
         }
     }
 
-    /// Whether joining may still make room for another large chunk.
+    /// Whether defragmenting may still free space for another large chunk.
     pub(super) fn may_defragment(&self) -> bool {
         self.is_short()
             && self.defrag.failures < FAILURES_MAX

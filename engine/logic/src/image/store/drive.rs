@@ -23,7 +23,7 @@ impl StoreDrive {
     }
 }
 
-/// What fails on it.
+/// The faults of one drive, and the retries that they cause.
 #[derive(Debug, Default)]
 pub(super) struct DriveHealth {
     pub is_retired: bool,
@@ -39,7 +39,7 @@ pub(super) struct DriveHealth {
 #[derive(Debug)]
 pub(super) struct UnreadableChunk {
     pub extent: Extent,
-    /// If the next read fails, too.
+    /// An operator has given the chunk up. It counts as corrupt if the next read fails, too.
     pub is_given_up: bool,
 }
 
@@ -48,13 +48,13 @@ pub(super) struct UnreadableChunk {
 pub(super) struct DriveProbe {
     pub file: FileId,
     pub block: u32,
-    /// Under way.
+    /// The number of reads in flight.
     pub reads: usize,
     /// No read has failed since the last batch began.
     pub is_over: bool,
 }
 
-/// Some files of the drive have not been read.
+/// The retry state of a drive with files that have not been read.
 #[derive(Debug, Default)]
 pub(super) struct Rescan {
     pub is_listed: bool,
@@ -62,11 +62,11 @@ pub(super) struct Rescan {
     pub due_at: Option<Timestamp>,
     pub wait: Duration,
     pub give_up: GiveUpState,
-    /// None has failed: the start left them for later.
+    /// No file has failed: the start only left some for later.
     pub is_loading: bool,
-    /// None has failed: some are absent.
+    /// No file has failed, but some are absent.
     pub is_incomplete: bool,
-    /// Since when the core has lacked nothing all the same.
+    /// Since when the core has lacked no chunk, despite the absent files.
     pub complete_since: Option<Timestamp>,
 }
 
@@ -81,7 +81,8 @@ pub(super) enum GiveUpState {
 }
 
 impl DriveHealth {
-    /// Without a list of its files, a new one could take the name of an old one.
+    /// Whether new chunks may go to this drive. Not before its files are listed: a new one could take the name of an
+    /// old one.
     pub fn takes_writes(&self) -> bool {
         !self.is_retired && self.rescan.as_ref().is_none_or(|rescan| rescan.is_listed)
     }

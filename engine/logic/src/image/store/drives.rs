@@ -1,7 +1,7 @@
 //! Balances chunks over a core's drives: the one with the fewest blocks being written gets the next chunk, and equal
 //! ones take turns. So a slow drive gets less, and a full or failed one is skipped.
 //!
-//! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
+//! The id of a chunk file tells its drive. Reservations and birth numbers belong to the whole store.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,10 +25,10 @@ use crate::io::start::{ChunkFileIndex, DriveInfo};
 pub(crate) struct Drives {
     /// Ascending, at least one.
     pub(super) drives: Vec<StoreDrive>,
-    /// Places in `drives`; the one that got a chunk last is at the end.
+    /// Indexes into `drives`; the one that got a chunk last is at the end.
     rotation: Vec<usize>,
     pub(super) next_birth: u64,
-    /// To uploads begun, not yet allocated.
+    /// Blocks reserved for uploads that have begun, and not yet allocated.
     reserved_blocks: u64,
     demand: RecentDemand,
     /// The chunks whose last read failed.
@@ -63,7 +63,7 @@ impl Drives {
         slots
     }
 
-    /// See `Space::slot_at`.
+    /// See `DriveSpace::slot_at`.
     pub fn slot_at(&self, file: FileId, block: u32) -> Option<Slot> {
         self.drives[self.index_of(drive_of(file))].space.slot_at(file, block)
     }
@@ -88,7 +88,7 @@ impl Drives {
         self.next_birth
     }
 
-    /// See `Space::on_tick`. A drive that fails is left alone.
+    /// Runs each drive's maintenance and defragmentation. A drive that fails is left alone.
     pub fn on_tick(&mut self, writes_lists: bool) {
         self.demand.on_tick();
         let lacks_gaps = self.available_chunks() < self.demand.wanted_chunks();
@@ -108,17 +108,17 @@ impl Drives {
         self.writable().find_map(|space| space.draining().map(|it| (it.file, it.blocks.clone())))
     }
 
-    /// See `Space::end_draining`.
+    /// See `DriveSpace::end_draining`.
     pub fn end_draining(&mut self, file: FileId) {
         self.space_of(file).end_draining();
     }
 
-    /// See `Space::on_file_removed`.
+    /// See `DriveSpace::on_file_removed`.
     pub fn on_file_removed(&mut self, file: FileId) {
         self.space_of(file).on_file_removed();
     }
 
-    /// See `Space::is_exhausted`.
+    /// See `DriveSpace::is_exhausted`.
     pub fn is_exhausted(&self) -> bool {
         self.writable().all(DriveSpace::is_exhausted)
     }
@@ -128,22 +128,22 @@ impl Drives {
         self.drives.len()
     }
 
-    /// Whether `blocks` more could be promised.
+    /// Whether `blocks` more could be reserved.
     pub fn has_space_for(&self, blocks: u64) -> bool {
         blocks <= self.available_blocks()
     }
 
-    /// Bytes that could still be promised.
+    /// Bytes that could still be reserved.
     pub fn available_bytes(&self) -> u64 {
         self.available_blocks().saturating_mul(BLOCK_BYTES as u64)
     }
 
-    /// The largest image that fits into that free space, perhaps after "busy".
+    /// The largest image that fits into the free space, perhaps only after defragmenting.
     pub fn largest_image_bytes(&self) -> u64 {
         self.largest_with(self.healthy().map(DriveSpace::chunks_after_defrag).sum::<u64>().max(self.available_chunks()))
     }
 
-    /// An image of this length was offered.
+    /// Notes the length of an offered image, which decides how much is defragmented.
     pub fn record_demand(&mut self, image_bytes: u64) {
         self.demand.record(image_bytes);
     }
@@ -153,7 +153,7 @@ impl Drives {
         self.largest_with(self.available_chunks()) < image_bytes && self.may_defragment()
     }
 
-    /// See `Space::may_defragment`.
+    /// Whether contiguous space is lacking, and a drive may still gain some by defragmenting.
     pub fn may_defragment(&self) -> bool {
         self.available_chunks() < self.demand.wanted_chunks() && self.healthy().any(DriveSpace::may_defragment)
     }
@@ -237,18 +237,18 @@ impl Drives {
         Some(extent)
     }
 
-    /// See `Space::free`.
+    /// See `DriveSpace::free`.
     pub fn free(&mut self, extent: Extent) {
         self.forget_unreadable(extent);
         self.space_of(extent.file).free(extent);
     }
 
-    /// See `Remains::mark_erased`.
+    /// See `Overwriter::mark_erased`.
     pub fn mark_erased(&mut self, extent: Extent) {
         self.space_of(extent.file).overwriter.mark_erased(extent);
     }
 
-    /// Whether free blocks may have erased bytes.
+    /// Sets whether free blocks may still hold erased bytes.
     pub fn set_erase_pending(&mut self, is_owed: bool) {
         for drive in &mut self.drives {
             drive.space.overwriter.is_erase_pending = is_owed;
@@ -262,12 +262,12 @@ impl Drives {
         }
     }
 
-    /// Whether that has ended, on the drives that take writes.
+    /// Whether the overwriting pass has ended, on the drives that take writes.
     pub fn is_pass_over(&self) -> bool {
         self.writable().all(|space| space.overwriter.is_idle())
     }
 
-    /// Whether it has left out none of their files.
+    /// Whether the pass has skipped no file of those drives.
     pub fn was_pass_complete(&self) -> bool {
         !self.writable().any(|space| space.overwriter.has_refused())
     }
@@ -280,7 +280,7 @@ impl Drives {
         self.drives.iter_mut().find_map(|drive| drive.writable()?.next_overwrite(now))
     }
 
-    /// See `Space::on_overwritten`.
+    /// See `DriveSpace::on_overwritten`.
     pub fn on_overwritten(&mut self, file: FileId, is_done: bool, now: Timestamp) {
         self.space_of(file).on_overwritten(file, is_done, now);
     }
@@ -311,32 +311,32 @@ impl Drives {
         self.drives.iter_mut().find_map(|drive| drive.writable()?.take_action())
     }
 
-    /// See `Space::on_file_created`.
+    /// See `DriveSpace::on_file_created`.
     pub fn on_file_created(&mut self, file: FileId, result: Result<u64, DiskError>) {
         self.space_of(file).on_file_created(file, result);
     }
 
-    /// See `Space::on_file_opened`.
+    /// See `DriveSpace::on_file_opened`.
     pub fn on_file_opened(&mut self, file: FileId) {
         self.space_of(file).on_file_opened(file);
     }
 
-    /// See `Space::on_file_unallocated`.
+    /// See `DriveSpace::on_file_unallocated`.
     pub fn on_file_unallocated(&mut self, file: FileId) {
         self.space_of(file).on_file_unallocated(file);
     }
 
-    /// See `Space::on_file_forbidden`.
+    /// See `DriveSpace::on_file_forbidden`.
     pub fn on_file_forbidden(&mut self, file: FileId) {
         self.space_of(file).on_file_forbidden(file);
     }
 
-    /// See `Space::on_file_closed`.
+    /// See `DriveSpace::on_file_closed`.
     pub fn on_file_closed(&mut self, file: FileId) {
         self.space_of(file).on_file_closed(file);
     }
 
-    /// Log and snapshots may come to take so much more. Any drive may share its filesystem with them.
+    /// The log and snapshots may grow by `bytes`. Any drive may share its filesystem with them.
     pub fn on_log_growth(&mut self, bytes: u64) {
         for drive in &mut self.drives {
             drive.space.on_log_growth(bytes);
@@ -349,7 +349,8 @@ impl Drives {
         self.drives[at].space.on_free_space(free_space);
     }
 
-    /// Gives up on what is lacking if no drive has hope for it. Returns how many blocks in a row there are nowhere.
+    /// Gives up the pending allocation if no drive can satisfy it. Returns the extent size, in blocks, that fits
+    /// nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
         if !self.is_exhausted() {
             return None;
@@ -365,7 +366,7 @@ impl Drives {
         self.writable().map(DriveSpace::available_chunks).sum()
     }
 
-    /// Those that `on_tick` does not leave alone.
+    /// The drives that take writes and have no unreadable chunk.
     fn healthy(&self) -> impl Iterator<Item = &DriveSpace> {
         let healthy = self.drives.iter().filter(|drive| drive.faults.takes_writes() && !drive.faults.fails_reads());
         healthy.map(|drive| &drive.space)

@@ -1,7 +1,8 @@
 //! Tracks the failures of each drive, and schedules the retries.
 //!
 //! ```text
-//! a read fails            the chunk is unreadable until a read succeeds, or it is freed. The drive's other chunks are probed
+//! a read fails            the chunk is unreadable until a read succeeds, or it is freed.
+//!                         The drive's other chunks are probed
 //! a write fails           the drive is retired: it takes no writes until the next start, and is still read
 //! a start misses a file   the drive is scanned again and again. Until then, any missing chunk may be in that file
 //! a file is absent        the same, until it is back, an operator gives up, or the core is sure to lack nothing
@@ -53,7 +54,7 @@ impl Drives {
         self.unreadable.get(&slot.object).is_some_and(|chunks| chunks.iter().any(|chunk| chunk.extent == slot.extent))
     }
 
-    /// How many objects have such a chunk.
+    /// How many objects have an unreadable chunk.
     pub fn unreadable_objects(&self) -> usize {
         self.unreadable.len()
     }
@@ -64,7 +65,7 @@ impl Drives {
         rescans.any(|rescan| rescan.give_up != GiveUpState::Done) && !Mutant::UnscannedIsLost.is_planted()
     }
 
-    /// For the node's status.
+    /// The drives with faults, for the node's status.
     pub fn failed(&self) -> Vec<FailedDrive> {
         let describe = |StoreDrive { path, marker_id, faults, .. }: &StoreDrive| {
             let misses_files = faults.rescan.as_ref().is_some_and(|rescan| !rescan.is_loading);

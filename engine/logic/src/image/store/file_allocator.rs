@@ -11,21 +11,21 @@ use crate::io::events::Extent;
 pub(super) struct FileAllocator {
     pub signature: u64,
     pub state: ChunkFileState,
-    /// First block -> blocks; no two touch.
+    /// The free runs: first block -> length. No two touch.
     free: BTreeMap<u32, u32>,
     /// Sum over `free`.
     pub free_blocks: u32,
     /// How many of the largest chunks fit into `free`.
     pub free_chunks: u32,
-    /// What is neither free nor live is being written.
+    /// Blocks of durable chunks. Those that are neither free nor live are being written.
     pub live_blocks: u32,
-    /// The longest in `free`, while it is closed.
+    /// The longest run in `free`. Valid while the file is closed.
     pub run_blocks: u32,
     /// `live_blocks` after its chunks were last moved.
     pub drained_to: u32,
 }
 
-/// See `space`.
+/// The life cycle of a chunk file. `space` has the diagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ChunkFileState {
     Closed,
@@ -69,7 +69,8 @@ impl FileAllocator {
         self.free_blocks - self.free_chunks * CHUNK_BLOCKS
     }
 
-    /// The stretch with the most of those, and at most `used_max` other blocks in use. Returns their number, too.
+    /// The range with the most fragmented blocks and at most `used_max` blocks in use. Returns that count, and the
+    /// range.
     pub fn most_fragmented(&self, used_max: u32) -> (u32, Range<u32>) {
         let mut best = (0, 0..0);
         let mut free = 0;
@@ -96,7 +97,7 @@ impl FileAllocator {
         Some(start.max(range.start)..range.end.min(start + blocks)).filter(|run| !run.is_empty())
     }
 
-    /// Takes free extents for a while, also from a closed file.
+    /// Takes free extents out of use while they are overwritten. The file may be closed.
     pub fn withhold(&mut self, extents: &[Extent]) {
         for &extent in extents {
             let was_free = self.take_exactly(extent);

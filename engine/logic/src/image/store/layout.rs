@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! 0        file header, one block (its first sector used)
-//! 4096     slot table: one 128-byte slot for each block of the data region; or a list of the slots in use, without gaps
+//! 4096     slot table: one 128-byte slot for each block of the data region;
+//!          or a list of the slots in use, without gaps
 //! 2 MiB+4K data region: extents of whole 4096-byte blocks; an extent begins with the chunk's header sector: its slot
 //! ```
 //! The slot of an extent is the one of its first block. A slot may be stale: it is younger ones that count, told by

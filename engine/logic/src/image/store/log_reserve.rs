@@ -4,8 +4,8 @@
 //! ```text
 //! the reserve is short -> the emptiest file takes no chunks -> they move, to any drive -> it is empty: removed
 //! ```
-//! If they fit nowhere and the log is in danger, the core counts a file's room as taken. So it refuses images first,
-//! and its node counts as full, which moves copies to other nodes.
+//! If the chunks fit nowhere and the log is in danger, the core counts one file's space as taken. So it refuses images
+//! first, and its node counts as full, which moves copies to other nodes.
 
 use crate::image::store::file_allocator::ChunkFileState;
 use crate::image::store::layout::FILE_BLOCKS;
@@ -18,7 +18,7 @@ const RECLAIM_BLOCKS: u64 = FILE_BLOCKS as u64 / 4 * 5;
 const RETRY_TICKS: u64 = 5 * CHECK_TICKS;
 
 impl DriveSpace {
-    /// Whether it should have fewer files. None is made without the whole reserve, so files do not come and go.
+    /// Whether this drive should give up files. None is created without the whole reserve, so files do not come and go.
     pub(super) fn is_crowding_the_log(&self) -> bool {
         match self.role {
             DriveRole::Images => false,
@@ -27,7 +27,7 @@ impl DriveSpace {
         }
     }
 
-    /// Free blocks that are not room for images.
+    /// Free blocks that are held back for the log, and not available to images.
     pub(super) fn owed_blocks(&self) -> u64 {
         match self.role {
             DriveRole::LogAndImages if self.filesystem.free_bytes < self.log_growth_bytes / 2 => RECLAIM_BLOCKS,
@@ -36,7 +36,8 @@ impl DriveSpace {
         }
     }
 
-    /// Time passes. The other drives have space for `elsewhere` blocks, and uploads were promised `reserved`.
+    /// Begins to empty a file if the log needs the space. The other drives have `elsewhere` free blocks, and uploads
+    /// have `reserved` blocks.
     pub(super) fn reclaim_for_log(&mut self, elsewhere: u64, reserved: u64) {
         if self.maintenance.draining.is_some() || self.maintenance.is_removing {
             return;
@@ -65,7 +66,7 @@ impl DriveSpace {
         }
     }
 
-    /// Removes that file once it is empty.
+    /// Removes the file chosen by `reclaim_for_log`, once it is empty.
     pub(super) fn take_leaving(&mut self) -> Option<FileAction> {
         let is_quiet = self.maintenance.draining.is_none() && !self.maintenance.is_removing;
         let id = self.maintenance.leaving.take_if(|id| {

@@ -9,17 +9,18 @@ use crate::image::store::space::{Draining, DriveSpace, FileAction, OPEN_FILES_MA
 use crate::io::events::FileId;
 use crate::io::mutant::sized;
 
-/// Ticks between two looks at the files.
+/// Ticks between two checks of the files.
 pub(super) const CHECK_TICKS: u64 = 20;
-/// Files that stayed empty for so many looks are removed.
+/// Files that stayed empty for this many checks are removed.
 const EMPTY_CHECKS: u64 = 10;
-/// So many of them stay, since an old file is ready sooner than a new one.
+/// This many empty files are kept, since an old file is ready sooner than a new one.
 const SPARE_FILES: usize = 1;
-/// The emptiest closed files that a look considers for draining.
+/// How many of the emptiest closed files a check considers for draining.
 const CANDIDATES_MAX: usize = 64;
 
 impl DriveSpace {
-    /// Time passes. `writes_lists`: every program that may open this directory reads them.
+    /// Checks the files when that is due. `writes_lists`: every release that may open this directory can read slot
+    /// lists.
     pub fn on_tick(&mut self, writes_lists: bool) {
         self.maintenance.writes_lists = writes_lists;
         self.maintenance.may_list = writes_lists;
@@ -128,7 +129,7 @@ impl DriveSpace {
         empty.map(|(_, Reverse(id))| *id).filter(move |id| !is_busy(*id))
     }
 
-    /// Chooses the emptiest file that is kept for only a few chunks. For another core, it may be half full.
+    /// Drains the emptiest file that holds only a few chunks. If another core needs a file, it may be up to half full.
     fn begin_draining(&mut self) {
         let sparse_blocks = if self.maintenance.is_sharing { FILE_BLOCKS / 2 } else { FILE_BLOCKS / 8 };
         let is_worth_it = |file: &FileAllocator| {

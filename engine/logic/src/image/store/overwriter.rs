@@ -5,7 +5,7 @@
 //! something in a file is freed --> stale --a pass begins--> due --> visited: all its free blocks are overwritten
 //! the extents of an erased image, and an empty file that is to be removed --> urgent: they come first
 //! ```
-//! Only free blocks are overwritten. They are *lent* meanwhile: no chunk gets them, and they still count as room.
+//! Only free blocks are overwritten. Meanwhile they are withheld from allocation, but still count as free space.
 
 use proto::time::Timestamp;
 
@@ -27,14 +27,14 @@ pub(super) struct Overwriter {
     due: BTreeSet<FileId>,
     /// The file that the pass is in, and its next block.
     visit: Option<(FileId, u32)>,
-    /// The end of each stretch, by its file and first block.
+    /// The ranges to overwrite first: the end of each, by its file and first block.
     urgent: BTreeMap<(FileId, u32), u32>,
     /// Files that could not be written since the pass began.
     refused: BTreeSet<FileId>,
-    /// All in one file.
+    /// The extents being overwritten, all in one file.
     in_flight: Vec<Extent>,
     started_at: Timestamp,
-    /// While chunks are written, a pass rests until then.
+    /// While chunks are written, a pass pauses until then.
     paused_until: Timestamp,
     /// Whether a stale file may have erased bytes.
     pub is_erase_pending: bool,
@@ -124,7 +124,7 @@ impl Overwriter {
         self.in_flight.clone()
     }
 
-    /// What was lent is overwritten, or its file cannot be written now.
+    /// Ends the batch in flight, and returns its extents. `is_done` is false if the file cannot be written now.
     pub fn on_batch_done(&mut self, file: FileId, is_done: bool, now: Timestamp) -> Vec<Extent> {
         assert_eq!(self.in_flight.first().map(|extent| extent.file), Some(file), "a completion of what was asked for");
         self.paused_until = now + (now - self.started_at);
@@ -136,9 +136,9 @@ impl Overwriter {
         std::mem::take(&mut self.in_flight)
     }
 
-    /// Lends the free blocks of a stretch while the batch has space. Returns the first block that is left.
+    /// Adds the free blocks of `range` to the batch while it has space. Returns the first block that is left.
     fn gather(&mut self, id: FileId, file: &FileAllocator, range: Range<u32>) -> u32 {
-        // Stretches may overlap, and come in ascending order.
+        // Ranges may overlap, and come in ascending order.
         let mut block = match self.in_flight.last() {
             Some(last) if last.file != id => return range.start,
             Some(last) => range.start.max(last.block + last.blocks),

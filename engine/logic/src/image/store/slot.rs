@@ -24,9 +24,9 @@ const MAGIC: [u8; 4] = *b"SLT2";
 /// A chunk in its extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
-    /// Of which image, and which bytes of it.
+    /// The object that the chunk belongs to.
     pub object: ObjectId,
-    /// Which chunk of it, from 0.
+    /// The chunk's number in the image, from 0.
     pub chunk: u32,
     /// Payload bytes.
     pub length: u32,
@@ -34,7 +34,7 @@ pub struct Slot {
     pub crc32: u32,
     /// CRC-64 of the payload.
     pub crc64: u64,
-    /// Where.
+    /// The blocks that the chunk occupies.
     pub extent: Extent,
     /// Larger than that of any slot the store wrote before.
     pub birth: u64,
@@ -131,8 +131,8 @@ pub fn table_of(slots: impl Iterator<Item = Slot>, signature: u64) -> Vec<u8> {
     table
 }
 
-/// How many slots of the table of `file` hold something that can be neither read nor believed. What they spoke of, the
-/// node lacks, and takes from other holders.
+/// How many slots in the table of `file` are neither empty nor valid. The node lacks their chunks, and fetches them
+/// from other holders.
 pub fn damaged_slots(table: &[u8], file: FileId, signature: u64) -> usize {
     let slots = table.chunks_exact(SLOT_BYTES).take(FILE_BLOCKS as usize).enumerate();
     let is_damaged = |&(block, bytes): &(usize, &[u8])| {

@@ -24,7 +24,7 @@ impl SlotIndex {
             fingerprint.checksum,
             slot.chunk.into(),
             slot.crc32.into(),
-            slot.crc64 ^ fingerprint.checksum, // So it costs nothing for an image of one chunk.
+            slot.crc64 ^ fingerprint.checksum, // The XOR is 0 for an image of one chunk, so it takes no space.
             slot.birth,
         ]);
         assert!(before.is_none(), "two live extents at {:?}", slot.extent);
@@ -38,7 +38,7 @@ impl SlotIndex {
         self.0.remove([extent.file.0, extent.block.into()]).map(decode)
     }
 
-    /// From that block of that file on.
+    /// The slots from this block of this file on.
     pub fn iter_from(&self, file: FileId, block: u32) -> impl Iterator<Item = Slot> {
         self.0.from([file.0, block.into()]).map(decode)
     }

@@ -1,7 +1,7 @@
 //! Space allocation on one drive: which blocks of its chunk files are free, and which files take new chunks.
 //!
 //! ```text
-//! Closed --Open--> Opening --> Open --another file is open--> Retiring --its writes are done: Close--> Closing --> Closed
+//! Closed --Open--> Opening --> Open --another file is open--> Retiring --writes done: Close--> Closing --> Closed
 //! ```
 //! A chunk carries its slot, so nothing else must be written for it. The slots of a closed file are in its table, too,
 //! and a start reads only that. Freeing writes nothing: what was freed is found again at a start, and the log says that
@@ -27,26 +27,26 @@ use crate::io::start::ChunkFileIndex;
 
 /// With fewer free blocks in the open files the next one is made ready.
 const SPARE_BLOCKS: u32 = FILE_BLOCKS / 4;
-/// The same once chunks had to wait for a new file, until an old one is opened again. Making a file takes many steps on
-/// a busy disk.
+/// Replaces `SPARE_BLOCKS` once chunks had to wait for a new file, until an old one is opened again. Making a file
+/// takes many steps on a busy disk.
 const SPARE_BLOCKS_GROWING: u32 = FILE_BLOCKS / 8 * 7;
 /// A closed file with fewer free blocks is opened again only if there is no other space.
 const WORTH_OPENING_BLOCKS: u32 = FILE_BLOCKS / 8;
 /// Files that take new chunks. A start reads them completely.
 pub(super) const OPEN_FILES_MAX: usize = 2;
 
-/// Something to do about a file.
+/// An operation on a chunk file, which becomes an `Effect`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum FileAction {
-    /// Make it.
+    /// Create the file.
     Create(FileId),
     /// Note that it takes new chunks.
     Open(FileId),
     /// Write its slot table, and note that it takes none.
     Close(FileId, Vec<u8>),
-    /// The same with a list.
+    /// Like `Close`, but with a list of slots in place of the whole table.
     List(FileId, Vec<u8>),
-    /// It is closed, and has no chunk.
+    /// Remove a closed file that has no chunk.
     Remove(FileId),
 }
 
@@ -56,17 +56,17 @@ type Ranking = BTreeSet<(u32, Reverse<FileId>)>;
 #[derive(Debug, Default)]
 pub(super) struct FileMaintenance {
     pub writes_lists: bool,
-    /// They were last closed with a whole table.
+    /// Files that were last closed with a whole table, and are yet to be converted to a list.
     pub unlisted: BTreeSet<FileId>,
     pub draining: Option<Draining>,
-    /// See `log_reserve`.
+    /// The file that is being emptied and removed for the log. See `log_reserve`.
     pub leaving: Option<FileId>,
     pub is_removing: bool,
     pub listing: Option<FileId>,
-    /// One in each tick.
+    /// Allows one conversion to a list in each tick.
     pub may_list: bool,
     pub ticks: u64,
-    /// The fewest empty files at the recent looks.
+    /// The fewest empty files at the recent checks.
     pub empty_min: usize,
     pub removable: usize,
     /// Another core could use a file.
@@ -115,15 +115,15 @@ pub struct DriveSpace {
     pub(super) overwriter: Overwriter,
     /// How many files are being closed.
     closing: usize,
-    /// Neither closed nor closing.
+    /// The files that are neither closed nor closing.
     pub(super) active: Vec<FileId>,
     /// A file is being made or opened.
     is_preparing: bool,
     /// `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`.
     spare_blocks: u32,
-    /// Blocks in a row that no open file has, the fewest asked for; 0 if nothing waits.
+    /// The smallest extent, in blocks, that no open file could allocate; 0 if nothing waits.
     pub(super) needed_blocks: u32,
-    /// For what is lacking there is no other file to open, and none can be made.
+    /// No other file can be opened or created for the allocation that waits.
     pub(super) is_stuck: bool,
     /// Why the last creation failed; cleared when it may do better.
     pub(super) refused: Option<DiskError>,
@@ -132,19 +132,19 @@ pub struct DriveSpace {
     pub(super) filesystem: FilesystemSpace,
     reserve_bytes: u64,
     pub(super) role: DriveRole,
-    /// What log and snapshots may come to take beside what they have.
+    /// How much the log and snapshots may still grow.
     pub(super) log_growth_bytes: u64,
-    /// Over all files.
+    /// The free blocks of all files.
     pub(super) free_blocks: u64,
-    /// Over all files.
+    /// How many of the largest chunks fit into the free runs of all files.
     pub(super) free_chunks: u64,
-    /// Closed; they take no chunks until the disk has space for their holes.
+    /// Closed files that take no chunks until the disk has space for their holes.
     pub(super) unallocated: BTreeSet<FileId>,
     /// Their part of `free_blocks`.
     unallocated_blocks: u64,
-    /// Allocated, and neither written nor given back.
+    /// Blocks that are allocated, and neither written nor given back.
     writing_blocks: u64,
-    /// Payload of the written ones.
+    /// Payload bytes of the durable chunks.
     image_bytes: u64,
 }
 
@@ -167,7 +167,7 @@ impl DriveSpace {
         (space, used)
     }
 
-    /// The same for one more file.
+    /// Takes over one file found on disk, as `recover` does.
     pub fn load_file(&mut self, ChunkFileIndex { file: id, signature, table }: ChunkFileIndex) -> Vec<Slot> {
         let mut file = FileAllocator::new(signature);
         let mut slots: Vec<Slot> = slots_in(&table, id, signature).collect();
@@ -296,7 +296,7 @@ impl DriveSpace {
         Some(extents)
     }
 
-    /// They are free again.
+    /// Returns the blocks of `next_overwrite` to the allocator.
     pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now: Timestamp) {
         let extents = self.overwriter.on_batch_done(id, is_done, now);
         self.update_file(id, |file| {
@@ -415,7 +415,7 @@ impl DriveSpace {
         }
     }
 
-    /// There may be room for their holes now.
+    /// Lets the files with holes be tried again, since there may be space now.
     pub(super) fn retry_unallocated(&mut self) {
         self.is_stuck &= self.unallocated.is_empty();
         self.unallocated.clear();
@@ -430,13 +430,13 @@ impl DriveSpace {
         self.is_stuck = false;
     }
 
-    /// Log and snapshots may come to take so much more.
+    /// The log and snapshots may grow by `bytes`.
     pub fn on_log_growth(&mut self, bytes: u64) {
         self.is_stuck &= bytes >= self.log_growth_bytes;
         self.log_growth_bytes = bytes;
     }
 
-    /// Bytes of the filesystem that are never taken: a full node must be able to write what frees.
+    /// Bytes of the filesystem that chunk files never take: a full node must still write the records that free images.
     pub(super) fn reserve(&self) -> u64 {
         self.reserve_bytes.max(self.log_growth_bytes)
     }
@@ -458,7 +458,8 @@ impl DriveSpace {
         self.filesystem.free_bytes.saturating_sub(self.reserve()) / FILE_BYTES
     }
 
-    /// Gives up on what is lacking if there is no hope for it now. Returns how many blocks in a row there are nowhere.
+    /// Gives up the pending allocation if nothing can satisfy it now. Returns the extent size, in blocks, that does not
+    /// fit.
     pub fn give_up(&mut self) -> Option<u32> {
         if self.is_exhausted() { Some(std::mem::take(&mut self.needed_blocks)) } else { None }
     }
@@ -472,12 +473,12 @@ impl DriveSpace {
             && !self.overwriter.is_writing()
     }
 
-    /// The same, but what is under way may still give it some.
+    /// Like `is_exhausted`, but operations in flight may still free space.
     pub(super) fn lacks_space(&self) -> bool {
         self.needed_blocks > 0 && self.is_stuck
     }
 
-    /// Keeps the rankings right.
+    /// Changes a file, and keeps `by_free`, `by_run` and `free_chunks` up to date.
     pub(super) fn update_file(&mut self, id: FileId, update_file: impl FnOnce(&mut FileAllocator)) {
         let file = self.files.get_mut(&id).expect("an extent lies in a file that exists");
         if file.state == ChunkFileState::Closed {

@@ -80,7 +80,7 @@ impl ImageTrace {
         }
     }
 
-    /// Tells what has entered and left history, and when nobody waits or needs the bytes any more.
+    /// Emits the events for entering and leaving history, and for when nobody waits or needs the bytes any more.
     pub(super) fn emit_retention(&mut self, at: &LogLocation) {
         let state = self.state.as_ref();
         self.has_history = state.map_or(self.has_history, |state| ApplyRule::SizedDefaults.applies_in(state.enabled()));
@@ -116,7 +116,7 @@ impl ImageTrace {
         }
     }
 
-    /// Tells what a row of the image says beside its places.
+    /// Emits what a row of the image says beside its places: erasure and forwards.
     pub(super) fn emit_row(&mut self, at: &LogLocation, row: &StoredImage) {
         if row.is_erased {
             return self.end_with(
