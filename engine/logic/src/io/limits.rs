@@ -224,7 +224,7 @@ pub const PROBE_READS: usize = 16;
 /// Chunks of each drive that a node reads before it tells the leader that its copies can be read. Each core reads at
 /// least one, and at most `PROBE_READS`.
 pub const SAMPLE_READS: usize = 64;
-/// The oldest `CopiesQuery` whose answer the leader still accepts.
+/// The leader ignores the answer to a `CopiesQuery` that is older than this.
 pub const COPIES_TIMEOUT: Duration = Duration::from_secs(20);
 /// The leader relies on a `CopiesReply` for this long.
 pub const COPIES_TTL: Duration = Duration::from_secs(3);
