@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use clap::Args;
 use gateway::ThumbnailDecoder;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
-use thumbnailer::{FILE_BYTES_MAX, DecodeError};
+use thumbnailer::{DecodeError, FILE_BYTES_MAX};
 
 use crate::terminal::exit::{Cause, Failure};
 

@@ -44,6 +44,7 @@ mod spares;
 mod startup_cleanup;
 mod throttle;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -76,8 +77,11 @@ use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::io::context::Context;
 use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
-use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL};
-use crate::io::mutant::Mutant;
+use crate::io::limits::{
+    PARTIAL_IMAGES_MAX, REPAIR_AFTER, REPAIR_SCAN_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX, UNCLAIMED_MAX,
+    UNDECIDED_SCAN_INTERVAL,
+};
+use crate::io::mutant::{Mutant, sized};
 use crate::io::replies::Rejection;
 use crate::io::requests::LeaderCallPurpose;
 use crate::io::start::ShardConfig;
@@ -797,6 +801,232 @@ impl HolderStage {
     fn objects_of(&self, image: ImageId) -> impl Iterator<Item = (ObjectId, &StoredObject)> {
         let first = ObjectId { image, fingerprint: Fingerprint::default() };
         self.objects.range(first..).take_while(move |(object, _)| object.image == image).map(|(id, known)| (*id, known))
+    }
+}
+
+/// Packing: an idle object is only rows in `packed`, and is unpacked into `objects` when something happens to it.
+impl HolderStage {
+    /// Takes over the chunks of a file.
+    fn load_slots(&mut self, mut slots: Vec<Slot>, now: Now) {
+        slots.sort_unstable_by_key(|slot| (slot.object.image, slot.chunk));
+        for slot in slots {
+            let image = slot.object.image;
+            self.startup_cleanup.begin(now.mono);
+            self.image_bytes += u64::from(slot.length);
+            self.packed.insert(&slot, LogIndex(0));
+            let is_claimed =
+                || self.packed.claimed() > 0 && self.packed.rows_of(image).any(|row| row.claim != LogIndex(0));
+            if self.objects.contains_key(&slot.object) || is_claimed() {
+                self.unpack(image, now);
+                self.repairs.lost.remove(&slot.object);
+            }
+        }
+        self.sweep = Some(ImageId::default());
+    }
+
+    /// Applies a claim without making a `StoredObject`. Returns false if the image must be unpacked for that.
+    fn claim_packed(&mut self, claim: Claim) -> bool {
+        let object = ObjectId { image: claim.image, fingerprint: claim.fingerprint };
+        if self.objects.contains_key(&object) {
+            return false;
+        }
+        self.packed.take_deferred(claim.image);
+        let space = &self.chunks.drives;
+        let slots: Vec<Slot> = self.packed.rows_of(claim.image).map(|row| row.slot(space)).collect();
+        let ids = (0..object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as u32)
+            .map(|number| ChunkId { object, number });
+        // Otherwise it would wait for the sweep, behind all older images of its drive.
+        let is_urgent = !claim.priority.is_received && slots.iter().any(|slot| space.is_retired(slot));
+        if is_urgent && self.repairs.accepts_urgent() && !Mutant::StayOnFailedDrive.is_planted() {
+            return false;
+        }
+        if slots.iter().map(ChunkId::from_slot).eq(ids) && !claim.is_new_copy && !self.was_corrupt(claim.image) {
+            for slot in &slots {
+                self.packed.insert(slot, claim.index);
+            }
+            return true;
+        }
+        let is_deferred = slots.is_empty() && self.repairs.is_backlogged();
+        if is_deferred {
+            self.packed.defer(claim);
+        }
+        is_deferred
+    }
+
+    fn packed_chunk(&self, id: ChunkId) -> Option<StoredChunk> {
+        let key = (id.object.image, id.number);
+        self.packed.iter_from(id.object.image, id.number).take_while(|row| (row.image, row.chunk) == key).find_map(
+            |row| {
+                let slot = Some(row.slot(&self.chunks.drives)).filter(|slot| slot.object == id.object)?;
+                Some(if row.claim == LogIndex(0) { StoredChunk::Unverified(slot) } else { StoredChunk::Durable(slot) })
+            },
+        )
+    }
+
+    /// Turns an image's rows into entries of `objects`, which has all that is known of it until the turn ends.
+    fn unpack(&mut self, image: ImageId, now: Now) {
+        let rows = self.packed.take(image).into_iter().map(|row| (row.claim, row.slot(&self.chunks.drives)));
+        let mut rows: Vec<(LogIndex, Slot)> = rows.collect();
+        rows.sort_unstable_by_key(|(claim, slot)| Reverse((*claim, slot.birth)));
+        for (claim, slot) in rows {
+            let known = self.objects.entry(slot.object).or_insert_with(|| {
+                if claim == LogIndex(0) {
+                    self.undecided.insert(slot.object);
+                }
+                self.to_pack.push(slot.object);
+                StoredObject { claim, ..StoredObject::new(slot.object, now.mono) }
+            });
+            if claim == LogIndex(0) {
+                self.image_bytes -= u64::from(slot.length) - self.spares.place(&mut self.chunks, known, slot);
+                continue;
+            }
+            known.chunks[slot.chunk as usize] = StoredChunk::Durable(slot);
+            if self.chunks.drives.is_retired(&slot) && !Mutant::StayOnFailedDrive.is_planted() {
+                self.repairs.enqueue(slot.object, now.mono);
+            }
+        }
+        if let Some(claim) = self.packed.take_deferred(image) {
+            self.claim_object(claim, now.mono);
+        }
+    }
+
+    /// Packs the objects in `to_pack` that need no `StoredObject` any more.
+    fn pack(&mut self) {
+        for object in self.to_pack.drain(..) {
+            let is_settled = |known: &&StoredObject| {
+                known.claim != LogIndex(0) && !known.is_new_copy && known.is_healthy(&self.chunks.drives)
+            };
+            let Some(known) = self.objects.get(&object).filter(is_settled) else { continue };
+            if !self.spares.contains(object) && !self.repairs.is_pending(object) {
+                for slot in known.chunks.iter().filter_map(StoredChunk::slot) {
+                    self.packed.insert(&slot, known.claim);
+                }
+                self.objects.remove(&object);
+            }
+        }
+    }
+
+    /// Unpacks the next deferred claims and the next rows that need attention. Call only when all claims are known.
+    fn sweep(&mut self, cx: &mut Context<'_>) {
+        let images_max = sized(SWEEP_IMAGES_MAX, 16);
+        for _ in 0..images_max {
+            let Some(image) = self.packed.first_deferred().filter(|_| !self.repairs.is_backlogged()) else { break };
+            self.unpack(image, cx.now);
+        }
+        let space = &self.chunks.drives;
+        self.sweep = self.sweep.filter(|_| self.packed.unclaimed() > 0 || space.has_retired());
+        let may_repair = space.has_retired() || self.packed.deferred() > 0;
+        let has_capacity =
+            self.undecided.len() < 2 * PARTIAL_IMAGES_MAX && !(may_repair && self.repairs.is_backlogged());
+        let Some(from) = self.sweep.take_if(|_| has_capacity) else { return };
+        self.startup_cleanup.prolong(cx.now.mono);
+        let mut images = Vec::new();
+        for (scanned, row) in self.packed.iter_from(from, 0).enumerate() {
+            if row.image > from && (scanned >= SWEEP_ROWS_MAX || images.len() >= images_max) {
+                self.sweep = Some(row.image);
+                break;
+            }
+            if (row.claim == LogIndex(0) || space.is_file_retired(row.file)) && images.last() != Some(&row.image) {
+                images.push(row.image);
+            }
+        }
+        for &image in &images {
+            self.unpack(image, cx.now);
+        }
+        if !images.is_empty() {
+            cx.notify(CoreId(0), CoreNote::Unclaimed { images });
+        }
+    }
+}
+
+/// Compaction, as `moves` describes it.
+impl HolderStage {
+    /// Begins the moves that are due, at the pace of repairs unless a chunk waits for the free space.
+    fn move_chunks(&mut self, cx: &mut Context<'_>) {
+        let next = || self.chunks.drives.draining().map(|(file, blocks)| ((file, blocks.end), blocks.start));
+        let Some(((file, end), mut block)) = self.moves.cursor.or_else(next) else {
+            return;
+        };
+        let now = cx.now.mono;
+        // The write of one that was freed meanwhile may never be reported.
+        let mut in_flight = std::mem::take(&mut self.moves.in_flight);
+        in_flight.retain(|(slot, _)| self.is_movable(slot));
+        self.moves.in_flight = in_flight;
+        for _ in 0..REPAIR_SCAN_MAX {
+            let slots = self.moves.in_flight.iter().map(|(slot, _)| slot).chain(&self.moves.verifying);
+            let count = slots.clone().count();
+            let moving = slots.map(|slot| (u64::from(slot.length), now));
+            let has_time = self.chunks.drives.is_exhausted() || self.repairs.throttle.allows(now, moving);
+            let Some(slot) = self.chunks.drives.slots_in(file, block).next().filter(|slot| slot.extent.block < end)
+            else {
+                if count == 0 {
+                    self.moves.cursor = None;
+                    return self.chunks.drives.end_draining(file);
+                }
+                break;
+            };
+            if !has_time || count >= REPAIRS_MAX {
+                break;
+            }
+            block = slot.extent.block + 1;
+            if self.is_movable(&slot) {
+                self.moves.in_flight.push((slot, now));
+                self.chunks.read(cx, slot, ReadPurpose::Move);
+            } else if self.spares.contains(slot.object)
+                && !self.moves.contains(ChunkId::from_slot(&slot))
+                && let Some(StoredChunk::Durable(younger)) = self.chunk(ChunkId::from_slot(&slot))
+            {
+                // It was moved before the start. Reading the copy frees it.
+                self.moves.verifying.push(younger);
+                self.chunks.read(cx, younger, ReadPurpose::Move);
+            }
+        }
+        self.moves.cursor = Some(((file, end), block));
+    }
+
+    /// Handles the read of an original, or of a copy from before the start. `on_any_read` has already dealt with
+    /// faults.
+    pub fn on_move_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, ChunkReadError>) {
+        if let Some(at) = self.moves.verifying.iter().position(|checked| *checked == slot) {
+            self.moves.verifying.swap_remove(at);
+            if let Ok(body) = read {
+                cx.release(body.buf);
+            }
+            return;
+        }
+        let id = ChunkId::from_slot(&slot);
+        match read {
+            Ok(body) if self.moves.contains(id) && self.chunks.can_write() => self.chunks.write(id, body),
+            read => {
+                self.moves.take(id);
+                if let Ok(body) = read {
+                    cx.release(body.buf);
+                }
+            }
+        }
+    }
+
+    /// Handles a durable chunk that no upload or repair waits for: completes its move, or frees it.
+    fn on_copy(&mut self, cx: &mut Context<'_>, copy: Slot) {
+        let id = ChunkId::from_slot(&copy);
+        let moved = self.moves.take(id);
+        let is_unchanged = |(slot, _): &(Slot, Timestamp)| self.is_movable(slot) && slot.crc64 == copy.crc64;
+        let moved = moved.filter(is_unchanged);
+        let Some((original, started_at)) = moved.filter(|_| !self.chunks.drives.fails_reads(&copy)) else {
+            return self.chunks.free(copy.extent);
+        };
+        self.unpack(id.object.image, cx.now);
+        self.objects.get_mut(&id.object).expect("it has the original").chunks[id.number as usize] =
+            StoredChunk::Durable(copy);
+        self.chunks.free(original.extent);
+        self.chunks.uncache(cx, id.object);
+        self.repairs.throttle.on_done(cx.now.mono, None, id.length(), cx.now.mono - started_at);
+    }
+
+    fn is_movable(&self, slot: &Slot) -> bool {
+        matches!(self.chunk(ChunkId::from_slot(slot)), Some(StoredChunk::Durable(known)) if known == *slot)
+            && self.objects.get(&slot.object).is_none_or(|known| known.claim != LogIndex(0))
+            && !self.repairs.is_pending(slot.object)
     }
 }
 

@@ -126,6 +126,6 @@ impl<'a> TakeBackClient<'a> {
 
 impl fmt::Debug for TakeBackClient<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("TakingBack").finish_non_exhaustive()
+        out.debug_struct("TakeBackClient").finish_non_exhaustive()
     }
 }

@@ -333,7 +333,7 @@ impl WorkerSession {
 
     /// How the oldest deferred job has ended. `None`: send its result again, and call `on_end`.
     pub fn on_confirmed(&mut self, error: Option<&SendError>, is_stopped: bool) -> Option<Ending> {
-        let deferred = self.deferred.pop_front().expect("`Action::Confirm` was about it");
+        let deferred = self.deferred.pop_front().expect("`WorkerAction::Confirm` was about it");
         let must_wait =
             matches!(error, Some(SendError::Unconfirmed { .. } | SendError::Refused { refusal: Refusal::NoSpace, .. }));
         if deferred.done_since.is_some() || is_stopped && (must_wait || error.is_some() && self.progress.is_stuck) {

@@ -40,12 +40,8 @@ const LOGIC_FORBIDDEN: &[&str] = &[
 /// In how many files of a package a type of one name may have methods.
 const FILES_OF_A_TYPE_MAX: usize = 4;
 /// Those that have more. Counts only fall.
-const SPREAD_TYPES: &[(&str, &str, usize)] = &[
-    ("engine/logic", "State", 10),
-    ("engine/logic", "Holder", 6),
-    ("net/client", "AsyncClient", 8),
-    ("net/client", "AsyncWorker", 6),
-];
+const SPREAD_TYPES: &[(&str, &str, usize)] =
+    &[("engine/logic", "State", 10), ("net/client", "AsyncClient", 8), ("net/client", "AsyncWorker", 6)];
 /// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
 const LONG_LINES_MAX: usize = 1723;
 
