@@ -350,7 +350,7 @@ impl FrameHeader {
             return Err(self.omission_error());
         }
         let routed = match kind.group() {
-            FrameGroup::Peer => is_shard(self.source) && is_shard(self.target),
+            FrameGroup::Peer => is_core_address(self.source) && is_core_address(self.target),
             _ => self.source == CoreAddress::default() && self.target == CoreAddress::default(),
         };
         if !routed {
@@ -475,7 +475,7 @@ pub(crate) struct BodyHead {
     pub crc32: u32,
 }
 
-fn is_shard(address: CoreAddress) -> bool {
+fn is_core_address(address: CoreAddress) -> bool {
     address.node.0 > 0 && usize::from(address.core.0) < CORES_MAX
 }
 

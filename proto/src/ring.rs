@@ -106,7 +106,8 @@ impl Ring {
             kept.pop_if(|last| last.node == member.node);
             kept.push(Arc::new(member));
         }
-        let seats_of = |(place, member): (usize, &Arc<Member>)| std::iter::repeat_n(place as u32, member.weight.into());
+        let seats_of =
+            |(position, member): (usize, &Arc<Member>)| std::iter::repeat_n(position as u32, member.weight.into());
         let seats = kept.iter().enumerate().flat_map(seats_of).collect();
         let is_zoned = kept.iter().any(|member| member.zone != kept[0].zone);
         Ring { epoch, members: Arc::new(kept), seats: Arc::new(seats), is_zoned }
@@ -116,14 +117,14 @@ impl Ring {
     /// as many as its weight.
     pub fn with_seats(epoch: RingEpoch, members: Vec<Member>, seats: &[NodeId]) -> Option<Ring> {
         let mut ring = Ring::new(epoch, members);
-        let place = |node: &NodeId| match node {
+        let position = |node: &NodeId| match node {
             NodeId(0) => Some(FREE),
-            node => ring.place(*node).ok().map(|place| place as u32),
+            node => ring.position(*node).ok().map(|position| position as u32),
         };
-        let seats: Vec<u32> = seats.iter().map(place).collect::<Option<_>>()?;
+        let seats: Vec<u32> = seats.iter().map(position).collect::<Option<_>>()?;
         let mut counts = vec![0u32; ring.members.len()];
-        for &place in seats.iter().filter(|&&place| place != FREE) {
-            counts[place as usize] += 1;
+        for &position in seats.iter().filter(|&&position| position != FREE) {
+            counts[position as usize] += 1;
         }
         let is_right = ring.members.iter().zip(counts).all(|(member, count)| u32::from(member.weight) == count);
         ring.seats = Arc::new(seats);
@@ -140,14 +141,14 @@ impl Ring {
     /// The ring without this member.
     pub fn without(&self, epoch: RingEpoch, node: NodeId) -> Ring {
         let mut ring = Ring { epoch, ..self.clone() };
-        if let Ok(place) = ring.place(node) {
-            let seats = ring.members[place].weight;
+        if let Ok(position) = ring.position(node) {
+            let seats = ring.members[position].weight;
             for _ in 0..seats {
-                ring.remove_seat(place as u32);
+                ring.remove_seat(position as u32);
             }
-            Arc::make_mut(&mut ring.members).remove(place);
+            Arc::make_mut(&mut ring.members).remove(position);
             let seats = Arc::make_mut(&mut ring.seats).iter_mut();
-            for seat in seats.filter(|seat| **seat != FREE && **seat > place as u32) {
+            for seat in seats.filter(|seat| **seat != FREE && **seat > position as u32) {
                 *seat -= 1;
             }
             ring.is_zoned = ring.members.iter().any(|member| member.zone != ring.members[0].zone);
@@ -167,7 +168,7 @@ impl Ring {
 
     /// The member with that node id.
     pub fn member(&self, node: NodeId) -> Option<&Member> {
-        self.place(node).ok().map(|place| &*self.members[place])
+        self.position(node).ok().map(|position| &*self.members[position])
     }
 
     /// The members that are slow, ascending.
@@ -187,7 +188,7 @@ impl Ring {
 
     /// Who has the seats, in their order; node 0 stands for a free one.
     pub fn seats(&self) -> impl ExactSizeIterator<Item = NodeId> + DoubleEndedIterator {
-        self.seats.iter().map(|&place| self.members.get(place as usize).map_or(NodeId(0), |member| member.node))
+        self.seats.iter().map(|&position| self.members.get(position as usize).map_or(NodeId(0), |member| member.node))
     }
 
     /// The nodes that are up, in the order in which they are responsible for `client`: the home first. As far as
@@ -228,7 +229,7 @@ impl Ring {
     /// The node that is home of `client` now: the first of `successors`. `None` only if no node is up.
     pub fn home(&self, client: &str) -> Option<&Member> {
         let first = pick(hash(client, NAME_SEED), self.seats.len() as u32).map(|seat| self.seats[seat as usize]);
-        match first.and_then(|place| self.members.get(place as usize)) {
+        match first.and_then(|position| self.members.get(position as usize)) {
             Some(member) if member.up && !member.slow => Some(member), // Nearly always.
             _ => self.successors(client).next(),
         }
@@ -259,56 +260,57 @@ impl Ring {
         self.members.iter().map(move |member| (member.node, weight(member) / all.max(1.0)))
     }
 
-    fn place(&self, node: NodeId) -> Result<usize, usize> {
+    fn position(&self, node: NodeId) -> Result<usize, usize> {
         self.members.binary_search_by_key(&node, |member| member.node)
     }
 
     fn put(&mut self, member: Member) {
         assert!(member.weight <= WEIGHT_MAX, "a weight of {}", member.weight);
         let weight = usize::from(member.weight);
-        let found = self.place(member.node);
-        let keeps_zone = found.is_ok_and(|place| self.members[place].zone == member.zone);
+        let found = self.position(member.node);
+        let keeps_zone = found.is_ok_and(|position| self.members[position].zone == member.zone);
         let members = Arc::make_mut(&mut self.members);
-        let (place, had) = match found {
-            Ok(place) => {
-                let old = std::mem::replace(&mut members[place], Arc::new(member));
-                (place, usize::from(old.weight))
+        let (position, had) = match found {
+            Ok(position) => {
+                let old = std::mem::replace(&mut members[position], Arc::new(member));
+                (position, usize::from(old.weight))
             }
-            Err(place) => {
-                if place < members.len() {
+            Err(position) => {
+                if position < members.len() {
                     let seats = Arc::make_mut(&mut self.seats).iter_mut();
-                    for seat in seats.filter(|seat| **seat != FREE && **seat >= place as u32) {
+                    for seat in seats.filter(|seat| **seat != FREE && **seat >= position as u32) {
                         *seat += 1;
                     }
                 }
-                members.insert(place, Arc::new(member));
-                (place, 0)
+                members.insert(position, Arc::new(member));
+                (position, 0)
             }
         };
         if !keeps_zone {
             self.is_zoned = self.members.iter().any(|member| member.zone != self.members[0].zone);
         }
         for _ in had..weight {
-            self.add_seat(place as u32);
+            self.add_seat(position as u32);
         }
         for _ in weight..had {
-            self.remove_seat(place as u32);
+            self.remove_seat(position as u32);
         }
     }
 
     /// Takes a free seat, or a new one at the end.
-    fn add_seat(&mut self, place: u32) {
+    fn add_seat(&mut self, position: u32) {
         let seats = Arc::make_mut(&mut self.seats);
         match seats.iter_mut().find(|seat| **seat == FREE) {
-            Some(seat) => *seat = place,
-            None => seats.push(place),
+            Some(seat) => *seat = position,
+            None => seats.push(position),
         }
     }
 
     /// Leaves the last seat of a member.
-    fn remove_seat(&mut self, place: u32) {
+    fn remove_seat(&mut self, position: u32) {
         let seats = Arc::make_mut(&mut self.seats);
-        let seat = seats.iter().rposition(|&other| other == place).expect("a member has as many seats as its weight");
+        let seat =
+            seats.iter().rposition(|&other| other == position).expect("a member has as many seats as its weight");
         if seat + 1 == seats.len() {
             seats.pop();
         } else {
@@ -343,10 +345,10 @@ impl<'a> Iterator for SeatWalk<'a> {
                 count => (self.hash.wrapping_add(count) % seats.len() as u64) as usize,
             };
             self.count += 1;
-            let place = seats[seat];
-            if place != FREE && !self.found.contains(&place) {
-                self.found.push(place);
-                return Some(&self.ring.members[place as usize]);
+            let position = seats[seat];
+            if position != FREE && !self.found.contains(&position) {
+                self.found.push(position);
+                return Some(&self.ring.members[position as usize]);
             }
         }
         None

@@ -188,7 +188,7 @@ fn nodes_of_weight_0_are_the_last_resort() {
 }
 
 #[test]
-fn guide_names_the_next_nodes_and_all_voters() {
+fn home_info_names_the_next_nodes_and_all_voters() {
     let ring = ring_with_down(20, &[2]);
     for client in clients(100) {
         let home_info = ring.home_info(&client);

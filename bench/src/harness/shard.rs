@@ -34,7 +34,7 @@ pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, BenchError> {
         memory_bytes: 1 << 30,
         start_mode: StartMode::Bootstrap,
         version: Version::CURRENT,
-        directory: 0,
+        copy_id: 0,
     };
     let start = ShardOnDisk { files: Vec::new(), free_space: FilesystemSpace::default(), group: None };
     Shard::new(config, start, now, effects).map_err(|error| BenchError::Check(error.text))

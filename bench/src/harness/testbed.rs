@@ -237,7 +237,7 @@ pub fn check_size(bytes: usize) -> Result<(), BenchError> {
 fn http_addresses(setup: &Setup) -> Result<Vec<SocketAddr>, BenchError> {
     let own = own_address();
     let ports = free_ports(own, setup.nodes as usize).map_err(failed("ports for HTTP"))?;
-    let hosts = setup.places.iter().filter_map(|place| place.ip).chain(std::iter::repeat(own));
+    let hosts = setup.locations.iter().filter_map(|place| place.ip).chain(std::iter::repeat(own));
     Ok(hosts.zip(ports).map(SocketAddr::from).collect())
 }
 

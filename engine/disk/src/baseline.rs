@@ -227,9 +227,9 @@ async fn run_flushes(
         }
         let round = samples.len();
         let slot = u32::try_from(round % ROUNDS_SLOTS as usize * SECTOR_BYTES).expect("within the file of rounds");
-        let place = u32::try_from(offset).expect("within a segment");
+        let position = u32::try_from(offset).expect("within a segment");
         let writes = vec![
-            LogWrite { file: LogFile::Segment(segment), offset: place, bytes: vec![0x5a; flush_bytes] },
+            LogWrite { file: LogFile::Segment(segment), offset: position, bytes: vec![0x5a; flush_bytes] },
             LogWrite { file: LogFile::Rounds, offset: slot, bytes: vec![0x77; SECTOR_BYTES] },
         ];
         let begun = Instant::now();

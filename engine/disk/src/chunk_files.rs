@@ -121,7 +121,7 @@ impl ChunkOpenError {
 #[derive(Debug)]
 pub struct FoundChunkFile {
     /// What it holds.
-    pub start: ChunkFileIndex,
+    pub index: ChunkFileIndex,
     /// The repairs it needs.
     pub repairs: Vec<FileRepair>,
     /// The number of corrupt or unreadable slots in its table.
@@ -275,7 +275,7 @@ impl ChunkFiles {
             zeroed_bytes: DATA_OFFSET,
             header: &header,
             spare: None,
-            has_time: &|_| false,
+            may_zero_slowly: &|_| false,
         };
         match outcome(new_file::create(&path, new).await)? {
             Ok(()) => {}
@@ -587,8 +587,8 @@ pub(crate) fn load_file(
     };
     let is_complete = |header: &ChunkFileHeader| !header.is_open && damaged_in(header) == 0;
     if let Some(header) = header.filter(|header| is_complete(header) && length == FILE_BYTES) {
-        let start = ChunkFileIndex { file, signature: header.signature, table };
-        return Ok(FoundChunkFile { start, repairs, damaged_slots: 0, is_open: false });
+        let index = ChunkFileIndex { file, signature: header.signature, table };
+        return Ok(FoundChunkFile { index, repairs, damaged_slots: 0, is_open: false });
     }
     read_ahead(&opened, true);
     let front = read_inline_slots(&opened, length, &mut skips).map_err(system_error(&path, "read it"))?;
@@ -602,8 +602,8 @@ pub(crate) fn load_file(
     // Chunks that were cut off count as missing before anybody reads them.
     let is_there = |slot: &Slot| payload_offset(slot) + u64::from(slot.length) <= length;
     let table = table_of(slots_in(&table, file, signature).chain(in_front).filter(is_there), signature);
-    let start = ChunkFileIndex { file, signature, table };
-    Ok(FoundChunkFile { start, repairs, damaged_slots, is_open: true })
+    let index = ChunkFileIndex { file, signature, table };
+    Ok(FoundChunkFile { index, repairs, damaged_slots, is_open: true })
 }
 
 /// Reads the bytes at the start of every block of the data region, where a chunk's inline slot would be.

@@ -133,7 +133,7 @@ fn load(dir: &DataDir) -> Vec<FoundChunkFile> {
 }
 
 fn slots_of(found: &FoundChunkFile) -> Vec<Slot> {
-    slots_in(&found.start.table, found.start.file, found.start.signature).collect()
+    slots_in(&found.index.table, found.index.file, found.index.signature).collect()
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn next_process_finds_the_chunks_of_an_open_file_in_front_of_them_and_those_of_a
     .unwrap();
     let found = load(&dir);
     assert_eq!((slots_of(&found[0]), found[0].is_open, found[0].damaged_slots), (written.to_vec(), true, 0));
-    ChunkFiles::repair(&dir, CORE, &found[0].start).unwrap();
+    ChunkFiles::repair(&dir, CORE, &found[0].index).unwrap();
     let again = load(&dir);
     assert_eq!((slots_of(&again[0]), again[0].is_open), (written.to_vec(), false));
     // The file is opened again, a chunk is replaced, and the file is closed with a table that lacks another.
@@ -241,7 +241,7 @@ fn changed(change: impl FnOnce(&File)) -> (tempfile::TempDir, DataDir, [Slot; 3]
         write_three(&files, &pool).await
     })
     .unwrap();
-    load(&dir).iter().for_each(|found| ChunkFiles::repair(&dir, CORE, &found.start).unwrap());
+    load(&dir).iter().for_each(|found| ChunkFiles::repair(&dir, CORE, &found.index).unwrap());
     change(&fs::OpenOptions::new().read(true).write(true).open(dir.view().chunk_path(CORE, FILE)).unwrap());
     (temp, dir, written)
 }
@@ -255,7 +255,7 @@ fn check_repaired(dir: &DataDir, repairs: &[FileRepair], damaged_slots: usize, s
     assert_eq!((&foreseen.repairs[..], &found[0].repairs[..], &found[1].repairs[..]), (repairs, repairs, &[][..]));
     assert_eq!((foreseen.damaged_slots, slots_of(&found[0])), (damaged_slots, slots.to_vec()));
     assert!(found[0].is_open && fs::read(&path).unwrap() == before, "loading changes nothing");
-    ChunkFiles::repair(dir, CORE, &found[0].start).unwrap();
+    ChunkFiles::repair(dir, CORE, &found[0].index).unwrap();
     let again = &load(dir)[0];
     assert!(again.repairs.is_empty() && !again.is_open, "{:?}", again.repairs);
     assert_eq!((slots_of(again), fs::metadata(&path).unwrap().len()), (slots.to_vec(), FILE_BYTES));
@@ -320,7 +320,7 @@ fn list_is_read_alone_and_no_damage_to_it_or_cut_while_it_is_written_loses_a_chu
         let path = dir.view().chunk_path(CORE, FILE);
         let zero = |offset| File::options().write(true).open(&path).unwrap().write_all_at(&[0; 200], offset).unwrap();
         match damage {
-            "none" => assert_eq!((&load(&dir)[0].start.table, load(&dir)[0].is_open), (&list, false)),
+            "none" => assert_eq!((&load(&dir)[0].index.table, load(&dir)[0].is_open), (&list, false)),
             "header" => {
                 zero(0);
                 check_repaired(&dir, &[FileRepair::ChunkFileHeader { path }], 0, &written);

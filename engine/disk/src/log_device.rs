@@ -82,7 +82,7 @@ pub struct LogDevice {
 struct LogDeviceInner {
     dir: DataDirView,
     segment_bytes: u32,
-    method: LogWriter,
+    method: SegmentWriter,
     // Segments that nobody writes, mapped for reading.
     maps: RefCell<BTreeMap<SegmentId, Arc<SegmentMap>>>,
     segments: RefCell<BTreeSet<SegmentId>>, // that should exist
@@ -92,7 +92,7 @@ struct LogDeviceInner {
     has_rounds: Cell<bool>,
 }
 
-enum LogWriter {
+enum SegmentWriter {
     Direct(DirectWriter),
     Mmap(MmapWriter),
 }
@@ -111,8 +111,8 @@ impl LogDevice {
         let is_new = files.segments.is_empty();
         let has_rounds = !files.rounds().is_empty();
         let method = match method {
-            FlushMethod::Direct => LogWriter::Direct(DirectWriter::new(&files)),
-            FlushMethod::Mmap => LogWriter::Mmap(MmapWriter::start(files.dir.clone())?),
+            FlushMethod::Direct => SegmentWriter::Direct(DirectWriter::new(&files)),
+            FlushMethod::Mmap => SegmentWriter::Mmap(MmapWriter::start(files.dir.clone())?),
         };
         let device = LogDeviceInner {
             dir: files.dir,
@@ -146,8 +146,8 @@ impl LogDevice {
             }
         }
         let result = match &device.method {
-            LogWriter::Direct(direct) => direct.flush(writes).await,
-            LogWriter::Mmap(mapped) => mapped.flush(writes).await,
+            SegmentWriter::Direct(direct) => direct.flush(writes).await,
+            SegmentWriter::Mmap(mapped) => mapped.flush(writes).await,
         };
         device.flushing.set(false);
         result
@@ -161,15 +161,15 @@ impl LogDevice {
         let path = device.dir.segment_path(segment);
         let bytes = u64::from(device.segment_bytes);
         let spare = device.dir.spare_path();
-        let has_time = &|zeroed_bytes| device.pace.has_time(segment, zeroed_bytes, Instant::now());
-        let file = FileSpec { bytes, zeroed_bytes: bytes, header: &header, spare: Some(&spare), has_time };
+        let may_zero_slowly = &|zeroed_bytes| device.pace.may_zero_slowly(segment, zeroed_bytes, Instant::now());
+        let file = FileSpec { bytes, zeroed_bytes: bytes, header: &header, spare: Some(&spare), may_zero_slowly };
         match outcome(new_file::create(&path, file).await)? {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
         match &device.method {
-            LogWriter::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
-            LogWriter::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
+            SegmentWriter::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
+            SegmentWriter::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
         }
         device.segments.borrow_mut().insert(segment);
         Ok(Ok(()))
@@ -233,8 +233,8 @@ impl LogDevice {
         device.segments.borrow_mut().retain(|segment| !is_gone(*segment));
         device.maps.borrow_mut().retain(|segment, _| !is_gone(*segment));
         match &device.method {
-            LogWriter::Direct(direct) => direct.forget(is_gone),
-            LogWriter::Mmap(mapped) => mapped.forget(is_gone),
+            SegmentWriter::Direct(direct) => direct.forget(is_gone),
+            SegmentWriter::Mmap(mapped) => mapped.forget(is_gone),
         }
     }
 
@@ -257,8 +257,8 @@ impl LogDevice {
         assert!(!self.device.flushing.get(), "closed during a flush");
         self.device.maps.borrow_mut().clear();
         match &self.device.method {
-            LogWriter::Direct(direct) => direct.close().await,
-            LogWriter::Mmap(mapped) => {
+            SegmentWriter::Direct(direct) => direct.close().await,
+            SegmentWriter::Mmap(mapped) => {
                 mapped.close();
                 Ok(())
             }
@@ -271,8 +271,8 @@ impl LogDevice {
         }
         let device = &*self.device;
         let written = match &device.method {
-            LogWriter::Direct(direct) => direct.read(segment, offset, length).await,
-            LogWriter::Mmap(mapped) => mapped.read(segment, offset, length).await,
+            SegmentWriter::Direct(direct) => direct.read(segment, offset, length).await,
+            SegmentWriter::Mmap(mapped) => mapped.read(segment, offset, length).await,
         };
         if let Some(result) = written {
             return result;
@@ -301,8 +301,8 @@ impl LogDevice {
     fn keep_map(&self, segment: SegmentId, map: Arc<SegmentMap>) {
         // If the segment was opened for writing meanwhile, it is no longer read through a plain map.
         let written = match &self.device.method {
-            LogWriter::Direct(direct) => direct.is_open(segment),
-            LogWriter::Mmap(mapped) => mapped.is_open(segment),
+            SegmentWriter::Direct(direct) => direct.is_open(segment),
+            SegmentWriter::Mmap(mapped) => mapped.is_open(segment),
         };
         if written {
             return;
@@ -323,8 +323,13 @@ impl LogDeviceInner {
             return Ok(());
         }
         let bytes = ROUNDS_BYTES as u64;
-        let file =
-            FileSpec { bytes, zeroed_bytes: bytes, header: &[0; SECTOR_BYTES], spare: None, has_time: &|_| false };
+        let file = FileSpec {
+            bytes,
+            zeroed_bytes: bytes,
+            header: &[0; SECTOR_BYTES],
+            spare: None,
+            may_zero_slowly: &|_| false,
+        };
         new_file::create(&self.dir.rounds_path(), file).await?;
         self.has_rounds.set(true);
         Ok(())

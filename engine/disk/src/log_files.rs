@@ -48,7 +48,7 @@ fn open_error(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> Lo
 
 /// The last segment, if it was prepared but never used, and was damaged or cut off since. Recovery ignores it, but it
 /// would block the next segment.
-fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
+fn unusable_last_segment(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
     let Some(last) = dir.segments()?.into_iter().max() else { return Ok(None) };
     let path = dir.segment_path(last);
     // Usually the header alone shows that the segment can be used.
@@ -83,7 +83,7 @@ fn cut_off(path: &Path) -> io::Result<Option<(u64, u32)>> {
 /// segments and of the ring.
 fn find_repairs(dir: &DataDirView) -> Result<(Option<SegmentId>, Vec<FileRepair>), LogOpenError> {
     let log_dir = dir.log_dir();
-    let removed = unusable_spare(dir).map_err(open_error(&log_dir, "look at its last segment"))?;
+    let removed = unusable_last_segment(dir).map_err(open_error(&log_dir, "look at its last segment"))?;
     let mut repairs: Vec<FileRepair> =
         removed.map(|segment| FileRepair::UnusedSegment { path: dir.segment_path(segment) }).into_iter().collect();
     for segment in dir.segments().map_err(open_error(&log_dir, "list it"))? {

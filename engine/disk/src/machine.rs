@@ -121,7 +121,7 @@ pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Ve
         }
     }
     match filesystem_of(&base) {
-        Ok(FilesystemKind::Memory) => findings.push(MachineIssue::warning(
+        Ok(WarnedFilesystem::Memory) => findings.push(MachineIssue::warning(
             format!("{at}: is in memory (tmpfs), nothing there survives a power cut"),
             "use a directory on a disk",
         )),
@@ -143,21 +143,21 @@ pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Ve
 pub fn volatile_filesystem(directory: &Path) -> Option<&'static str> {
     let directory = std::path::absolute(directory).ok()?;
     match filesystem_of(directory.ancestors().find(|ancestor| ancestor.is_dir())?).ok()? {
-        FilesystemKind::Memory => Some("tmpfs"),
-        FilesystemKind::Overlay => Some("overlayfs"),
-        FilesystemKind::Btrfs | FilesystemKind::Other => None,
+        WarnedFilesystem::Memory => Some("tmpfs"),
+        WarnedFilesystem::Overlay => Some("overlayfs"),
+        WarnedFilesystem::Btrfs | WarnedFilesystem::Other => None,
     }
 }
 
 /// What an operator must know about a filesystem on which a node works.
-fn filesystem_warning(filesystem: FilesystemKind, base: &Path) -> Option<MachineIssue> {
+fn filesystem_warning(filesystem: WarnedFilesystem, base: &Path) -> Option<MachineIssue> {
     let at = base.display();
     match filesystem {
-        FilesystemKind::Btrfs if !is_overwritten_in_place(base) => Some(MachineIssue::warning(
+        WarnedFilesystem::Btrfs if !is_overwritten_in_place(base) => Some(MachineIssue::warning(
             format!("{at}: is on btrfs with copy on write, so even reserved space can run out, which ends the node"),
             "run `chattr +C` on the directory before the first start, or use ext4 or xfs",
         )),
-        FilesystemKind::Overlay => Some(MachineIssue::warning(
+        WarnedFilesystem::Overlay => Some(MachineIssue::warning(
             format!(
                 "{at}: is on overlayfs, which a container loses when it is removed, and which ignores syncs if it is `volatile`"
             ),
@@ -296,7 +296,7 @@ fn is_overwritten_in_place(directory: &Path) -> bool {
 
 /// The kinds of filesystem that the operator may be warned about.
 #[derive(Clone, Copy)]
-enum FilesystemKind {
+enum WarnedFilesystem {
     Memory,
     Btrfs,
     Overlay,
@@ -304,7 +304,7 @@ enum FilesystemKind {
 }
 
 #[allow(unsafe_code)]
-fn filesystem_of(path: &Path) -> io::Result<FilesystemKind> {
+fn filesystem_of(path: &Path) -> io::Result<WarnedFilesystem> {
     let path = std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
     // SAFETY: all zeros is a valid value of this plain struct.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
@@ -313,10 +313,10 @@ fn filesystem_of(path: &Path) -> io::Result<FilesystemKind> {
         return Err(io::Error::last_os_error());
     }
     Ok(match stat.f_type {
-        libc::TMPFS_MAGIC => FilesystemKind::Memory,
-        libc::BTRFS_SUPER_MAGIC => FilesystemKind::Btrfs,
-        libc::OVERLAYFS_SUPER_MAGIC => FilesystemKind::Overlay,
-        _ => FilesystemKind::Other,
+        libc::TMPFS_MAGIC => WarnedFilesystem::Memory,
+        libc::BTRFS_SUPER_MAGIC => WarnedFilesystem::Btrfs,
+        libc::OVERLAYFS_SUPER_MAGIC => WarnedFilesystem::Overlay,
+        _ => WarnedFilesystem::Other,
     })
 }
 

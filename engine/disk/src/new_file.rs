@@ -38,7 +38,7 @@ pub(crate) struct FileSpec<'a> {
     /// A file of the same length to reuse, if it exists. Its contents are overwritten.
     pub(crate) spare: Option<&'a Path>,
     /// Whether the file may still be zeroed slowly, given the bytes zeroed so far.
-    pub(crate) has_time: &'a dyn Fn(u64) -> bool,
+    pub(crate) may_zero_slowly: &'a dyn Fn(u64) -> bool,
 }
 
 /// Creates a file, which must not exist yet. After an error no partial file is left.
@@ -93,7 +93,7 @@ async fn fill(new: &Path, wanted: FileSpec<'_>, is_recycled: bool) -> io::Result
 }
 
 async fn fill_open(file: &DmaFile, wanted: FileSpec<'_>, is_allocated: bool) -> io::Result<()> {
-    let FileSpec { bytes, zeroed_bytes, header, has_time, .. } = wanted;
+    let FileSpec { bytes, zeroed_bytes, header, may_zero_slowly, .. } = wanted;
     assert!(zeroed_bytes >= BLOCK_BYTES as u64 && zeroed_bytes <= bytes, "{zeroed_bytes} of {bytes}");
     if !is_allocated {
         file.pre_allocate(bytes, false).await.map_err(from_glommio)?;
@@ -101,7 +101,7 @@ async fn fill_open(file: &DmaFile, wanted: FileSpec<'_>, is_allocated: bool) -> 
     let mut piece = Rc::new(direct_io::zeroed(BLOCK_BYTES));
     let mut offset = 0;
     while offset < zeroed_bytes {
-        let is_slow = has_time(offset);
+        let is_slow = may_zero_slowly(offset);
         let most = if is_slow { SLOW_PIECE_BYTES } else { ZERO_PIECE_BYTES };
         let length = (zeroed_bytes - offset).min(most as u64);
         if piece.len() as u64 != length {

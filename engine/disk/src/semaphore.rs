@@ -130,8 +130,9 @@ impl Future for Acquire {
                 this.waiter = Some(number);
             }
             Some(number) => {
-                let place = state.queue.iter_mut().find(|(other, _)| *other == number);
-                place.expect("a waiter stands in the queue until it is served or dropped").1 = Some(cx.waker().clone());
+                let waiter = state.queue.iter_mut().find(|(other, _)| *other == number);
+                waiter.expect("a waiter stands in the queue until it is served or dropped").1 =
+                    Some(cx.waker().clone());
             }
         }
         Poll::Pending

@@ -35,7 +35,7 @@ impl ZeroingPace {
 
     /// Whether zeroing `next` may be slow. It must stay twice as far as the active segment is filled, so that it is
     /// done when that is half full. It is never slow during the first segment after a start.
-    pub(crate) fn has_time(&self, next: SegmentId, zeroed_bytes: u64, now: Instant) -> bool {
+    pub(crate) fn may_zero_slowly(&self, next: SegmentId, zeroed_bytes: u64, now: Instant) -> bool {
         self.last.get().is_some_and(|last| {
             last.segment.0 + 1 == next.0
                 && Some(last.segment) != self.first.get()
@@ -52,11 +52,11 @@ mod tests {
     #[test]
     fn pauses_end_when_the_log_catches_up_or_rests_and_a_start_has_none() {
         let (pace, now) = (ZeroingPace::default(), Instant::now());
-        assert!(!pace.has_time(SegmentId(5), 9000, now));
+        assert!(!pace.may_zero_slowly(SegmentId(5), 9000, now));
         pace.on_write(SegmentId(4), 1000, now);
-        assert!(!pace.has_time(SegmentId(5), 9000, now), "after a start");
+        assert!(!pace.may_zero_slowly(SegmentId(5), 9000, now), "after a start");
         pace.on_write(SegmentId(5), 1000, now);
-        assert_eq!([1999, 2000].map(|zeroed| pace.has_time(SegmentId(6), zeroed, now)), [false, true]);
-        assert!(!pace.has_time(SegmentId(6), 2000, now + QUIET));
+        assert_eq!([1999, 2000].map(|zeroed| pace.may_zero_slowly(SegmentId(6), zeroed, now)), [false, true]);
+        assert!(!pace.may_zero_slowly(SegmentId(6), 2000, now + QUIET));
     }
 }

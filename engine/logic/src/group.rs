@@ -169,8 +169,8 @@ impl Group {
     }
 
     /// Adds the leader's counters to `load`.
-    pub fn load(&self, load: ShardUsage) -> ShardUsage {
-        self.running().map_or(load, |running| running.duties.proposer.load(load))
+    pub fn add_usage(&self, add_usage: ShardUsage) -> ShardUsage {
+        self.running().map_or(add_usage, |running| running.duties.proposer.add_usage(add_usage))
     }
 
     /// Leader election and log replication, if they run.
@@ -494,7 +494,7 @@ impl Group {
                 if let Some(raft_status) = self.consensus().map(RaftManager::status) {
                     self.reports.on_applied(raft_status.applied, raft_status.last);
                 }
-                let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
+                let is_walking = self.running().is_some_and(|running| running.claims.is_sending_all_claims());
                 self.reports.on_status_query(cx, from, conn, request, is_walking);
             }
             (_, CoreNote::Stalled(node)) => self.path_monitor.on_stalled(cx, node),
@@ -554,9 +554,9 @@ impl Group {
                 running.on_tick(cx, &self.last_heard);
                 self.reports.broadcast_pace(cx, &running.state, running.last_accepted_at);
                 self.reports.on_tick(cx, &running.state);
-                let drives = if running.claims.is_walking() { None } else { self.reports.disk_usage() };
+                let drives = if running.claims.is_sending_all_claims() { None } else { self.reports.disk_usage() };
                 running.capacity_reporter.on_tick(cx, &running.state, self.config.memory_bytes, drives);
-                if !running.claims.is_walking() {
+                if !running.claims.is_sending_all_claims() {
                     running.copy_sampler.on_tick(cx, running.state.applied(), self.config.cores);
                 }
                 if is_due {

@@ -178,7 +178,7 @@ impl Shard {
             ..ShardUsage::default()
         };
         match &self.stages.group {
-            Some(group) => group.load(usage),
+            Some(group) => group.add_usage(usage),
             None => usage,
         }
     }
@@ -327,7 +327,7 @@ impl ShardStages {
                     self.traffic.queued.insert(at.node);
                 }
             }
-            Input::StoreQueued { from } => _ = self.traffic.queued.insert(from.node),
+            Input::StoreBacklogMoving { from } => _ = self.traffic.queued.insert(from.node),
             Input::Transferred(carried) => self.traffic.bytes += carried,
             Input::PeerStalled { node } => cx.notify(CoreId(0), CoreNote::Stalled(node)),
             Input::PacketsTested { node, result } => {
@@ -492,7 +492,7 @@ impl ShardStages {
                 self.clients.refusals.add(cx.now.mono, refusal, times.into())
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
-            ClientRequest::Locate { name } => self.clients.on_find(cx, conn, name),
+            ClientRequest::Locate { name } => self.clients.on_locate(cx, conn, name),
             ClientRequest::Chunk(head) => {
                 let body = body.expect("the shell gives a chunk its body");
                 self.ingest.on_chunk(cx, conn, head, body);
@@ -701,8 +701,8 @@ impl ShardStages {
             self.ingest.on_leader_change(cx);
             self.holder.on_leader_change(cx);
         }
-        if !Arc::ptr_eq(&cx.view.terms, &older.terms) {
-            cx.out.push(Effect::KeyTerms { terms: Arc::clone(&cx.view.terms) });
+        if !Arc::ptr_eq(&cx.view.restrictions, &older.restrictions) {
+            cx.out.push(Effect::KeyRestrictions { restrictions: Arc::clone(&cx.view.restrictions) });
         }
         if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
             self.clients.recheck_grants(cx);

@@ -134,7 +134,7 @@ pub(crate) struct Core {
     pub(crate) shutdown: NodeShutdown,
     pub(crate) inputs: Rc<InputQueue>,
     pub(crate) buffers: Buffers,
-    pub(crate) pools: BufferPools,
+    pub(crate) buffer_pools: BufferPools,
     pub(crate) mesh: MeshEndpoint<MeshItem>,
     pub(crate) core_messages: CoreMessageQueues,
     pub(crate) replies: ClientReplies,

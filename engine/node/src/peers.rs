@@ -89,14 +89,14 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
     core.membership.on_incoming_peer();
     core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
-    let pool = core.pools.for_lane(hello.lane);
+    let pool = core.buffer_pools.for_lane(hello.lane);
     let inputs = core.inputs.clone();
     let at = hello.source;
     let incoming = match hello.lane {
         // Only the dialler waits for these bytes.
         Lane::Control if at.core == CoreId(0) => incoming.with_keepalive(|| {}),
         Lane::Control => incoming,
-        Lane::Store => incoming.with_keepalive(move || inputs.push(Input::StoreQueued { from: at })),
+        Lane::Store => incoming.with_keepalive(move || inputs.push(Input::StoreBacklogMoving { from: at })),
         Lane::Fetch => incoming.with_keepalive(move || inputs.push(Input::PeerKeepalive { at, lane: Lane::Fetch })),
     };
     let serving = async {

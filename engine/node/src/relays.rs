@@ -199,14 +199,16 @@ impl RunningRelay {
 async fn run_connection(
     mailbox: Rc<RelayMailbox>,
     send_queue: SendQueue,
-    link: ConnectionId,
+    connection_id: ConnectionId,
     address: String,
     access: Arc<str>,
     mut hello: ClientRequest,
 ) {
     let send_input = |input| mailbox.messages.push(RelayMessage::Remote(input));
-    let unreachable =
-        |text| ConnectionInput::ConnectFailed { connection: link, failure: ConnectFailure::Unreachable { text } };
+    let unreachable = |text| ConnectionInput::ConnectFailed {
+        connection: connection_id,
+        failure: ConnectFailure::Unreachable { text },
+    };
     let expected = match expected(&access, &mut hello) {
         Ok(expected) => expected,
         Err(error) => return send_input(unreachable(format!("the key for that cluster: {error}"))),
@@ -217,7 +219,7 @@ async fn run_connection(
         Err(DialError::Connect { error, .. }) => return send_input(unreachable(error.to_string())),
         Err(error) => return send_input(unreachable(error.to_string())),
     };
-    send_input(ConnectionInput::Progress { connection: link });
+    send_input(ConnectionInput::Progress { connection: connection_id });
     let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
     let handshake = async {
         let mut bytes = Vec::new();
@@ -231,10 +233,12 @@ async fn run_connection(
     {
         Err(error) => return send_input(unreachable(error.to_string())),
         Ok(reply) => match Welcome::from_reply(reply).map_err(|other| *other) {
-            Ok(welcome) => send_input(ConnectionInput::Connected { connection: link, welcome: Box::new(welcome) }),
+            Ok(welcome) => {
+                send_input(ConnectionInput::Connected { connection: connection_id, welcome: Box::new(welcome) })
+            }
             Err(ClientReply::Failure { refusal, text, .. }) => {
                 return send_input(ConnectionInput::ConnectFailed {
-                    connection: link,
+                    connection: connection_id,
                     failure: ConnectFailure::Refused { refusal, text },
                 });
             }
@@ -244,7 +248,7 @@ async fn run_connection(
     let reading = async {
         loop {
             match next_reply(&mut reader, &send_queue).await {
-                Ok(reply) => send_input(ConnectionInput::Reply { connection: link, reply, body: None }),
+                Ok(reply) => send_input(ConnectionInput::Reply { connection: connection_id, reply, body: None }),
                 Err(error) => return error,
             }
         }
@@ -254,7 +258,7 @@ async fn run_connection(
         ConnectionEnd::Write(error) => error.to_string(),
         ConnectionEnd::Finished | ConnectionEnd::Aborted => "closed".to_owned(),
     };
-    send_input(ConnectionInput::Disconnected { connection: link, text });
+    send_input(ConnectionInput::Disconnected { connection: connection_id, text });
 }
 
 /// Sets up mutual authentication if `access` is a key: adds its token to `hello`, and returns what the other cluster

@@ -298,8 +298,8 @@ fn start_cores(
 ) -> Result<Vec<CoreThread>, NodeError> {
     let cores = dir.view().cores();
     let boot_id = random_seed()?[0];
-    let directory = last_start::detect_copy(dir.view());
-    if directory == 0 {
+    let copy_id = last_start::detect_copy(dir.view());
+    if copy_id == 0 {
         last_start::record_original(dir.view());
     }
     // Only now, since it changes the times by which a copy is detected.
@@ -329,7 +329,7 @@ fn start_cores(
         let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| PinnedCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
             cpus: own_cpu.zip(other_cpus.clone()),
-            config: shard_config(config, params, core, cores, directory)?,
+            config: shard_config(config, params, core, cores, copy_id)?,
             cluster: config.cluster,
             dir: dir.clone(),
             flush: flush_method(config.flush),
@@ -428,7 +428,7 @@ fn shard_config(
     params: &NodeStartParams,
     core: u16,
     cores: u16,
-    directory: u64,
+    copy_id: u64,
 ) -> Result<ShardConfig, NodeError> {
     let members = config.members_or_self().into_iter().map(|member| InitialMember {
         node: NodeId(member.node),
@@ -439,7 +439,7 @@ fn shard_config(
         address: CoreAddress { node: config.node_id(), core: CoreId(core) },
         cores,
         entropy: if core == 0 { params.entropy } else { random_seed()? },
-        directory,
+        copy_id,
         members: members.collect(),
         copies: config.copies,
         image_bytes_max: config.image_bytes_max,

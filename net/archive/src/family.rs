@@ -230,7 +230,7 @@ impl<'a> Family<'a> {
     }
 
     fn gather(&mut self, archive: usize, keys: Vec<LookupKey>) -> Result<(), Error> {
-        let mut search = self.archives[archive].search(&Query::everywhere())?.with_erased().near(keys);
+        let mut search = self.archives[archive].search(&Query::everywhere())?.with_erased().narrowed_to(keys);
         let no_labels = Details::default();
         while let Some(row) = search.next_row()? {
             let candidate = FamilyMember::new(&row, &no_labels);

@@ -56,7 +56,7 @@ impl LatestStages {
         times.since_ms = query.since_ms;
         times.until_ms = until_ms;
         while checksums.as_ref().is_none_or(|few| !few.is_empty()) {
-            let mut search = near(archive.search(&times)?, checksums.as_ref());
+            let mut search = narrowed_to(archive.search(&times)?, checksums.as_ref());
             while let Some(row) = search.next_row()? {
                 if checksums.as_ref().is_none_or(|few| few.contains(&row.object.checksum())) {
                     // Only an earlier row can prove that two such rows are one picture.
@@ -87,7 +87,7 @@ impl LatestStages {
 
     /// Searches for the chosen rows. `query` is the one given to `find`, perhaps with a shorter time range.
     pub fn search<'a>(&'a self, archive: &'a Archive, query: &Query) -> Result<IndexSearch<'a>, Error> {
-        let search = near(archive.search(query)?.without_labels(), self.checksums.as_ref());
+        let search = narrowed_to(archive.search(query)?.without_labels(), self.checksums.as_ref());
         Ok(search.only(|row| self.contains(row), self.damage.clone()))
     }
 
@@ -117,8 +117,8 @@ fn few_checksums(archive: &Archive, queries: &[Query]) -> Result<Option<HashSet<
     Ok(Some(checksums))
 }
 
-fn near<'a>(search: IndexSearch<'a>, checksums: Option<&HashSet<u64>>) -> IndexSearch<'a> {
-    search.near(checksums.into_iter().flatten().copied().map(LookupKey::checksum).collect())
+fn narrowed_to<'a>(search: IndexSearch<'a>, checksums: Option<&HashSet<u64>>) -> IndexSearch<'a> {
+    search.narrowed_to(checksums.into_iter().flatten().copied().map(LookupKey::checksum).collect())
 }
 
 fn no_temporary_space(error: io::Error) -> Error {

@@ -62,7 +62,7 @@ impl<'a> IndexSearch<'a> {
     }
 
     /// May leave out the rows that have none of these keys.
-    pub(crate) fn near(self, mut keys: Vec<LookupKey>) -> IndexSearch<'a> {
+    pub(crate) fn narrowed_to(self, mut keys: Vec<LookupKey>) -> IndexSearch<'a> {
         if keys.len() > KEYS_MAX {
             return self;
         }

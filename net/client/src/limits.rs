@@ -96,7 +96,7 @@ pub(crate) const REFUSALS_PER_NODE_MAX: u32 = 3;
 /// A receiver whose home does not answer asks another node at least this often which node is the home now.
 pub(crate) const HOME_POLL_MAX: Duration = Duration::from_millis(100);
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
-pub(crate) const GUIDE_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
+pub(crate) const HOME_INFO_UNCONFIRMED_MAX: Duration = Duration::from_secs(2);
 /// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes
 /// smaller ones.
 pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;

@@ -35,7 +35,7 @@ use self::table::UploadLocation;
 use self::upload::{TusUpload, UploadGuard, too_long};
 use self::upload_spec::{CreationQuery, UploadSpec, number, single};
 use crate::shared::body::plain::check_plain;
-use crate::shared::callers::{self, Caller};
+use crate::shared::callers::{self, KeyClient};
 use crate::shared::description::ExplicitDetails;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::RESUMABLE_IDLE;
@@ -205,7 +205,7 @@ async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Respon
 
 /// Checks now, and not after hours of uploading, whether the image may be sent. The cluster decides again when it is
 /// whole.
-async fn check_spec(caller: &Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<(), Problem> {
+async fn check_spec(caller: &Arc<KeyClient>, spec: &UploadSpec, name: &str) -> Result<(), Problem> {
     let submission = open_submission(caller.clone(), spec, name).await?;
     submission.check_length(spec.length)?;
     check_rights(caller, spec).await?;
@@ -221,12 +221,12 @@ async fn check_spec(caller: &Arc<Caller>, spec: &UploadSpec, name: &str) -> Resu
     Ok(())
 }
 
-async fn check_rights(caller: &Caller, spec: &UploadSpec) -> Result<(), Problem> {
+async fn check_rights(caller: &KeyClient, spec: &UploadSpec) -> Result<(), Problem> {
     caller.check_sending(&spec.from, &parse_receivers(&spec.to)?).await
 }
 
 /// Without an idempotency key, the upload's name serves as one, so that at least this gateway sends it only once.
-async fn open_submission(caller: Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<Submission, Problem> {
+async fn open_submission(caller: Arc<KeyClient>, spec: &UploadSpec, name: &str) -> Result<Submission, Problem> {
     let sending = Envelope { from: spec.from.clone(), to: spec.to.clone(), described: spec.described.clone() };
     Submission::open(caller, sending, Some(spec.key.as_deref().unwrap_or(name).to_owned())).await
 }
@@ -355,7 +355,7 @@ async fn end(context: &UploadRequest) -> Result<Response, Problem> {
 #[derive(Clone)]
 struct UploadRequest {
     tus: Arc<Tus>,
-    caller: Arc<Caller>,
+    caller: Arc<KeyClient>,
     name: String,
     upload: Arc<TusUpload>,
     notes: Notes,

@@ -115,7 +115,7 @@ fn welcome_of_home() -> ClientReply {
         cluster: ClusterId(7),
         node: welcome.node,
         core: CoreId(0),
-        home_info: welcome.guide,
+        home_info: welcome.home_info,
         image_bytes_max: 1,
         credit: 1,
         enabled: Version::CURRENT,

@@ -39,7 +39,7 @@ pub(crate) enum SettingAside {
         there: Vec<String>,
     },
     /// Requests for the own node, of which the first is open.
-    Orders(VecDeque<ClientRequest>),
+    Requests(VecDeque<ClientRequest>),
 }
 
 impl SettingAside {
@@ -50,8 +50,8 @@ impl SettingAside {
 
     /// Whether it can go on if the open request is refused. The target of a route can have no key, for example.
     pub fn tolerates_refusal(&self) -> bool {
-        let SettingAside::Orders(orders) = self else { return false };
-        matches!(orders.front(), Some(ClientRequest::Register { seal, .. }) if !seal.is_empty())
+        let SettingAside::Requests(requests) = self else { return false };
+        matches!(requests.front(), Some(ClientRequest::Register { seal, .. }) if !seal.is_empty())
     }
 
     /// Takes an answer, and returns the next request for the own node. `None` ends the attempt.
@@ -72,27 +72,27 @@ impl SettingAside {
                 let keys = remote.zip(there.drain(..)).zip(here);
                 let new = keys.filter(|((_, there), here)| here.is_empty() && !there.is_empty());
                 let learn = new.map(|((name, seal), _)| ClientRequest::Register { request: REQUEST, name, seal });
-                let orders: VecDeque<ClientRequest> = learn.chain(orders_to_move(relay, refused)?).collect();
-                let first = orders.front().cloned();
-                *self = SettingAside::Orders(orders);
+                let requests: VecDeque<ClientRequest> = learn.chain(requests_to_move(relay, refused)?).collect();
+                let first = requests.front().cloned();
+                *self = SettingAside::Requests(requests);
                 first
             }
-            (SettingAside::Orders(orders), answer) => {
-                match (orders.front()?, answer) {
+            (SettingAside::Requests(requests), answer) => {
+                match (requests.front()?, answer) {
                     (ClientRequest::Register { .. }, ClientReply::Registered { .. } | ClientReply::Failure { .. }) => {
-                        _ = orders.pop_front()
+                        _ = requests.pop_front()
                     }
                     (ClientRequest::Forward { forwarding, .. }, ClientReply::Forwarded { forwarded, .. })
                         if forwarded.missing.is_empty() =>
                     {
                         // The first request only opens the session.
                         if forwarding.places.last() <= Some(&forwarded.upto) {
-                            orders.pop_front();
+                            requests.pop_front();
                         }
                     }
                     (_, _) => return None,
                 }
-                orders.front().cloned()
+                requests.front().cloned()
             }
             (_, _) => None,
         }
@@ -100,7 +100,7 @@ impl SettingAside {
 }
 
 /// Moves the images from the outbox to an inbox for each of their receivers.
-fn orders_to_move(relay: &RelayTask, refused: &RefusedImages) -> Option<Vec<ClientRequest>> {
+fn requests_to_move(relay: &RelayTask, refused: &RefusedImages) -> Option<Vec<ClientRequest>> {
     let request = REQUEST;
     let name = &relay.outbox;
     let inbox = refused.outbox;

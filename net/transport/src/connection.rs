@@ -20,7 +20,7 @@ use crate::stream::SharedStream;
 use crate::tasks::{with_timeout, yield_to_io};
 
 /// A TCP connection that belongs to this core's executor. It closes when both it and its reader are dropped.
-pub struct Connection {
+pub struct TcpConnection {
     stream: SharedStream,
     peer: SocketAddr,
     slot: Option<ConnectionPermit>, // counts as one of the listener's connections until dropped
@@ -39,10 +39,10 @@ pub enum ConnectionEnd {
     Write(WriteError),
 }
 
-impl Connection {
+impl TcpConnection {
     /// Moves a connected socket into this core's executor.
-    pub fn from_fd(descriptor: OwnedFd, peer: SocketAddr) -> io::Result<Connection> {
-        Connection::new(descriptor, peer, None, None)
+    pub fn from_fd(descriptor: OwnedFd, peer: SocketAddr) -> io::Result<TcpConnection> {
+        TcpConnection::new(descriptor, peer, None, None)
     }
 
     pub(crate) fn new(
@@ -50,8 +50,8 @@ impl Connection {
         peer: SocketAddr,
         tls: Option<Box<TlsConnection>>,
         slot: Option<ConnectionPermit>,
-    ) -> io::Result<Connection> {
-        Ok(Connection { stream: SharedStream::adopt(descriptor, tls)?, peer, slot })
+    ) -> io::Result<TcpConnection> {
+        Ok(TcpConnection { stream: SharedStream::adopt(descriptor, tls)?, peer, slot })
     }
 
     /// The other end's address.
@@ -79,8 +79,8 @@ impl Connection {
     }
 
     /// Counts this connection against a listener's limit.
-    pub(crate) fn with_slot(self, slot: ConnectionPermit) -> Connection {
-        Connection { slot: Some(slot), ..self }
+    pub(crate) fn with_slot(self, slot: ConnectionPermit) -> TcpConnection {
+        TcpConnection { slot: Some(slot), ..self }
     }
 
     /// Writes the frames of `send_queue` while `reading` runs. The connection ends when either ends.

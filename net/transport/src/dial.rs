@@ -15,7 +15,7 @@ use proto::peer::{PeerHello, PeerWelcome};
 use proto::refusal::Refusal;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::connection::Connection;
+use crate::connection::TcpConnection;
 use crate::handshake;
 use crate::handshake::ExpectedPeer;
 use crate::limits::{CONNECT_TIMEOUT, SMALL_SEGMENT_BYTES, WELCOME_TIMEOUT};
@@ -88,7 +88,7 @@ pub(crate) enum PacketSize {
 
 /// A connection on which frames may flow.
 pub(crate) struct DialedConnection {
-    pub(crate) connection: Connection,
+    pub(crate) connection: TcpConnection,
     pub(crate) reader: FrameReader,
     pub(crate) credit: u64,
 }
@@ -102,7 +102,7 @@ pub async fn connect(
     address: &str,
     timeout: Duration,
     expected: Option<&ExpectedPeer>,
-) -> Result<Connection, DialError> {
+) -> Result<TcpConnection, DialError> {
     connect_from(RandomState::new().hash_one(()) as usize, address, timeout, expected, PacketSize::Large).await
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn connect_with(
     timeout: Duration,
     expected: Option<&ExpectedPeer>,
     packets: PacketSize,
-) -> Result<Connection, DialError> {
+) -> Result<TcpConnection, DialError> {
     connect_from(0, address, timeout, expected, packets).await
 }
 
@@ -122,7 +122,7 @@ async fn connect_from(
     timeout: Duration,
     expected: Option<&ExpectedPeer>,
     packets: PacketSize,
-) -> Result<Connection, DialError> {
+) -> Result<TcpConnection, DialError> {
     let mut resolved =
         resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
     let first = offset.checked_rem(resolved.len()).unwrap_or(0);
@@ -196,7 +196,7 @@ async fn connect_to(
     timeout: Duration,
     expected: Option<&ExpectedPeer>,
     packets: PacketSize,
-) -> io::Result<Connection> {
+) -> io::Result<TcpConnection> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
     if packets == PacketSize::Small {
@@ -220,7 +220,7 @@ async fn connect_to(
         with_timeout(timeout, socket.connect_tls(expected.clone())).await.ok_or_else(silent)??;
     }
     let (socket, tls) = socket.into_parts();
-    Connection::new(OwnedFd::from(socket), address, tls, None)
+    TcpConnection::new(OwnedFd::from(socket), address, tls, None)
 }
 
 fn is_in_progress(error: &io::Error) -> bool {

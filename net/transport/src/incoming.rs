@@ -14,7 +14,7 @@ use proto::ids::{CoreAddress, Incarnation};
 use proto::peer::{CreditUpdate, Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::refusal::Refusal;
 
-use crate::connection::{Connection, ConnectionEnd};
+use crate::connection::{ConnectionEnd, TcpConnection};
 use crate::credit::CreditMeter;
 use crate::limits::SendQueueLimits;
 use crate::listener::AcceptedConnection;
@@ -60,7 +60,7 @@ pub struct IncomingMessage<B> {
 pub struct IncomingPeer {
     hello: PeerHello,
     number: u64,
-    connection: Connection,
+    connection: TcpConnection,
     reader: FrameReader,
     meter: CreditMeter,
 }

@@ -35,7 +35,7 @@ mod timers;
 mod traffic;
 mod yield_budget;
 
-pub use connection::{Connection, ConnectionEnd};
+pub use connection::{ConnectionEnd, TcpConnection};
 pub use credit::{CreditGuard, CreditMeter};
 pub use dial::{DialError, connect, probe_hello};
 pub use handshake::{ExpectedPeer, TlsConfigs, TlsKeys};

@@ -29,7 +29,7 @@ use proto::tls::TlsConnection;
 use rustls::pki_types::CertificateDer;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::connection::Connection;
+use crate::connection::TcpConnection;
 use crate::connection_limit::{ConnectionLimit, ConnectionPermit};
 use crate::handshake::{self, TlsKeys};
 use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, WARN_INTERVAL};
@@ -325,8 +325,8 @@ impl AcceptedConnection {
     }
 
     /// Moves the connection into this core's executor.
-    pub fn into_connection(self) -> io::Result<Connection> {
-        Connection::new(OwnedFd::from(self.stream), self.peer, self.tls, Some(self.slot))
+    pub fn into_connection(self) -> io::Result<TcpConnection> {
+        TcpConnection::new(OwnedFd::from(self.stream), self.peer, self.tls, Some(self.slot))
     }
 
     /// The bare socket, unless it is encrypted. It no longer counts as one of the listener's connections.

@@ -21,7 +21,7 @@ use proto::limits::{NODES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage};
 use proto::refusal::Refusal;
 
-use crate::connection::{Connection, ConnectionEnd};
+use crate::connection::{ConnectionEnd, TcpConnection};
 use crate::dial::{DialError, DialedConnection, PacketSize, connect_with, open};
 use crate::handshake::{ExpectedPeer, TlsKeys};
 use crate::limits::{
@@ -231,7 +231,7 @@ impl Peers {
 
     /// Opens a raw connection, without a lane, to the peer port of `node`, on behalf of `client`. It counts as one more
     /// connection of the listener that accepted the client. `None` if that is full, or the node cannot be reached.
-    pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<Connection> {
+    pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<TcpConnection> {
         let slot = client.take_slot()?;
         let address = self.inner.address_of(node)?;
         let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));

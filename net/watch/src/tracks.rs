@@ -86,7 +86,7 @@ impl TrackPool {
     }
 
     /// Stops using the free tracks, since the next connection may lead to another cluster.
-    pub fn give_up(&mut self) {
+    pub fn retire_free_tracks(&mut self) {
         *self = TrackPool::default();
     }
 }

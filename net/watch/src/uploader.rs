@@ -260,7 +260,7 @@ impl<'a> FolderUploader<'a> {
                 self.finish(done);
             }
             if is_ending && self.in_flight.is_empty() {
-                self.tracks.give_up();
+                self.tracks.retire_free_tracks();
                 self.has_idle_tracks = true;
                 return self.compact(sender);
             }

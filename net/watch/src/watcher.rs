@@ -213,8 +213,8 @@ fn root_of(path: &Path) -> Result<PathBuf, Error> {
 }
 
 /// Creates the journal's directory. It may lie in the watched one, which then leaves it out.
-fn journal_directory(place: &JournalPlace, root: &Path) -> Result<PathBuf, Error> {
-    let path = match place {
+fn journal_directory(location: &JournalPlace, root: &Path) -> Result<PathBuf, Error> {
+    let path = match location {
         JournalPlace::In(path) => path,
         JournalPlace::Below(all) => &all.join(format!("{:016x}", crc64(root.as_os_str().as_encoded_bytes()))),
     };

@@ -27,7 +27,7 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{Attribute, Data, DataEnum, DeriveInput, Error, Ident, LitInt, Path, Result, parse_quote};
 
-use crate::table::Table;
+use crate::table::TableCode;
 
 /// Derives the flatbuffers codec of a message, and its frame kinds. The crate's comment lists the attributes.
 #[proc_macro_derive(Wire, attributes(wire))]
@@ -47,7 +47,7 @@ pub fn wire(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
 
 /// The attribute of a type or variant.
 #[derive(Default)]
-struct Options {
+struct WireOptions {
     table: Option<Path>,
     frames: Option<Path>,
     union: Option<Path>,
@@ -57,9 +57,9 @@ struct Options {
     nested: bool,
 }
 
-impl Options {
-    fn parse(attributes: &[Attribute]) -> Result<Options> {
-        let mut options = Options::default();
+impl WireOptions {
+    fn parse(attributes: &[Attribute]) -> Result<WireOptions> {
+        let mut options = WireOptions::default();
         for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("wire")) {
             attribute.parse_nested_meta(|meta| {
                 match meta.path.require_ident()?.to_string().as_str() {
@@ -81,10 +81,10 @@ impl Options {
 
 fn derive(input: &DeriveInput) -> Result<TokenStream> {
     let name = &input.ident;
-    match (&input.data, Options::parse(&input.attrs)?) {
-        (Data::Struct(data), ref options @ Options { table: Some(ref path), .. }) => {
-            let table = Table::new(quote!(Self), &data.fields, path.clone(), false)?;
-            let Table { pattern, put, take, .. } = &table;
+    match (&input.data, WireOptions::parse(&input.attrs)?) {
+        (Data::Struct(data), ref options @ WireOptions { table: Some(ref path), .. }) => {
+            let table = TableCode::new(quote!(Self), &data.fields, path.clone(), false)?;
+            let TableCode { pattern, put, take, .. } = &table;
             let frame = options.kind.as_ref().map(|_| frames(name, &[(options, &table)])).transpose()?;
             Ok(quote! {
                 impl Put for #name {
@@ -97,33 +97,34 @@ fn derive(input: &DeriveInput) -> Result<TokenStream> {
                 #frame
             })
         }
-        (Data::Enum(data), Options { frames: Some(namespace), .. }) => {
+        (Data::Enum(data), WireOptions { frames: Some(namespace), .. }) => {
             let variants = variants(data, &namespace.segments[0].ident)?;
             frames(name, &variants.iter().map(|(options, table)| (options, table)).collect::<Vec<_>>())
         }
-        (Data::Enum(data), Options { union: Some(path), parent: Some(parent), .. }) => {
+        (Data::Enum(data), WireOptions { union: Some(path), parent: Some(parent), .. }) => {
             Ok(union(name, &variants(data, &path.segments[0].ident)?, &path, &parent))
         }
         _ => Err(Error::new_spanned(name, "a struct needs `table`; an enum needs `frames`, or `union` and `of`")),
     }
 }
 
-fn variants(data: &DataEnum, namespace: &Ident) -> Result<Vec<(Options, Table)>> {
+fn variants(data: &DataEnum, namespace: &Ident) -> Result<Vec<(WireOptions, TableCode)>> {
     let variant = |variant: &syn::Variant| {
         let name = &variant.ident;
-        let options = Options::parse(&variant.attrs)?;
+        let options = WireOptions::parse(&variant.attrs)?;
         let table = options.table.as_ref().map_or(name, |table| &table.segments[0].ident);
-        let table = Table::new(quote!(Self::#name), &variant.fields, parse_quote!(#namespace::#table), options.body)?;
+        let table =
+            TableCode::new(quote!(Self::#name), &variant.fields, parse_quote!(#namespace::#table), options.body)?;
         Ok((options, table))
     };
     data.variants.iter().map(variant).collect()
 }
 
 /// The frame kinds of a type, and its `Message`.
-fn frames(name: &Ident, tables: &[(&Options, &Table)]) -> Result<TokenStream> {
+fn frames(name: &Ident, tables: &[(&WireOptions, &TableCode)]) -> Result<TokenStream> {
     let [mut constants, mut kinds, mut puts, mut takes]: [Vec<TokenStream>; 4] = Default::default();
     let mut otherwise = quote!(Err(DecodeError::KindUnexpected { kind: header.kind() }));
-    for (options, Table { path, pattern, put, take }) in tables {
+    for (options, TableCode { path, pattern, put, take }) in tables {
         if options.nested {
             puts.push(quote!(#pattern => value.put_frame(encoder)));
             otherwise = quote!(Message::take_frame(header, meta).map(|value| #pattern));
@@ -153,10 +154,10 @@ fn frames(name: &Ident, tables: &[(&Options, &Table)]) -> Result<TokenStream> {
 }
 
 /// A union is written as its type and its table, and read from the table whose `body` it is.
-fn union(name: &Ident, variants: &[(Options, Table)], union: &Path, parent: &Path) -> TokenStream {
+fn union(name: &Ident, variants: &[(WireOptions, TableCode)], union: &Path, parent: &Path) -> TokenStream {
     let mut puts = Vec::new();
     let mut takes = Vec::new();
-    for (_, Table { path, pattern, put, take }) in variants {
+    for (_, TableCode { path, pattern, put, take }) in variants {
         let table = &path.segments[1].ident;
         let accessor = format_ident!("body_as_{}", table.to_string().to_snake_case());
         puts.push(quote!(#pattern => (crate::generated::#union::#table, #put.as_union_value())));

@@ -6,7 +6,7 @@ use syn::punctuated::Punctuated;
 use syn::{Field, Fields, Ident, Path, Result, Token};
 
 /// Pieces of code for one table.
-pub struct Table {
+pub struct TableCode {
     /// The table: `namespace::Name`.
     pub path: Path,
     /// Binds all fields, the only one of a tuple as `value`.
@@ -18,21 +18,21 @@ pub struct Table {
 }
 
 /// Bound fields, and the fields of the table that they are stored in.
-struct Stored {
+struct StoredFields {
     values: Vec<Ident>,
     names: Vec<Ident>,
     with: Option<Path>,
     is_union: bool,
 }
 
-impl Table {
+impl TableCode {
     /// `owner` is `Self` or `Self::Variant`. With `has_body`, a field `crc32` comes from `header`.
-    pub fn new(owner: TokenStream, fields: &Fields, path: Path, has_body: bool) -> Result<Table> {
+    pub fn new(owner: TokenStream, fields: &Fields, path: Path, has_body: bool) -> Result<TableCode> {
         let is_plain = |field: &Field| !field.attrs.iter().any(|attribute| attribute.path().is_ident("wire"));
         if matches!(fields, Fields::Unnamed(_)) && fields.iter().all(is_plain) {
             let put = quote!(value.put(encoder));
             let take = quote!(#owner(Take::take(found)?));
-            return Ok(Table { path, pattern: quote!(#owner(value)), put, take });
+            return Ok(TableCode { path, pattern: quote!(#owner(value)), put, take });
         }
         let mut stored = Vec::new();
         let bindings =
@@ -40,7 +40,7 @@ impl Table {
         let members = fields.members();
         let pattern = quote!(#owner { #(#members: #bindings),* });
         let [mut puts, mut args, mut takes]: [Vec<TokenStream>; 3] = Default::default();
-        for Stored { values, names, with, is_union } in stored {
+        for StoredFields { values, names, with, is_union } in stored {
             if has_body && values[0] == "crc32" {
                 takes.push(quote!(let crc32 = header.body_crc32();));
                 continue;
@@ -60,14 +60,14 @@ impl Table {
         let arguments = format_ident!("{}Args", path.segments[1].ident);
         let arguments = quote!(crate::generated::#namespace::#arguments { #(#args)* });
         let put = quote!(({ #(#puts)* crate::generated::#path::create(&mut encoder.builder, &#arguments) }));
-        Ok(Table { take: quote!({ #(#takes)* #pattern }), path, pattern, put })
+        Ok(TableCode { take: quote!({ #(#takes)* #pattern }), path, pattern, put })
     }
 }
 
 /// Returns the pattern for a field, and adds to `stored` what it binds.
-fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStream> {
+fn bind(field: &Field, at: usize, stored: &mut Vec<StoredFields>) -> Result<TokenStream> {
     let value = field.ident.clone().unwrap_or_else(|| format_ident!("value_{at}"));
-    let mut own = Stored::plain(&value);
+    let mut own = StoredFields::plain(&value);
     let mut flat = Vec::new();
     for attribute in field.attrs.iter().filter(|attribute| attribute.path().is_ident("wire")) {
         attribute.parse_nested_meta(|meta| {
@@ -91,7 +91,7 @@ fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStrea
         })?;
     }
     if !flat.is_empty() {
-        stored.extend(flat.iter().map(Stored::plain));
+        stored.extend(flat.iter().map(StoredFields::plain));
         let name = &field.ty;
         return Ok(quote!(#name { #(#flat),* }));
     }
@@ -102,10 +102,10 @@ fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStrea
     Ok(quote!(#value))
 }
 
-impl Stored {
-    fn plain(value: &Ident) -> Stored {
+impl StoredFields {
+    fn plain(value: &Ident) -> StoredFields {
         let text = value.to_string();
         let name = Ident::new(text.strip_prefix("is_").unwrap_or(&text), value.span());
-        Stored { values: vec![value.clone()], names: vec![name], with: None, is_union: false }
+        StoredFields { values: vec![value.clone()], names: vec![name], with: None, is_union: false }
     }
 }

@@ -131,7 +131,7 @@ impl BootstrapMessage {
                 node("node", *id)?;
                 cores(*count)
             }
-            BootstrapMessage::Formed { cluster: _, members } => minted(members),
+            BootstrapMessage::Formed { cluster: _, members } => initial_members(members),
             BootstrapMessage::Rejoin { node: id, cores: count, client_address, peer_address, .. } => {
                 node("node", *id)?;
                 cores(*count)?;
@@ -140,14 +140,14 @@ impl BootstrapMessage {
             }
             BootstrapMessage::Admitted { members, incarnation, .. } => {
                 at_least_one("incarnation", incarnation.0.into())?;
-                minted(members)
+                initial_members(members)
             }
             BootstrapMessage::Deferred { .. } => Ok(()),
         }
     }
 }
 
-fn minted(members: &[(NodeId, u128, u16)]) -> Result<(), CheckError> {
+fn initial_members(members: &[(NodeId, u128, u16)]) -> Result<(), CheckError> {
     length("members", members.len(), 1, NODES_MAX)?;
     for &(id, _, count) in members {
         node("members", id)?;

@@ -21,7 +21,7 @@ fn crowd_at_both_ports_leaves_descriptors_for_files() {
     let mut setup = Setup { cores: 1, ..shaped() };
     // Sets the soft and the hard limit: a node would raise the soft one to the hard one.
     let prefix = ["sh", "-c", &format!("ulimit -n {LIMIT} && exec \"$@\""), "sh"].map(str::to_owned).to_vec();
-    setup.places =
+    setup.locations =
         (0..setup.nodes).map(|_| NodeLocation { prefix: prefix.clone(), ..NodeLocation::default() }).collect();
     let mut cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["gallery"]);

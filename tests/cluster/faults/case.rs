@@ -119,11 +119,11 @@ impl Case {
 
     /// The setup for clusters of this part, in the shape of the run. Most faults need a certain number of nodes; the others pass
     /// `shape.nodes`.
-    pub fn setup(&self, nodes: u64, places: Vec<NodeLocation>) -> Setup {
+    pub fn setup(&self, nodes: u64, locations: Vec<NodeLocation>) -> Setup {
         let mut setup = Setup::from_shape(HELIO, self.shape);
         setup.checks_discards = true;
         setup.nodes = nodes;
-        setup.places = places;
+        setup.locations = locations;
         setup.parent = Some(self.folder.clone());
         setup.interrupt = self.interrupt.clone();
         setup.others.clone_from(&self.others);

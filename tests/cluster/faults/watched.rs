@@ -233,8 +233,12 @@ fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) 
     })
 }
 
-fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::NodeLocation>) -> Result<Cluster, Problem> {
-    let mut setup = case.setup(nodes, places);
+fn start_cluster(
+    case: &mut Case,
+    nodes: u64,
+    locations: Vec<cluster::nodes::NodeLocation>,
+) -> Result<Cluster, Problem> {
+    let mut setup = case.setup(nodes, locations);
     setup.settings.extend(["session_idle_seconds = 2", "upload_idle_seconds = 2"].map(str::to_owned));
     let cluster = case.start(setup)?;
     Client::new(cluster.options(Routing::Any, LONG_TIMEOUT))

@@ -22,7 +22,7 @@ const BODY_BYTES: usize = 17 << 20;
 fn start(folder: &Path, drive: Option<&Path>) -> (Cluster, SocketAddr) {
     let http = SocketAddr::from((own_address(), free_ports(own_address(), 1).unwrap()[0]));
     let mut setup = Setup::from_shape(HELIO, Shape { nodes: 1, has_history: false, ..Shape::PLAIN });
-    setup.places = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
+    setup.locations = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
     let settings =
         ["segment_bytes = \"1M\"", "reserve_bytes = \"80M\"", "machine_cpus = 2", &format!("http = \"{http}\"")];
     setup.settings = settings.map(str::to_owned).into();
@@ -130,7 +130,7 @@ pub fn restart(folder: &Path) {
 pub fn full_core(folder: &Path) {
     // Node 3 has space for one file of each of its three cores. All images belong on one of them.
     let mut setup = Setup::from_shape(HELIO, Shape { cores: 3, has_history: false, ..Shape::PLAIN });
-    setup.places = vec![
+    setup.locations = vec![
         NodeLocation::default(),
         NodeLocation::default(),
         NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() },

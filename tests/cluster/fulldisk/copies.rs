@@ -16,8 +16,8 @@ pub const FILESYSTEM_BYTES: u64 = 300 << 20;
 /// A node with images on a new filesystem at `folder`, whose directory `script` has copied. It runs again.
 fn copied(kind: &str, folder: &Path, script: &str, bytes: u64) -> (Cluster, Ledger) {
     small::mount_kind(kind, folder, FILESYSTEM_BYTES);
-    let places = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
-    let mut cluster = Cluster::start(Setup { nodes: 1, cores: 2, drives: 1, places, ..shaped() }).unwrap();
+    let locations = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
+    let mut cluster = Cluster::start(Setup { nodes: 1, cores: 2, drives: 1, locations, ..shaped() }).unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     send_many(&cluster, &mut ledger, "before", 20, 50_000);

@@ -48,7 +48,7 @@ pub fn run(path: &Path) {
         while ballast.write(&[1; 100]).is_ok_and(|written| written > 0) {}
         let dir = DataDir::open(&path, NodeId(1), 1, false).unwrap();
         let found = ChunkFiles::load(&dir, CoreId(0)).unwrap().next().unwrap().unwrap();
-        ChunkFiles::repair(&dir, CoreId(0), &found.start).unwrap_err();
+        ChunkFiles::repair(&dir, CoreId(0), &found.index).unwrap_err();
         let mut file = fs::File::options().append(true).open(&segment).unwrap();
         lengthen(&mut file, |file| file.write_all(&[0; 1 << 20])).unwrap_err();
         assert_eq!([&chunk_file, &segment].map(|path| fs::metadata(path).unwrap().len()), [5_000, 1 << 20]);

@@ -37,9 +37,9 @@ impl Fixture {
     fn new(folder: &Path) -> Fixture {
         let nodes = if is_full() { 3 } else { 1 };
         let bytes = VOLUME_BYTES[usize::from(is_full())] + crate::further_files_bytes();
-        let places = (1..=nodes).map(|number| volume(&folder.join(number.to_string()), bytes)).collect();
+        let locations = (1..=nodes).map(|number| volume(&folder.join(number.to_string()), bytes)).collect();
         let mut cluster =
-            Cluster::start(Setup { nodes, places, has_history: true, parent: Some(folder.into()), ..shaped() })
+            Cluster::start(Setup { nodes, locations, has_history: true, parent: Some(folder.into()), ..shaped() })
                 .unwrap();
         wait_enabled(&mut cluster, 1);
         register(&cluster, &["gallery", "absent", "away", "offline"]);

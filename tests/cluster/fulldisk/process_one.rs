@@ -46,8 +46,8 @@ pub fn run(folder: &Path) {
 
 pub fn frozen_node(_: &Path) {
     let prefix = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"].map(str::to_owned).to_vec();
-    let places = vec![NodeLocation { prefix, ..NodeLocation::default() }];
-    let mut cluster = Cluster::start(Setup { nodes: 1, places, ..shaped() }).unwrap();
+    let locations = vec![NodeLocation { prefix, ..NodeLocation::default() }];
+    let mut cluster = Cluster::start(Setup { nodes: 1, locations, ..shaped() }).unwrap();
     let first = children(cluster.process(1).id())[0];
     for (process, signal) in [(children(first)[0], Signal::STOP), (first, Signal::TERM)] {
         kill_process(Pid::from_raw(process as i32).unwrap(), signal).unwrap();

@@ -87,8 +87,9 @@ impl Network {
 
     /// Where each node runs.
     pub fn places(&self) -> Vec<NodeLocation> {
-        let place = |number| NodeLocation { prefix: self.prefix(number), ip: Some(IpAddr::V4(ip(number))), data: None };
-        (1..=self.keepers.len() as u64).map(place).collect()
+        let location =
+            |number| NodeLocation { prefix: self.prefix(number), ip: Some(IpAddr::V4(ip(number))), data: None };
+        (1..=self.keepers.len() as u64).map(location).collect()
     }
 
     /// Gives each node this bandwidth in each direction, with a queue of 100 ms.

@@ -81,7 +81,7 @@ pub struct Setup {
     pub parent: Option<PathBuf>,
     /// Where each node runs, by node number minus one. Empty: all in this network, at a loopback address of the cluster's
     /// own, with their data in the folder of the cluster.
-    pub places: Vec<NodeLocation>,
+    pub locations: Vec<NodeLocation>,
     /// The folder that `helio keys init` made for this cluster, if its nodes have keys.
     pub keys: Option<PathBuf>,
     /// Once set, every wait ends with an error.
@@ -135,7 +135,7 @@ impl Setup {
             settings: settings.map(str::to_owned).to_vec(),
             log: "info".to_owned(),
             parent: None,
-            places: Vec::new(),
+            locations: Vec::new(),
             keys: None,
             interrupt: Arc::default(),
             observer: |_, _| {},
@@ -188,10 +188,10 @@ impl Cluster {
         let count = usize::try_from(setup.nodes + setup.spare).expect("a handful");
         let ip = own_address();
         let ports = free_ports(ip, 2 * count).map_err(problem(format!("cannot bind to {ip}")))?;
-        let places = setup.places.iter().map(|place| place.ip.unwrap_or(ip)).chain(std::iter::repeat(ip));
+        let locations = setup.locations.iter().map(|location| location.ip.unwrap_or(ip)).chain(std::iter::repeat(ip));
         let addresses = ports
             .chunks(2)
-            .zip(places)
+            .zip(locations)
             .map(|(pair, ip)| Addresses { client: format!("{ip}:{}", pair[0]), peer: format!("{ip}:{}", pair[1]) })
             .collect();
         let processes = (0..count).map(|_| None).collect();
@@ -288,7 +288,7 @@ impl Cluster {
 
     /// The command that starts node `number`; it reads the configuration that `prepare` wrote.
     pub fn command(&self, number: u64) -> Command {
-        let prefix = self.place(number).map_or(&[][..], |place| &place.prefix[..]);
+        let prefix = self.location(number).map_or(&[][..], |location| &location.prefix[..]);
         let other = match self.setup.others.get(slot(number)) {
             Some(other) => Some(other).filter(|_| !self.upgraded.contains(&number)),
             None => self.setup.others.first().filter(|_| self.setup.stays_mixed && number == self.setup.nodes),
@@ -337,7 +337,7 @@ impl Cluster {
             own.peer
         );
         // Networks that a test has made.
-        if self.setup.places.iter().any(|place| place.ip.is_some()) {
+        if self.setup.locations.iter().any(|location| location.ip.is_some()) {
             text.push_str("insecure = true\n");
         }
         if let Some(keys) = &self.setup.keys {
@@ -423,7 +423,7 @@ impl Cluster {
 
     /// A node's data directory.
     pub fn data_path(&self, number: u64) -> PathBuf {
-        let elsewhere = self.place(number).and_then(|place| place.data.clone());
+        let elsewhere = self.location(number).and_then(|location| location.data.clone());
         elsewhere.unwrap_or_else(|| self.folder().join(format!("node{number}")))
     }
 
@@ -439,8 +439,8 @@ impl Cluster {
         self.setup.first_cores.get(slot(number)).copied().unwrap_or(self.setup.cores)
     }
 
-    fn place(&self, number: u64) -> Option<&NodeLocation> {
-        self.setup.places.get(slot(number))
+    fn location(&self, number: u64) -> Option<&NodeLocation> {
+        self.setup.locations.get(slot(number))
     }
 
     /// The file with everything that a node printed.
@@ -546,7 +546,7 @@ impl Cluster {
     fn wait_ports_free(&self, number: u64) -> Result<(), Problem> {
         let Addresses { client, peer } = self.address(number);
         // Ports in another network cannot be bound from here, but connections to them must be refused.
-        let is_elsewhere = self.place(number).is_some_and(|place| place.ip.is_some());
+        let is_elsewhere = self.location(number).is_some_and(|location| location.ip.is_some());
         let look = |address: &str| if is_elsewhere { refuses(address) } else { TcpListener::bind(address).map(drop) };
         wait_for_ports(number, || look(client).and_then(|()| look(peer)))
     }

@@ -390,7 +390,7 @@ impl Node {
             PeerMessage::LogEntries { entries } => {
                 let newest = entries.iter().map(|entry| entry.term).max().unwrap_or_default();
                 self.replaced = self.replaced.max(newest).max(self.manager.status().term);
-                self.manager.on_passed(from, entries, &mut effects);
+                self.manager.on_entries_relayed(from, entries, &mut effects);
             }
             PeerMessage::Heartbeat { term, committed, parent } => {
                 self.manager.on_observer_heartbeat(

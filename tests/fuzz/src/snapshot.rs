@@ -32,8 +32,7 @@ pub fn check(data: &[u8]) {
     check_parts(&file, loaded.is_some());
     let Some((id, mut state)) = loaded else { return };
     let again = written(&mut state, id);
-    let (same_id, mut same) =
-        load(&again, CLUSTER, &NO_PAGES).expect("a state that was loaded is written completely");
+    let (same_id, mut same) = load(&again, CLUSTER, &NO_PAGES).expect("a state that was loaded is written completely");
     assert_eq!((same_id, same.counts()), (id, state.counts()));
     assert_eq!(written(&mut same, id), again);
 }

@@ -512,7 +512,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Grants {
             request: REQUEST,
             page: GrantPage { grants: vec![grant()], more: false },
-            restrictions: vec![terms()],
+            restrictions: vec![restrictions()],
         },
         ClientReply::Waiting {
             request: REQUEST,
@@ -1214,7 +1214,11 @@ pub fn pieces() -> Vec<SnapshotPiece> {
             undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..SnapshotPiece::default()
         },
-        SnapshotPiece { grants: vec![Arc::new(grant())], restrictions: vec![terms()], ..SnapshotPiece::default() },
+        SnapshotPiece {
+            grants: vec![Arc::new(grant())],
+            restrictions: vec![restrictions()],
+            ..SnapshotPiece::default()
+        },
         SnapshotPiece { head: Some(chained), ..SnapshotPiece::default() },
         pools::outputs_piece(),
         archived,
@@ -1270,6 +1274,6 @@ fn as_result(message: &Message) -> Option<Message> {
     Some(message)
 }
 
-fn terms() -> KeyRestrictions {
+fn restrictions() -> KeyRestrictions {
     KeyRestrictions { key: grant().key, is_restricted: true, parent: Some(KeyId([6; 32])), link: Some(KeyId([5; 32])) }
 }

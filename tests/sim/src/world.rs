@@ -50,7 +50,7 @@ pub(crate) enum WorldEvent {
     /// A blocked connection may have waited long enough.
     Timeout(Connection),
     /// What the connections of a core have found out.
-    Told {
+    DelayedInput {
         at: CoreAddress,
         start: u64,
         input: Box<Input>,
@@ -117,7 +117,7 @@ impl WorldEvent {
             WorldEvent::Input { to, start, .. } | WorldEvent::HungUp { to, start, .. } => Some((to.node, *start)),
             WorldEvent::Done { at, start, .. }
             | WorldEvent::Turn { at, start }
-            | WorldEvent::Told { at, start, .. }
+            | WorldEvent::DelayedInput { at, start, .. }
             | WorldEvent::ClaimsTaken { at, start }
             | WorldEvent::Unreachable { at, start, .. } => Some((at.node, *start)),
             WorldEvent::Moving(Keepalive::Lane { to, start, .. } | Keepalive::Arriving { to, start, .. }) => {
@@ -428,7 +428,7 @@ impl World {
             WorldEvent::Moving(keepalive) => self.on_keepalive(keepalive),
             WorldEvent::Packet(way) => self.on_packet(way),
             WorldEvent::Timeout(connection) => self.on_timeout(connection),
-            WorldEvent::Told { at, input, .. } => self.input(at, *input),
+            WorldEvent::DelayedInput { at, input, .. } => self.input(at, *input),
             WorldEvent::Tick { node, start } => {
                 self.take_all_waiting(node);
                 self.report_carried(node);
@@ -761,7 +761,7 @@ impl World {
             Effect::PeerAddress { .. }
             | Effect::OptionIgnored(_)
             | Effect::Revoked { .. }
-            | Effect::KeyTerms { .. }
+            | Effect::KeyRestrictions { .. }
             | Effect::ThrottleClient { .. } => {
                 return;
             }

@@ -12,7 +12,7 @@ use proto::timelines::Timelines;
 use serde::Serialize;
 
 use crate::access::archives;
-use crate::error::{Error, Remainder};
+use crate::error::{Error, RemainingWork};
 use crate::inboxes::history::PagedSearch;
 use crate::observer::{Notice, Observer, Task, TaskObserver};
 
@@ -152,7 +152,7 @@ impl Refill<'_> {
                 None => {}
             }
         }
-        written.map_err(|error| Error::from(error).unfinished(Remainder::Unknown))
+        written.map_err(|error| Error::from(error).unfinished(RemainingWork::Unknown))
     }
 
     fn read(&mut self, found: &FoundImage) -> Result<Option<Bytes>, ClientError> {

@@ -24,7 +24,7 @@ pub fn slots(
     faults: &mut Vec<FileFault>,
 ) -> Option<(PathBuf, Vec<Slot>)> {
     let found = file.map_err(|error| faults.push(FileFault::new(error.path(), &error))).ok()?;
-    let path = view.chunk_path(core, found.start.file);
+    let path = view.chunk_path(core, found.index.file);
     faults.extend(found.repairs.iter().map(|repair| match repair {
         FileRepair::ChunkFileLength { found, .. } => FileFault::new(&path, format!("is cut off at {found} bytes")),
         _ => FileFault::new(&path, "its header is damaged"),
@@ -32,6 +32,6 @@ pub fn slots(
     if found.damaged_slots > 0 {
         faults.push(FileFault::new(&path, "its chunk index is damaged, so all of the file was read"));
     }
-    let (_, slots) = DriveSpace::recover([found.start], FilesystemSpace { free_bytes: 0 }, 0);
+    let (_, slots) = DriveSpace::recover([found.index], FilesystemSpace { free_bytes: 0 }, 0);
     Some((path, slots))
 }

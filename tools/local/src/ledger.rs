@@ -119,8 +119,8 @@ impl Ledger {
                 found.describe_first(|| format!("{receiver}: place {} follows {}", pair[1].seq, pair[0].seq));
             }
         }
-        let mut places: HashMap<usize, usize> = HashMap::new();
-        for (place, image) in received.iter().enumerate() {
+        let mut positions: HashMap<usize, usize> = HashMap::new();
+        for (position, image) in received.iter().enumerate() {
             let known = self.by_name.get(&image.name).copied();
             let Some(number) = known.filter(|&number| self.sent[number].is_for(receiver)) else {
                 found.unexpected += 1;
@@ -130,9 +130,9 @@ impl Ledger {
                 });
                 continue;
             };
-            if let Some(before) = places.insert(number, place) {
+            if let Some(before) = positions.insert(number, position) {
                 found.duplicates += 1;
-                found.describe_first(|| format!("{receiver}: {} came twice, {before} and {place}", image.name));
+                found.describe_first(|| format!("{receiver}: {} came twice, {before} and {position}", image.name));
             }
             if self.sent[number].image.is_some_and(|expected| expected != image.image) {
                 found.wrong_ids += 1;
@@ -146,18 +146,19 @@ impl Ledger {
             }
         }
         for sent in self.for_receiver(receiver).filter(|sent| sent.accepted.is_some()) {
-            if !places.contains_key(&self.by_name[&sent.name]) {
+            if !positions.contains_key(&self.by_name[&sent.name]) {
                 found.lost += 1;
                 found.describe_first(|| format!("{receiver}: {} was accepted and did not come", sent.name));
             }
         }
-        self.check_order(receiver, &places, &mut found);
+        self.check_order(receiver, &positions, &mut found);
         found
     }
 
     /// An image that was accepted before another was begun must come before it.
-    fn check_order(&self, receiver: &str, places: &HashMap<usize, usize>, found: &mut LedgerFindings) {
-        let mut in_order: Vec<(usize, usize)> = places.iter().map(|(&number, &place)| (place, number)).collect();
+    fn check_order(&self, receiver: &str, positions: &HashMap<usize, usize>, found: &mut LedgerFindings) {
+        let mut in_order: Vec<(usize, usize)> =
+            positions.iter().map(|(&number, &position)| (position, number)).collect();
         in_order.sort_unstable();
         let mut last_begun: Option<usize> = None; // of those so far, the one that was begun last
         for (_, number) in in_order {

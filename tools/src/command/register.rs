@@ -121,17 +121,17 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     let start = limit_changes::confirm(loss, arguments.yes)?;
     let sealing = if arguments.seal { Some(RecipientKey::prepare(client, arguments, name)?) } else { None };
     let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
-    let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
+    let RegisterOutcome { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
         (true, _) => configure(client, arguments, name, public, start)?,
-        (false, true) => Registered { inbox: client.register_sealed(name, public)?, ..Registered::default() },
+        (false, true) => RegisterOutcome { inbox: client.register_sealed(name, public)?, ..RegisterOutcome::default() },
         // A full log refuses registering, but must take the retention that frees space.
         (false, false)
             if retention.is_some()
                 && let Some(known) = history::for_inbox(client, name)? =>
         {
-            Registered { inbox: known.inbox, ..Registered::default() }
+            RegisterOutcome { inbox: known.inbox, ..RegisterOutcome::default() }
         }
-        (false, false) => Registered { inbox: client.register(name)?, ..Registered::default() },
+        (false, false) => RegisterOutcome { inbox: client.register(name)?, ..RegisterOutcome::default() },
     };
     let mut fields = json!({ "name": name, "inbox": inbox.0 });
     if arguments.has_rules() {
@@ -231,7 +231,7 @@ fn explain_retention(
 }
 
 #[derive(Default)]
-struct Registered {
+struct RegisterOutcome {
     inbox: InboxId,
     /// The inbox's kind and its rules, in words.
     words: Vec<String>,
@@ -244,7 +244,7 @@ fn configure(
     name: &str,
     public: &str,
     start: LimitStart,
-) -> Result<Registered, Failure> {
+) -> Result<RegisterOutcome, Failure> {
     let change = arguments.rules.change();
     let at_once = if start == LimitStart::Now { change } else { change.without_limits() };
     let inbox = client.configure(name, arguments.pool, at_once, public)?;
@@ -253,7 +253,7 @@ fn configure(
         client.postpone_limits(Some(&status), change.limits(), GRACE)?;
     }
     let words = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules)).collect();
-    Ok(Registered { inbox, words, postponed: postponed_of(client, Some(inbox))? })
+    Ok(RegisterOutcome { inbox, words, postponed: postponed_of(client, Some(inbox))? })
 }
 
 /// The recipient key of a name that is being registered.

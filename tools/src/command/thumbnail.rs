@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use clap::Args;
 use gateway::ThumbnailDecoder;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
-use thumbnailer::{DecodeError, FILE_BYTES_MAX};
+use thumbnailer::{FILE_BYTES_MAX, ImageDecodeError};
 
 use crate::terminal::exit::{Cause, Failure};
 
@@ -37,7 +37,7 @@ pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
     if thumbnailer::format_of(&file).is_ok() {
         input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;
     }
-    let made: Result<Vec<u8>, DecodeError> = thumbnailer::decode(&file, arguments.side)
+    let made: Result<Vec<u8>, ImageDecodeError> = thumbnailer::decode(&file, arguments.side)
         .and_then(|small| thumbnailer::to_jpeg(small, ThumbnailDecoder::OUTPUT_BYTES_MAX));
     match made {
         Ok(jpeg) => io::stdout().write_all(&jpeg).and_then(|()| io::stdout().flush()).map_err(failed),

@@ -22,7 +22,7 @@ pub fn start_forwarding(options: Options) {
             thread::sleep(INTERVAL);
             let refusals = counter.take_refusals();
             let send = |node: &String| {
-                heliograph::count_refusals(&refusals, node, options.key.as_ref(), options.cluster, TIMEOUT).is_ok()
+                heliograph::report_refusals(&refusals, node, options.key.as_ref(), options.cluster, TIMEOUT).is_ok()
             };
             if !refusals.is_empty() && !options.nodes.iter().any(send) {
                 tracing::debug!(target: LOG_TARGET, ?refusals, "no node has counted these refusals");

@@ -63,7 +63,7 @@ impl AgeingCluster {
                 let point = drive.parent().expect("it lies in its mount");
                 mounts.push(volumes::mount(point, store_bytes / 10 * tenths + OVERHEAD_BYTES, in_memory)?);
             }
-            setup.places.push(NodeLocation { data: Some(drives[0].clone()), ..NodeLocation::default() });
+            setup.locations.push(NodeLocation { data: Some(drives[0].clone()), ..NodeLocation::default() });
             let further = drives[1..].iter().flat_map(|drive| ["--drive".to_owned(), drive.display().to_string()]);
             layout.flags.push(further.collect());
         }

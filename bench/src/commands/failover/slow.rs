@@ -116,7 +116,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
         for number in 1..=layout.setup.nodes {
             let (volume, place) = drive(folder.path(), number).map_err(BenchError::from_cause)?;
             volumes.push(volume);
-            layout.setup.places.push(place);
+            layout.setup.locations.push(place);
         }
     }
     let mut testbed = layout.start()?;
@@ -125,7 +125,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
     let healthy = flow(arguments, &options, &receivers, WARM_UP)?;
 
     let leader = testbed.wait_ready()?;
-    let (victim, observer) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
+    let (victim, reporter) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
     let slowed = thread::scope(|scope| {
         let load = scope.spawn(|| flow(arguments, &options, &receivers, WARM_UP + GRACE));
         thread::sleep(WARM_UP);
@@ -141,7 +141,7 @@ fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result
         }
         parallel::join(load)
     })?;
-    let is_marked = testbed.status(observer)?.slow.iter().map(|node| node.0).eq([victim]);
+    let is_marked = testbed.status(reporter)?.slow.iter().map(|node| node.0).eq([victim]);
     for volume in &volumes {
         volume.drive().delay_flushes(Duration::ZERO);
     }
@@ -179,18 +179,18 @@ fn register(testbed: &Testbed) -> Result<Vec<String>, BenchError> {
     Ok(names)
 }
 
-/// Sends a stream to each receiver, and times it from `timed` on.
+/// Sends a stream to each receiver, and times it from `warm_up` on.
 fn flow(
     arguments: &SlowArguments,
     options: &Options,
     receivers: &[String],
-    timed: Duration,
+    warm_up: Duration,
 ) -> Result<SlowPhase, BenchError> {
     let contents = stream::noise(8, arguments.size);
     let rate = Some(f64::from(arguments.rate) / receivers.len() as f64);
     let plan =
-        |receiver| StreamPlan::new(contents.clone(), &[receiver], arguments.in_flight, timed + arguments.seconds);
-    let send = |receiver| stream::run_timing(options, &StreamPlan { rate, ..plan(receiver) }, timed);
+        |receiver| StreamPlan::new(contents.clone(), &[receiver], arguments.in_flight, warm_up + arguments.seconds);
+    let send = |receiver| stream::run_timing(options, &StreamPlan { rate, ..plan(receiver) }, warm_up);
     let mut phase = SlowPhase { accepted: histogram(), delivered: histogram(), audit: DeliveryAudit::default() };
     for outcome in parallel::map(receivers, send)? {
         phase.accepted += outcome.accepted;

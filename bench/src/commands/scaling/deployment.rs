@@ -16,13 +16,13 @@ pub fn start(
     copies: u8,
     program: &Path,
     dir: &Path,
-    places: Vec<NodeLocation>,
+    locations: Vec<NodeLocation>,
 ) -> Result<Testbed, BenchError> {
     let mut layout = TestbedLayout::new(dir, case.cores)?.run_by(Some(program))?;
     layout.has_keys = true;
     layout.gateways = if case.from == Language::Python { Gateways::InNodes } else { Gateways::None };
     layout.setup.nodes = case.nodes;
-    layout.setup.places = places;
+    layout.setup.locations = locations;
     layout.setup.has_history = true;
     layout.setup.settings = vec![
         format!("copies = {}", case.nodes.min(copies.into())),

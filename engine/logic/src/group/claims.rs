@@ -70,12 +70,12 @@ impl ClaimNotifier {
     }
 
     /// Whether the cores may still lack claims. If so, they must not be told that an image is decided.
-    pub fn is_walking(&self) -> bool {
+    pub fn is_sending_all_claims(&self) -> bool {
         self.walk.is_some() && !Mutant::DecidedDuringWalk.is_planted()
     }
 
     /// A core is ready for the next batch. Sends it once all cores are.
-    pub fn on_taken(&mut self, cx: &mut Context<'_>, state: &State) {
+    pub fn on_core_ready(&mut self, cx: &mut Context<'_>, state: &State) {
         self.cores_awaited -= 1;
         if self.cores_awaited > 0 {
             return;

@@ -26,7 +26,7 @@ fn walk_never_claims_what_was_freed_since_it_began() {
     };
     let mut claims = ClaimNotifier::new(NodeId(1), Incarnation(1), 1, &feed.state, cx.out);
     for upto in [3, 4, 7, 7] {
-        with_tiny_pages(|| claims.on_taken(&mut cx, &feed.state));
+        with_tiny_pages(|| claims.on_core_ready(&mut cx, &feed.state));
         let record = RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] };
         let outcome = feed.apply(record.clone());
         claims.on_record(&feed.state, feed.state.applied(), &record, &outcome);
@@ -48,5 +48,5 @@ fn walk_never_claims_what_was_freed_since_it_began() {
             other => assert!(matches!(other, Effect::Notify { .. }), "all notes take one lane"),
         }
     }
-    assert_eq!((kept, claims.is_walking()), ([8, 9].into(), false));
+    assert_eq!((kept, claims.is_sending_all_claims()), ([8, 9].into(), false));
 }

@@ -111,7 +111,7 @@ pub(crate) fn offline_config(node: NodeId, cores: u16) -> ShardConfig {
         address: CoreAddress { node, core: CoreId(0) },
         cores,
         entropy: [1; 4],
-        directory: 0,
+        copy_id: 0,
         members: Vec::new(),
         copies: 0,
         image_bytes_max: 1 << 20,

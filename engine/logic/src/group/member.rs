@@ -137,12 +137,12 @@ impl GroupMember {
             log_exhausted_since: None,
             last_accepted_at: None,
             is_removed: false,
-            restore_detector: RestoreDetector::new(config.directory),
+            restore_detector: RestoreDetector::new(config.copy_id),
         };
         if running.was_removed(identity.node) {
             return Err(ShardStartError::new(TEXT_OF_REMOVED)); // Rejoining is no remedy here.
         }
-        if let Some(error) = running.why_replaced(identity.node) {
+        if let Some(error) = running.why_directory_is_outdated(identity.node) {
             return Err(error);
         }
         if let Some(text) = running.why_outdated() {
@@ -193,11 +193,11 @@ impl GroupMember {
                     cx.out,
                 );
                 if let Some(parent) = manager.late_parent() {
-                    reachability.suspect(parent);
+                    reachability.start_pinging(parent);
                 }
             }
             PeerMessage::FollowLog { after, restarts } => manager.on_follow(from.node, after, restarts),
-            PeerMessage::LogEntries { entries } => manager.on_passed(from.node, entries, cx.out),
+            PeerMessage::LogEntries { entries } => manager.on_entries_relayed(from.node, entries, cx.out),
             PeerMessage::LogRepairQuery { nonce, last } => {
                 if let Some(reply) = manager.on_repair_query(from.node, nonce, last) {
                     cx.send(from, reply);
@@ -248,10 +248,16 @@ impl GroupMember {
             }
             PeerMessage::Lag { lag_us } => duties.on_lag(from.node, Duration::from_micros(lag_us), cx.now),
             PeerMessage::Ping { unreached } => {
-                reachability.on_ping(cx, from.node, unreached, manager.can_lead(), self.lag_reporter.port.peaks());
+                reachability.on_ping(
+                    cx,
+                    from.node,
+                    unreached,
+                    manager.can_lead(),
+                    self.lag_reporter.network_port.peaks(),
+                );
             }
             PeerMessage::Pong { reached, peak, nodes_peak } => {
-                self.lag_reporter.port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
+                self.lag_reporter.network_port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
                 if reachability.on_pong(from.node, &reached) && !Mutant::CutLeaderStays.is_planted() {
                     manager.transfer_to(from.node);
                 }
@@ -268,14 +274,14 @@ impl GroupMember {
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
             CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, self.is_near(cx)),
-            CoreNote::Traffic(traffic) => self.lag_reporter.port.add(*traffic),
+            CoreNote::Traffic(traffic) => self.lag_reporter.network_port.add(*traffic),
             CoreNote::Awaited(nodes) => {
                 for node in nodes {
-                    self.reachability.suspect(node);
+                    self.reachability.start_pinging(node);
                 }
             }
-            CoreNote::ClaimsReady => self.claims.on_taken(cx, &self.state),
-            CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
+            CoreNote::ClaimsReady => self.claims.on_core_ready(cx, &self.state),
+            CoreNote::Unclaimed { .. } if self.claims.is_sending_all_claims() => {}
             // A member that may come back may still have the lost descriptions.
             CoreNote::GiveUp if self.is_missing_a_member() => {}
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
@@ -370,7 +376,7 @@ impl GroupMember {
             Some(member) if !member.up => self.lag_reporter.flaps.on_down(
                 cx.now,
                 last_heard.awake_since(),
-                self.lag_reporter.port.last_silent_at(),
+                self.lag_reporter.network_port.last_silent_at(),
             ),
             Some(_) if self.catch_up.is_done(self.state.applied()) => self.lag_reporter.flaps.on_serving(),
             Some(_) | None => {}
@@ -402,7 +408,7 @@ impl GroupMember {
         if let LeaderRequest::MarkUp { node, .. } = request.body
             && self.manager.is_serving()
         {
-            self.reachability.suspect(node);
+            self.reachability.start_pinging(node);
         }
         // Check before forwarding: an older node could not read the request, or would drop a part of it.
         let mut refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
@@ -425,7 +431,7 @@ impl GroupMember {
         loop {
             if may_propose(&self.state, &self.manager) {
                 let term = self.manager.status().term;
-                let directory = self.restore_detector.directory();
+                let directory = self.restore_detector.copy_id();
                 self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
             } else if self.manager.is_serving() {
                 self.duties.open_log(&self.state, &self.membership, config, cx.now);
@@ -542,8 +548,8 @@ impl GroupMember {
 
     /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
     fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &CommittedEntry, audience: &mut Audience) -> bool {
-        let kinds = |state: &State| (state.inboxes().pools().len(), state.inboxes().sealed().len());
-        let before = kinds(&self.state);
+        let pool_and_seal_counts = |state: &State| (state.inboxes().pools().len(), state.inboxes().sealed().len());
+        let before = pool_and_seal_counts(&self.state);
         let routes = self.state.routes().revision();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
             cx.out.push(Effect::Fatal { text: error.text, remedy: error.remedy });
@@ -573,7 +579,7 @@ impl GroupMember {
         matches!(
             outcome,
             ApplyOutcome::Formed | ApplyOutcome::RingChanged | ApplyOutcome::Changed | ApplyOutcome::Removed(_)
-        ) || kinds(&self.state) != before
+        ) || pool_and_seal_counts(&self.state) != before
             || self.state.routes().revision() != routes
     }
 
@@ -731,7 +737,7 @@ impl GroupMember {
         }
         if self.was_removed(cx.me.node) {
             self.end_as_removed(cx);
-        } else if let Some(error) = self.why_replaced(cx.me.node) {
+        } else if let Some(error) = self.why_directory_is_outdated(cx.me.node) {
             cx.out.push(Effect::Fatal { text: error.text, remedy: error.remedy });
         }
     }
@@ -763,7 +769,7 @@ impl GroupMember {
     }
 
     /// Why this node must stop, if another directory has replaced its own.
-    fn why_replaced(&self, node: NodeId) -> Option<ShardStartError> {
+    fn why_directory_is_outdated(&self, node: NodeId) -> Option<ShardStartError> {
         let known = self.state.members().incarnation_of(node);
         let own = self.membership.incarnation;
         if let Some(member) = self.state.ring().member(node)
@@ -807,6 +813,7 @@ impl GroupMember {
             && known.restored == self.state.timelines().restored()
             && (&known.unreachable, known.is_isolated) == (unreached, is_isolated)
             && Arc::ptr_eq(&known.links, self.state.links().all())
+            // Restrictions change only together with the grants.
             && Arc::ptr_eq(&known.grants, self.state.keys().grants())
             && Arc::ptr_eq(&known.capacities, self.state.cluster().capacities())
             && Arc::ptr_eq(&known.routes, self.state.routes().rules())
@@ -833,7 +840,7 @@ impl GroupMember {
             log_growth_bytes,
             links: Arc::clone(self.state.links().all()),
             grants: Arc::clone(self.state.keys().grants()),
-            terms: Arc::clone(self.state.keys().terms()),
+            restrictions: Arc::clone(self.state.keys().restrictions()),
             capacities: Arc::clone(self.state.cluster().capacities()),
             routes: Arc::clone(self.state.routes().rules()),
             pools: Arc::clone(self.state.inboxes().pools()),
@@ -891,7 +898,7 @@ impl GroupMember {
             copies_down: self.state.copies_down(),
             damaged: self.state.images().damaged(),
             stored: self.state.images().stored_per_node(),
-            undecided: self.duties.proposer.load(ShardUsage::default()).undecided,
+            undecided: self.duties.proposer.add_usage(ShardUsage::default()).undecided,
             version: self.gate.runs(),
             enabled: self.state.enabled(),
             is_enabling: self.gate.is_enabling(&self.state, now),

@@ -110,7 +110,7 @@ impl State {
         self.deduplication.sweep(self.log_time);
         self.apply_due_postponed();
         let State { cluster, keys, images, inboxes, history, routes, .. } = &*self;
-        let step = audit_steps::audit_step(
+        let step = audit_steps::audit_draft(
             &audit_steps::StateBefore { cluster, keys, images, inboxes, history, routes },
             record,
         );
@@ -165,7 +165,7 @@ impl State {
             // Keys.
             RecordBody::Grant(grant) => self.keys.grant(grant, wall_time),
             RecordBody::Restrict(grant) => self.keys.restrict(grant, wall_time),
-            RecordBody::Revoke { key } => self.keys.revoke(*key, wall_time),
+            RecordBody::Revoke { key } => self.keys.forget_grant(*key, wall_time),
             RecordBody::SignIn(sign_in) => self.keys.sign_in(sign_in, wall_time),
             // Names.
             RecordBody::Register { name, seal } => self.register(index, name, seal),

@@ -97,7 +97,7 @@ impl StateFixture {
     }
 
     /// How an image stands for a sender that asks with the same name and these receivers.
-    fn standing(
+    fn status_of(
         &self,
         session: SessionId,
         sequence: u64,
@@ -128,8 +128,8 @@ fn member(node: u64) -> Member {
     Member::new(NodeId(node))
 }
 
-fn holder(node: u64, life: u32) -> Holder {
-    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(life) }
+fn holder(node: u64, incarnation: u32) -> Holder {
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(incarnation) }
 }
 
 fn holders() -> Vec<Holder> {
@@ -155,13 +155,13 @@ fn a_record_that_comes_again_changes_nothing_and_the_retry_gets_the_first_answer
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 1);
     let index = LogIndex(feed.index);
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 0);
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: holders() });
+    assert_eq!(feed.status_of(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: holders() });
     feed.apply(RecordBody::Acked { upto: vec![(gallery, InboxSeq(1))] });
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 0, "also after the acknowledgement");
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: vec![] });
+    assert_eq!(feed.status_of(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: vec![] });
     assert_eq!(feed.inbox(gallery), []);
     assert_eq!(feed.ready(session, 2, 2, &[gallery]), 1);
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Refused(Refusal::AlreadyFinished));
+    assert_eq!(feed.status_of(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Refused(Refusal::AlreadyFinished));
     assert_eq!(feed.inbox(gallery), [(2, 2)]);
 }
 
@@ -173,9 +173,9 @@ fn an_image_stands_for_its_bytes_its_name_and_its_receivers() {
     let session = feed.session();
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
     let other = AcceptanceStatus::Refused(Refusal::DifferentBytes);
-    assert_eq!(feed.standing(session, 1, BYTES, &["a", "b"]), other);
-    assert_eq!(feed.standing(session, 1, BYTES, &["b"]), other);
-    assert_eq!(feed.standing(session, 1, Fingerprint { length: 10, checksum: 2 }, &["a"]), other);
+    assert_eq!(feed.status_of(session, 1, BYTES, &["a", "b"]), other);
+    assert_eq!(feed.status_of(session, 1, BYTES, &["b"]), other);
+    assert_eq!(feed.status_of(session, 1, Fingerprint { length: 10, checksum: 2 }, &["a"]), other);
 }
 
 #[test]
@@ -209,15 +209,15 @@ fn a_retry_that_cannot_be_judged_gets_an_error() {
     let mut feed = StateFixture::new();
     let a = feed.register("a");
     let session = feed.session();
-    assert_eq!(feed.standing(SessionId(99), 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
+    assert_eq!(feed.status_of(SessionId(99), 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
-    assert_eq!(feed.standing(session, SESSION_WINDOW, BYTES, &["a"]), AcceptanceStatus::Open);
-    let beyond = feed.standing(session, SESSION_WINDOW + 1, BYTES, &["a"]);
+    assert_eq!(feed.status_of(session, SESSION_WINDOW, BYTES, &["a"]), AcceptanceStatus::Open);
+    let beyond = feed.status_of(session, SESSION_WINDOW + 1, BYTES, &["a"]);
     assert_eq!(beyond, AcceptanceStatus::Refused(Refusal::OutOfWindow));
     feed.time_ms = 9000;
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: 8000 });
     assert_eq!(feed.ready(session, 2, 1, &[a]), 0);
-    assert_eq!(feed.standing(session, 2, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
+    assert_eq!(feed.status_of(session, 2, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
 }
 
 #[test]
@@ -370,10 +370,10 @@ fn image_that_is_decided_stays_so() {
     let session = feed.session();
     assert_eq!(feed.refuse(session, 1), ApplyOutcome::Refused);
     assert_eq!(feed.ready(session, 1, 1, &[a]), 0);
-    assert_eq!(feed.standing(session, 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::UnknownReceiver));
+    assert_eq!(feed.status_of(session, 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::UnknownReceiver));
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
     assert_eq!(feed.refuse(session, 2), ApplyOutcome::Ignored);
-    assert!(matches!(feed.standing(session, 2, BYTES, &["a"]), AcceptanceStatus::Ready { .. }));
+    assert!(matches!(feed.status_of(session, 2, BYTES, &["a"]), AcceptanceStatus::Ready { .. }));
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn name_that_is_registered_again_begins_empty_and_gets_nothing_from_before() {
     let anew = feed.register("a");
     assert!(anew > a);
     assert!(
-        matches!(feed.standing(session, 1, BYTES, &["a", "b"]), AcceptanceStatus::Ready { .. }),
+        matches!(feed.status_of(session, 1, BYTES, &["a", "b"]), AcceptanceStatus::Ready { .. }),
         "the sender tries again"
     );
     assert_eq!(feed.ready(session, 2, 1, &[anew]), 1);
@@ -470,7 +470,7 @@ fn clients_may_ask_for_any_place_of_an_inbox() {
     assert_eq!(places(3), (vec![], false));
     assert_eq!(places(u64::MAX), (vec![], false));
     let at = |place| {
-        feed.state.reader().piece_at("gallery", InboxSeq(place), 0, false).map(|piece| piece.entry.image.sequence.0)
+        feed.state.reader().chunk_at("gallery", InboxSeq(place), 0, false).map(|piece| piece.entry.image.sequence.0)
     };
     assert_eq!((at(2), at(3)), (Ok(2), Ok(3)));
     assert_eq!([0, 1, 4, u64::MAX].map(at), [Err(Refusal::NotWaiting); 4]);

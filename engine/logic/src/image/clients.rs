@@ -21,7 +21,7 @@ use proto::versions::{VersionReport, mismatch};
 use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER_TEXT, RecentRefusals};
-use crate::image::rights::{check_right, check_terms, grant_of, key_of, redact_status, visible_status};
+use crate::image::rights::{check_restrictions, check_right, grant_of, key_of, redact_status, visible_status};
 use crate::image::unknown_keys::UnknownKeys;
 use crate::io::context::Context;
 use crate::io::events::{Caller, ConnId, CoreNote};
@@ -49,7 +49,7 @@ struct ConnectedClient {
     caller: Caller,
     /// The client's rights. `None` allows everything.
     grant: Option<Arc<Grant>>,
-    terms: KeyRestrictions,
+    restrictions: KeyRestrictions,
     /// This node was already marked as slow when the client connected.
     connected_while_slow: bool,
     // The last ring epoch that the client was told.
@@ -63,15 +63,21 @@ struct ConnectedClient {
 impl ConnectedClient {
     /// A derived key has no account of its own, since a client can make many.
     fn quota_owner(&self, conn: ConnId) -> QuotaOwner {
-        self.terms.parent.map_or(QuotaOwner::new(self.caller, conn), QuotaOwner::Key)
+        self.restrictions.parent.map_or(QuotaOwner::new(self.caller, conn), QuotaOwner::Key)
     }
 
-    fn guide(&self, cx: &Context<'_>) -> HomeInfo {
-        if self.is_sender { cx.view.guide_for_sender(&self.name, cx.me.node) } else { cx.view.guide(&self.name) }
+    fn home_info(&self, cx: &Context<'_>) -> HomeInfo {
+        if self.is_sender {
+            cx.view.home_info_for_sender(&self.name, cx.me.node)
+        } else {
+            cx.view.home_info(&self.name)
+        }
     }
 
     fn author(&self, grants: &GrantMap) -> Author {
-        let Some(key) = self.terms.parent.or(key_of(self.caller)) else { return Author::new(ANONYMOUS_NAME, "") };
+        let Some(key) = self.restrictions.parent.or(key_of(self.caller)) else {
+            return Author::new(ANONYMOUS_NAME, "");
+        };
         let name = grants.get(&key).map(|grant| &*grant.name);
         Author::new(name.unwrap_or(ADMIN_NAME), &key.short())
     }
@@ -90,15 +96,20 @@ impl ClientStage {
             return cx.disconnect(conn, Refusal::NotReady, why);
         }
         let key = key_of(caller);
-        let terms = terms_of(cx, caller);
+        let restrictions = restrictions_of(cx, caller);
         let is_revoked = key.and_then(|key| cx.view.grants.get(&key)).is_some_and(|grant| grant.is_revoked());
         let grant = match grant_of(&cx.view.grants, caller, cx.now) {
-            Ok(_) if [key, terms.parent, terms.link].iter().flatten().any(|key| cx.view.revoking.contains(key)) => {
+            Ok(_)
+                if [key, restrictions.parent, restrictions.link]
+                    .iter()
+                    .flatten()
+                    .any(|key| cx.view.revoking.contains(key)) =>
+            {
                 return cx.disconnect(conn, Refusal::NotReady, KEY_UNVERIFIED_TEXT);
             }
             Ok(grant) => grant,
             // The revocation of a sign-in is final, so there is no need to wait for newer grants.
-            Err(_) if is_revoked && terms.parent.is_some() => {
+            Err(_) if is_revoked && restrictions.parent.is_some() => {
                 return cx.disconnect(conn, Refusal::NotPermitted, "this sign-in was revoked: sign in again");
             }
             Err(why) if is_revoked => return self.reject_handshake(cx, conn, Refusal::NotPermitted, why),
@@ -117,13 +128,13 @@ impl ClientStage {
         if self.conns.len() >= CONNECTIONS_MAX {
             return self.reject_handshake(cx, conn, Refusal::Busy, "this core has too many connections; try again");
         }
-        let home_info = cx.view.guide(if let CoreSelector::Client(name) = target { name } else { "" });
+        let home_info = cx.view.home_info(if let CoreSelector::Client(name) = target { name } else { "" });
         self.conns.insert(
             conn,
             ConnectedClient {
                 caller,
                 grant,
-                terms,
+                restrictions,
                 connected_while_slow: is_own_node_slow(cx),
                 epoch: home_info.epoch,
                 name: home_info.name.clone(),
@@ -193,7 +204,7 @@ impl ClientStage {
         };
         if client.epoch != cx.view.ring.epoch() {
             client.epoch = cx.view.ring.epoch();
-            cx.reply(conn, ClientReply::HomeInfo(client.guide(cx)));
+            cx.reply(conn, ClientReply::HomeInfo(client.home_info(cx)));
         }
         true
     }
@@ -202,7 +213,7 @@ impl ClientStage {
     pub fn authorize(&mut self, cx: &Context<'_>, conn: ConnId, message: &ClientRequest) -> Option<Rejection> {
         let class = message.class();
         let client = self.conns.get(&conn)?;
-        if let Some(why) = check_terms(&client.terms, class) {
+        if let Some(why) = check_restrictions(&client.restrictions, class) {
             return Some(Rejection::new(Refusal::NotPermitted, why));
         }
         if let Some(why) = client.grant.as_deref().and_then(|grant| check_right(grant, class.right)) {
@@ -290,7 +301,7 @@ impl ClientStage {
         // Not for good: the client may have a new key file by now. If not, its next hello is refused.
         for (&conn, client) in &self.conns {
             match grant_of(&cx.view.grants, client.caller, cx.now) {
-                Ok(grant) if grant == client.grant && terms_of(cx, client.caller) == client.terms => {}
+                Ok(grant) if grant == client.grant && restrictions_of(cx, client.caller) == client.restrictions => {}
                 Ok(_) => cx.disconnect(conn, Refusal::NotReady, "the rights of this key have changed; connect again"),
                 Err(_) if Mutant::RevokedStaysConnected.is_planted() => {}
                 Err(why) => cx.disconnect(conn, Refusal::NotReady, why),
@@ -303,14 +314,14 @@ impl ClientStage {
     }
 
     /// A sender asks for the nodes of another name.
-    pub fn on_find(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String) {
-        let guide = cx.view.guide_for_sender(&name, cx.me.node);
+    pub fn on_locate(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String) {
+        let home_info = cx.view.home_info_for_sender(&name, cx.me.node);
         if let Some(client) = self.conns.get_mut(&conn) {
-            client.epoch = guide.epoch;
+            client.epoch = home_info.epoch;
             client.name = name;
             client.is_sender = true;
         }
-        cx.reply(conn, ClientReply::HomeInfo(guide));
+        cx.reply(conn, ClientReply::HomeInfo(home_info));
     }
 
     /// A client sends an image. If its hello named a pool or a route, it is told not to move to the home that its
@@ -320,7 +331,7 @@ impl ClientStage {
         if !client.is_sender {
             client.is_sender = true;
             if !cx.view.attracts_senders(&client.name) {
-                cx.reply(conn, ClientReply::HomeInfo(client.guide(cx)));
+                cx.reply(conn, ClientReply::HomeInfo(client.home_info(cx)));
             }
         }
     }
@@ -458,8 +469,8 @@ impl ClientStage {
     }
 }
 
-fn terms_of(cx: &Context<'_>, caller: Caller) -> KeyRestrictions {
-    key_of(caller).and_then(|key| cx.view.terms.get(&key).copied()).unwrap_or_default()
+fn restrictions_of(cx: &Context<'_>, caller: Caller) -> KeyRestrictions {
+    key_of(caller).and_then(|key| cx.view.restrictions.get(&key).copied()).unwrap_or_default()
 }
 
 fn is_own_node_slow(cx: &Context<'_>) -> bool {

@@ -32,8 +32,8 @@ use crate::image::store::layout::chunk_length;
 use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
 use crate::io::limits::{
-    ACK_BATCH_IMAGES, ACK_INTERVAL, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_RETRY,
-    FETCH_TIMEOUT, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, NOTICE_RETRY, PEEKS_MAX, PEEKS_PER_CLIENT_MAX,
+    ACK_BATCH_IMAGES, ACK_INTERVAL, ACK_RETRY, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW,
+    FETCH_RETRY, FETCH_TIMEOUT, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, PEEKS_MAX, PEEKS_PER_CLIENT_MAX,
     READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
 };
 use crate::io::mutant::Mutant;
@@ -286,7 +286,7 @@ impl DeliveryStage {
         self.is_ack_pending = false;
         let RequestOutcome::Other(LeaderReply::Acked { upto }) = answer else {
             // Refused for now: retry after a delay, together with newer acknowledgements.
-            self.next_ack_at = cx.now.mono + NOTICE_RETRY;
+            self.next_ack_at = cx.now.mono + ACK_RETRY;
             if let LeaderRequest::Ack { upto } = asked {
                 for (inbox, seq) in upto {
                     let ack = self.acks.entry(inbox).or_default();
@@ -532,7 +532,8 @@ impl DeliveryStage {
         holders: Option<&[Holder]>,
     ) {
         let Some(holders) = holders else {
-            let waits = |session: &ReceiverSession| session.entries.front().is_some_and(|entry| entry.owner == index);
+            let waits =
+                |session: &ReceiverSession| session.entries.front().is_some_and(|entry| entry.original_record == index);
             let waiting = self.sessions.iter().filter(|(_, session)| waits(session));
             for (&conn, _) in waiting {
                 force_reopen(cx, conn);
@@ -541,7 +542,7 @@ impl DeliveryStage {
         };
         let mut changed = Vec::new();
         for (&conn, session) in &mut self.sessions {
-            let known = session.entries.iter_mut().filter(|entry| entry.owner == index);
+            let known = session.entries.iter_mut().filter(|entry| entry.original_record == index);
             for entry in known.filter(|entry| entry.holders != holders || holders.is_empty()) {
                 entry.holders = holders.to_vec();
                 session.paused_until = None;
@@ -713,7 +714,11 @@ impl DeliveryStage {
             cx.notify(CoreId(0), CoreNote::HoldersQuery { image: object.image, index: pending.index });
             for conn in pending.conns {
                 let Some(session) = self.sessions.get_mut(&conn) else { continue };
-                let front = session.entries.front().filter(|entry| entry.owner == pending.index).map(|entry| entry.seq);
+                let front = session
+                    .entries
+                    .front()
+                    .filter(|entry| entry.original_record == pending.index)
+                    .map(|entry| entry.seq);
                 match front {
                     Some(seq) if seq <= session.acked => {
                         // Acknowledged meanwhile on another connection, and freed: the next tick continues after it.
@@ -814,7 +819,7 @@ impl PendingChunks {
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
-            let index = entry.owner;
+            let index = entry.original_record;
             let requested_at = cx.now.mono;
             PendingChunk {
                 conns: Vec::new(),

@@ -327,7 +327,7 @@ fn entry(seq: u64) -> InboxEntry {
         index: LogIndex(seq),
         receivers: Vec::new(),
         original: ImageId { session: SessionId(7), sequence: Sequence(seq) },
-        owner: LogIndex(seq),
+        original_record: LogIndex(seq),
     }
 }
 
@@ -494,8 +494,8 @@ fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
     let mut steps = 1;
     loop {
         let is_sent = |effect: &&Effect| {
-            matches!(effect, Effect::ClientSend { message: ClientReply::HomeInfo(guide), .. }
-                if guide.home().is_some_and(|home| home.node == NodeId(2)))
+            matches!(effect, Effect::ClientSend { message: ClientReply::HomeInfo(home_info), .. }
+                if home_info.home().is_some_and(|home| home.node == NodeId(2)))
         };
         sent += home.effects.iter().filter(is_sent).count();
         if !home.asks_core_0(|note| matches!(note, CoreNote::RecheckHomes)) {

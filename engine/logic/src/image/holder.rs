@@ -739,7 +739,7 @@ impl HolderStage {
     fn drop_object(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         self.release_reservation(object);
         if self.undecided.remove(&object) {
-            self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono);
+            self.erase_schedule.on_surplus_dropped(&mut self.chunks, cx.now.mono);
         }
         self.spares.free_all(&mut self.chunks, object);
         self.abandon_repair(cx, object);

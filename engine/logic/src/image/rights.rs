@@ -126,14 +126,14 @@ fn check_image(grant: &Grant, begin: &Begin) -> Option<String> {
 }
 
 /// Why a key's restrictions forbid a request, whatever its grant allows.
-pub(crate) fn check_terms(terms: &KeyRestrictions, class: RequestClass<'_>) -> Option<String> {
+pub(crate) fn check_restrictions(restrictions: &KeyRestrictions, class: RequestClass<'_>) -> Option<String> {
     match class.right {
         Right::Redeem => None,
         Right::Any if class.kind == RequestKind::Transfer => None,
-        _ if terms.is_link() => {
+        _ if restrictions.is_link() => {
             Some("this is the code of a sign-in link, not a token: open the link in a browser".to_owned())
         }
-        Right::Manage(name) if terms.is_restricted => Some(format!(
+        Right::Manage(name) if restrictions.is_restricted => Some(format!(
             "this key was made with --no-manage, so it may not change the rules, the history or the public key of {name:?}, or unregister it: \
              ask an administrator"
         )),

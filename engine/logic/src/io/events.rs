@@ -43,7 +43,7 @@ use proto::time::{Timestamp, WallTime};
 use crate::io::advice::{IgnoredOption, Remedy};
 use crate::io::traffic::{CoreTraffic, NetworkBytes};
 pub use crate::io::view::View;
-use crate::io::view::{GrantMap, KeyTerms};
+use crate::io::view::{GrantMap, RestrictionMap};
 
 /// The time of an input. The clocks of two shards may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -286,7 +286,7 @@ pub enum Input {
         body: Option<Body>,
     },
     /// Bytes that another core sends here for storing have a backlog that is moving.
-    StoreQueued {
+    StoreBacklogMoving {
         /// That core.
         from: CoreAddress,
     },
@@ -708,9 +708,9 @@ pub enum Effect {
         keys: Vec<KeyId>,
     },
     /// From now on, connections with a derived key count as those of its parent.
-    KeyTerms {
+    KeyRestrictions {
         /// Of all keys.
-        terms: Arc<KeyTerms>,
+        restrictions: Arc<RestrictionMap>,
     },
     /// The cluster of this node is known now. Connections that were made before must be made again.
     ClusterKnown {
@@ -1126,7 +1126,7 @@ pub struct InboxEntry {
     /// The image whose bytes it has: itself, unless it is a forward.
     pub original: ImageId,
     /// The record of `original`.
-    pub owner: LogIndex,
+    pub original_record: LogIndex,
 }
 
 /// A chunk of an image that waits in an inbox.

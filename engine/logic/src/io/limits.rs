@@ -189,7 +189,7 @@ pub const RECEIPTS_MAX: usize = 65_536;
 /// How many expired waits for a receipt are answered per tick.
 pub const RECEIPTS_TICK_MAX: usize = 1024;
 /// Acknowledgements that the leader has refused are sent again after this long.
-pub const NOTICE_RETRY: Duration = Duration::from_millis(200);
+pub const ACK_RETRY: Duration = Duration::from_millis(200);
 /// A fetch without an answer goes to the next holder after this long.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// When no holder could serve an image, all are asked again after this long.

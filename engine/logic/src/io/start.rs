@@ -33,7 +33,7 @@ pub struct ShardConfig {
     /// seed of the simulator.
     pub entropy: [u64; 4],
     /// The fingerprint of the data directory, if that is a copy which has had no leader yet; otherwise 0.
-    pub directory: u64,
+    pub copy_id: u64,
     /// The initial members, this node among them, the same on every node.
     pub members: Vec<InitialMember>,
     /// Copies that each image needs to be accepted; 0 for f + 1. Only read at bootstrap.

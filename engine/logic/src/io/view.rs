@@ -19,7 +19,7 @@ pub type RouteMap = BTreeMap<String, Arc<Route>>;
 /// What each key allows.
 pub type GrantMap = BTreeMap<KeyId, Arc<Grant>>;
 /// The restrictions of the keys that have any. They change only together with the grants.
-pub type KeyTerms = BTreeMap<KeyId, KeyRestrictions>;
+pub type RestrictionMap = BTreeMap<KeyId, KeyRestrictions>;
 
 /// What every core knows about the cluster. Core 0 replaces it as a whole when anything in it changes.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -61,7 +61,7 @@ pub struct View {
     /// What keys allow.
     pub grants: Arc<GrantMap>,
     /// Which keys are restricted or derived.
-    pub terms: Arc<KeyTerms>,
+    pub restrictions: Arc<RestrictionMap>,
     /// What the members have space for.
     pub capacities: Arc<Capacities>,
     /// The names of the pools.
@@ -83,15 +83,15 @@ impl View {
 
     /// The home information for a name, without the addresses of nodes that are up but do not answer this one: a client
     /// on this machine would wait for them, too. Any other node gives those addresses.
-    pub fn guide(&self, name: &str) -> HomeInfo {
-        let mut guide = self.ring.home_info(name);
+    pub fn home_info(&self, name: &str) -> HomeInfo {
+        let mut home_info = self.ring.home_info(name);
         let is_hidden = |has_leader: &&mut NodeContact| {
             self.has_leader && has_leader.up && self.unreachable.contains(&has_leader.node)
         };
-        for has_leader in guide.contacts.iter_mut().filter(is_hidden) {
+        for has_leader in home_info.contacts.iter_mut().filter(is_hidden) {
             has_leader.address.clear();
         }
-        guide
+        home_info
     }
 
     /// Whether images for this name are stored at its home. Those for a pool or a route are not.
@@ -101,16 +101,16 @@ impl View {
 
     /// The home information for a sender that is connected to `node`. If moving gains nothing, it names `node` as the
     /// home, without an address, so the sender stays on its core. A slow node lets its senders go.
-    pub(crate) fn guide_for_sender(&self, name: &str, node: NodeId) -> HomeInfo {
-        let mut guide = self.guide(name);
+    pub(crate) fn home_info_for_sender(&self, name: &str, node: NodeId) -> HomeInfo {
+        let mut home_info = self.home_info(name);
         if !self.attracts_senders(name)
             && let Some(&Member { cores, up, voter, slow, .. }) = self.ring.member(node)
             && (!slow || self.ring.home(name).is_none_or(|home| home.slow))
         {
-            guide.contacts.retain(|has_leader| has_leader.node != node);
-            guide.contacts.insert(0, NodeContact { node, cores, up, voter, address: String::new() });
+            home_info.contacts.retain(|has_leader| has_leader.node != node);
+            home_info.contacts.insert(0, NodeContact { node, cores, up, voter, address: String::new() });
         }
-        guide
+        home_info
     }
 
     /// Whether enough nodes are up for all copies of an image, but this node does not reach enough of them.

@@ -17,7 +17,9 @@
 use std::future;
 
 use futures_lite::future::or;
-use transport::{AcceptedConnection, Connection, FrameReader, FreshBuffers, RawStream, ReadError, sleep, with_timeout};
+use transport::{
+    AcceptedConnection, FrameReader, FreshBuffers, RawStream, ReadError, TcpConnection, sleep, with_timeout,
+};
 
 use logic::io::events::Caller;
 use logic::io::view::View;
@@ -79,7 +81,7 @@ pub(crate) struct ProxyClient {
 /// A connection to a receiver's home, after the handshake.
 pub(crate) struct Proxy {
     home: NodeId,
-    connection: Connection,
+    connection: TcpConnection,
 }
 
 impl Proxy {

@@ -63,7 +63,7 @@ impl<'a> UploadBuffers<'a> {
     pub(crate) async fn on_complete(&self, buffer: &mut ClientBuffer) {
         if self.is_slow.get() {
             buffer.share = self.take_share(buffer.chunk.blocks()).await;
-            self.core.pools.for_clients().readmit(&mut buffer.chunk).await;
+            self.core.buffer_pools.for_clients().readmit(&mut buffer.chunk).await;
             self.end_slow();
         }
     }
@@ -109,7 +109,7 @@ impl BufferSource for UploadBuffers<'_> {
 
     async fn take(&self, payload_bytes: usize) -> ClientBuffer {
         let share = self.take_share(disk::blocks_for(payload_bytes)).await;
-        ClientBuffer { chunk: self.core.pools.for_clients().take(payload_bytes).await, share }
+        ClientBuffer { chunk: self.core.buffer_pools.for_clients().take(payload_bytes).await, share }
     }
 
     fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer) {

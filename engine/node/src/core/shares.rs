@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use disk::FairSemaphore;
 
 use logic::io::events::Caller;
-use logic::io::view::KeyTerms;
+use logic::io::view::RestrictionMap;
 use proto::grants::KeyId;
 
 /// The number of connections of each client, across all cores, because the workers of one pool may all connect to the
@@ -25,7 +25,7 @@ pub(crate) struct ClientShares {
     connections: ConnectionCounts,
     blocks: u64,
     known: RefCell<HashMap<KeyId, Weak<FairSemaphore>>>,
-    restrictions: RefCell<Arc<KeyTerms>>,
+    restrictions: RefCell<Arc<RestrictionMap>>,
 }
 
 /// One connection's handle on its client's share. The connection counts until this is dropped.
@@ -78,7 +78,7 @@ impl ClientShares {
     }
 
     /// Updates the keys' restrictions. A derived key uses its parent's share, since a client can make many.
-    pub(crate) fn on_restrictions(&self, restrictions: Arc<KeyTerms>) {
+    pub(crate) fn on_restrictions(&self, restrictions: Arc<RestrictionMap>) {
         self.restrictions.replace(restrictions);
     }
 

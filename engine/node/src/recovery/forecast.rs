@@ -89,7 +89,7 @@ impl DirForecast {
             Ok(found) => {
                 self.repairs.extend_from_slice(&found.repairs);
                 if found.damaged_slots > 0 {
-                    self.damaged_slots.push((dir.chunk_path(core, found.start.file), found.damaged_slots));
+                    self.damaged_slots.push((dir.chunk_path(core, found.index.file), found.damaged_slots));
                 }
             }
             // A node starts without the files that a drive fails to read.

@@ -77,7 +77,7 @@ async fn apply(dir: &DataDir) -> Result<(), NodeError> {
         for file in ChunkFiles::load(dir, core).map_err(unusable)? {
             let file = file.map_err(unusable)?;
             if !file.repairs.is_empty() {
-                ChunkFiles::repair(dir, core, &file.start).map_err(unusable)?;
+                ChunkFiles::repair(dir, core, &file.index).map_err(unusable)?;
             }
         }
     }

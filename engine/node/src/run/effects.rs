@@ -104,7 +104,7 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::IdentityWrite { ticket, bytes } => {
             core.group_files().small_writes.push(SmallWrite::Identity(ticket, bytes))
         }
-        Effect::KeyTerms { terms } => core.shares.on_restrictions(terms),
+        Effect::KeyRestrictions { restrictions } => core.shares.on_restrictions(restrictions),
         // Core 0 broadcasts the revoked keys: it knows them from the start, and connections may reach the other cores
         // before their first view.
         Effect::Revoked { keys } if core.me.core == CoreId(0) => {

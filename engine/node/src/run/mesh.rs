@@ -33,7 +33,7 @@ pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
         let CoreMessage { from, message, body, .. } = *core.core_messages.for_lane(lane).next().await;
         let body = match body {
             Some((lent, Body { length, crc32, crc64, .. })) => {
-                let chunk = core.pools.for_lane(lane).borrow(lent).await;
+                let chunk = core.buffer_pools.for_lane(lane).borrow(lent).await;
                 Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None))
             }
             None => None,

@@ -138,9 +138,9 @@ pub(crate) async fn run_core(start: CoreStart) {
     } = start;
     let me = config.address;
     let mut effects = Vec::new();
-    let pools = BufferPools::new();
+    let buffer_pools = BufferPools::new();
     let loading = listeners.as_ref().and_then(|listeners| LoadingResponder::begin(&listeners.peer, keys.clone()));
-    let recovered = unpinned(cpus.as_ref(), recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
+    let recovered = unpinned(cpus.as_ref(), recover(&config, &dir, flush, clock, &buffer_pools, &mut effects)).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
         Err(error) => return drop(ready.send(Err(error))),
@@ -186,7 +186,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         shutdown,
         inputs,
         buffers: Buffers::new(),
-        pools,
+        buffer_pools,
         mesh,
         core_messages: CoreMessageQueues::default(),
         replies: ClientReplies::default(),

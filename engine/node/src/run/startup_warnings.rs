@@ -24,9 +24,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) type ReachedNodes = Rc<RefCell<BTreeSet<NodeId>>>;
 
 /// On core 0: reports until the node waits for no other.
-pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: ReachedNodes, is_admitted: bool) {
+pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: ReachedNodes, needs_admission: bool) {
     let own = members.iter().find(|member| member.node == core.me.node).map_or("", |own| &own.peer_address);
-    zip(warn_of_missing(&core, &members, &reached, is_admitted), warn_if_unreachable(&core, own, &reached)).await;
+    zip(warn_of_missing(&core, &members, &reached, needs_admission), warn_if_unreachable(&core, own, &reached)).await;
 }
 
 /// Warns if no peer connects to this node. Nodes reply over connections that they open themselves, so a node that
@@ -48,12 +48,12 @@ async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes)
     }
 }
 
-async fn warn_of_missing(core: &Core, members: &[InitialMember], reached: &ReachedNodes, is_admitted: bool) {
+async fn warn_of_missing(core: &Core, members: &[InitialMember], reached: &ReachedNodes, needs_admission: bool) {
     let mut wait = FIRST_WARNING;
     loop {
         sleep(wait).await;
         let is_formed = core.membership.cluster() != ClusterId::UNKNOWN;
-        let text = if is_admitted && !is_formed {
+        let text = if needs_admission && !is_formed {
             Some(
                 "waiting for the leader to admit this node: if none answers, check that a majority of the voters run"
                     .to_owned(),

@@ -48,7 +48,7 @@ impl FirstFiles {
         while bytes < bytes_max
             && let Some(file) = unread.next()
         {
-            files.extend(scan.read(file, false)?.inspect(|found| bytes += drives::weight(&found.start)));
+            files.extend(scan.read(file, false)?.inspect(|found| bytes += drives::weight(&found.index)));
         }
         Ok(FirstFiles { scan, files, has_more: unread.len() > 0 })
     }
@@ -81,12 +81,12 @@ impl StoreRecoveryFiles {
                 found.loading.insert(*drive);
             }
             for file in files {
-                found.files.push(file.start.file);
+                found.files.push(file.index.file);
                 found.repairs.extend(file.repairs);
                 if file.is_open {
-                    found.open.push(file.start.clone());
+                    found.open.push(file.index.clone());
                 }
-                starts.push(file.start);
+                starts.push(file.index);
             }
         }
         Ok((found, RecoveredStore::new(config, starts, drives, now)))

@@ -190,7 +190,7 @@ fn read_files(
         let Some(found) = found else { continue };
         if found.is_open
             && !is_retired
-            && let Err(error) = scan.repair(&found.start)
+            && let Err(error) = scan.repair(&found.index)
         {
             scan.write_error = Some(error);
         }
@@ -203,7 +203,7 @@ fn read_files(
         {
             break;
         }
-        batch.push(found.start);
+        batch.push(found.index);
         let is_full = batch.iter().map(weight).sum::<usize>() >= SCAN_BATCH_BYTES;
         if is_full && events.send(ScanEvent::Found(std::mem::take(&mut batch))).is_err() {
             break;

@@ -173,7 +173,7 @@ impl Bucket {
 
     fn note_heard<T>(&self, outcome: &Result<T, FailedResponse>) {
         if outcome.as_ref().err().is_none_or(FailedResponse::has_status) {
-            self.limiter.on_heard();
+            self.limiter.on_response();
         }
     }
 
@@ -201,7 +201,7 @@ impl Bucket {
         let Some(found) = found else { return Ok(true) };
         bytes.reserve_exact((found.range.end - found.range.start) as usize);
         let read = found.into_stream().try_for_each(|piece| {
-            self.limiter.on_heard();
+            self.limiter.on_response();
             bytes.extend_from_slice(&piece);
             ready(Ok(()))
         });

@@ -102,7 +102,7 @@ impl FolderStore {
             let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
             let path = self.root.join(format!("{PARTIAL}/{random:016x}"));
             let file = File::create_new(&path)?;
-            if is_locked(file.try_lock())? && file.metadata()?.nlink() > 0 {
+            if has_acquired(file.try_lock())? && file.metadata()?.nlink() > 0 {
                 return Ok((path, file));
             }
         }
@@ -115,7 +115,7 @@ impl FolderStore {
 
     fn lock(&self, file: File, attempt: fn(&File) -> Result<(), TryLockError>) -> io::Result<File> {
         let began = Instant::now();
-        while !is_locked(attempt(&file))? {
+        while !has_acquired(attempt(&file))? {
             if began.elapsed() > self.timeout {
                 return Err(io::Error::other(format!("another process holds {LOCK}: resume or end it")));
             }
@@ -223,7 +223,7 @@ impl ArchiveStore for FolderStore {
                 // File servers add entries of their own, which cannot be removed.
                 if child.file_name().as_encoded_bytes().iter().all(u8::is_ascii_hexdigit)
                     && let Some(file) = if_present(File::open(child.path()))?
-                    && is_locked(file.try_lock_shared())?
+                    && has_acquired(file.try_lock_shared())?
                 {
                     if_present(fs::remove_file(child.path()))?;
                 }
@@ -234,7 +234,7 @@ impl ArchiveStore for FolderStore {
 }
 
 /// Whether this process has got the lock.
-fn is_locked(attempt: Result<(), TryLockError>) -> io::Result<bool> {
+fn has_acquired(attempt: Result<(), TryLockError>) -> io::Result<bool> {
     match attempt {
         Ok(()) => Ok(true),
         Err(TryLockError::WouldBlock) => Ok(false),

@@ -52,7 +52,7 @@ impl UploadLimiter {
     }
 
     /// Records that the store is alive: some part of a response has arrived.
-    pub fn on_heard(&self) {
+    pub fn on_response(&self) {
         self.lock().heard_at = Instant::now();
     }
 

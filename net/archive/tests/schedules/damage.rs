@@ -30,17 +30,17 @@ fn is_damaged<T>(outcome: Result<T, Error>, file: &str) -> bool {
 
 /// An archive with the images 1 to 3, and the index file of the first two. Its filter has several lines.
 fn with_two_files() -> (TestLocation, String) {
-    let place = TestLocation::with(&[]);
+    let location = TestLocation::with(&[]);
     let labels = Vec::from_iter((0..60).map(|key| format!("k{key}=v")));
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
-    place.archive().write(vec![image(1), labelled(2, &labels)]).unwrap();
-    let file = place.names("index").remove(0);
-    place.archive().write(images([3])).unwrap();
-    (place, file)
+    location.archive().write(vec![image(1), labelled(2, &labels)]).unwrap();
+    let file = location.names("index").remove(0);
+    location.archive().write(images([3])).unwrap();
+    (location, file)
 }
 
-fn check_index_file(place: &TestLocation, file: &str, how: &str) {
-    let archive = place.archive();
+fn check_index_file(location: &TestLocation, file: &str, how: &str) {
+    let archive = location.archive();
     for (labels, expected) in [(&[][..], &[1, 2, 3][..]), (&["serial=1"], &[1]), (&["k7=v", "k8=v", "k9=v"], &[2])] {
         let mut search = archive.search(&query(labels)).unwrap();
         let found = numbers(&search.next_rows(9).unwrap());
@@ -48,67 +48,67 @@ fn check_index_file(place: &TestLocation, file: &str, how: &str) {
         assert_eq!(found.contains(&3), expected.contains(&3), "{how}");
     }
     assert!(verify(&archive, &first_hour()).1.contains(&format!("damaged {file}")), "{how}");
-    let before = place.names("index");
+    let before = location.names("index");
     if archive.merge(first_day(), 2).unwrap().is_empty() {
         // Only the filter was damaged, and the output has a new one.
         return assert_eq!(verify(&archive, &first_hour()), (3, vec![]), "{how}");
     }
     archive.list_as_erased(&[name(1)]).unwrap();
     assert!(archive.apply_erasures(first_day()).unwrap().contains_key(file), "{how}");
-    assert_eq!(place.names("index"), before, "{how}");
-    assert_eq!(place.names("images"), [name(2).to_string(), name(3).to_string()], "{how}");
+    assert_eq!(location.names("index"), before, "{how}");
+    assert_eq!(location.names("images"), [name(2).to_string(), name(3).to_string()], "{how}");
 }
 
 #[test]
 fn damaged_index_file_is_named_and_kept() {
-    let (place, file) = with_two_files();
-    let start = place.files();
-    for (how, bytes) in damages(&start[&file], if place.is_bucket { 20 } else { 150 }) {
-        place.restore(&start);
-        place.put(&file, &bytes);
-        check_index_file(&place, &file, &how);
+    let (location, file) = with_two_files();
+    let start = location.files();
+    for (how, bytes) in damages(&start[&file], if location.is_bucket { 20 } else { 150 }) {
+        location.restore(&start);
+        location.put(&file, &bytes);
+        check_index_file(&location, &file, &how);
     }
 }
 
 #[test]
 fn renamed_index_file_is_named_and_kept() {
-    let (place, file) = with_two_files();
-    let start = place.files();
+    let (location, file) = with_two_files();
+    let start = location.files();
     let others = ["rows.parquet", "00000000-2-0000000000000000.parquet"].map(|new| format!("index/2026-03-01/{new}"));
     for target in others.into_iter().chain([file.replace(".parquet", " (1).parquet"), format!("{file}.bak")]) {
-        place.rename(&file, &target);
-        check_index_file(&place, &target, &target);
-        place.restore(&start);
+        location.rename(&file, &target);
+        check_index_file(&location, &target, &target);
+        location.restore(&start);
     }
     let moved = file.replace("2026-03-01", "2026-03-02");
-    place.rename(&file, &moved);
-    assert!(verify(&place.archive(), &query(&[])).1.contains(&format!("damaged {moved}")));
+    location.rename(&file, &moved);
+    assert!(verify(&location.archive(), &query(&[])).1.contains(&format!("damaged {moved}")));
 }
 
 #[test]
 fn merge_goes_on_around_damaged_and_foreign_files() {
-    let (place, file) = with_two_files();
-    let archive = place.archive();
+    let (location, file) = with_two_files();
+    let archive = location.archive();
     archive.write(images([4])).unwrap();
     for name in [&file, "index/2026-03-01/Thumbs.db", "index/2026-03-01/._a.parquet", "erased/2026-03-01/.DS_Store"] {
-        place.put(name, b"other");
+        location.put(name, b"other");
     }
     assert_eq!(Vec::from_iter(archive.merge(first_day(), 2).unwrap().into_keys()), [file]);
-    assert_eq!(place.names("index").len(), 4);
+    assert_eq!(location.names("index").len(), 4);
 }
 
 #[test]
 fn damaged_erasure_list_stops_all_work_on_its_day() {
-    let place = TestLocation::with(&[&[1, 2], &[3]]);
-    place.archive().list_as_erased(&[name(1), name(3)]).unwrap();
-    let list = place.names("erased").remove(0);
-    let whole = place.get(&list);
+    let location = TestLocation::with(&[&[1, 2], &[3]]);
+    location.archive().list_as_erased(&[name(1), name(3)]).unwrap();
+    let list = location.names("erased").remove(0);
+    let whole = location.get(&list);
     let check = |list: &str, how: &str| {
         let read_only = |request: &HookedRequest<'_>| {
             assert!(!request.is_change(), "{:?} {}", request.verb, request.name);
             HookAction::Pass
         };
-        let archive = place.hooked(OpenMode::Open, ListingMode::Whole, read_only).unwrap();
+        let archive = location.hooked(OpenMode::Open, ListingMode::Whole, read_only).unwrap();
         assert!(is_damaged(archive.search(&query(&[])).and_then(rows_of), list), "{how}");
         assert!(is_damaged(archive.write(images([3])), list), "{how}");
         assert!(is_damaged(archive.merge(first_day(), 2), list), "{how}");
@@ -116,48 +116,48 @@ fn damaged_erasure_list_stops_all_work_on_its_day() {
         assert_eq!(verify(&archive, &first_hour()), (3, vec![format!("damaged {list}")]), "{how}");
     };
     for target in ["erased/2026-03-01/list.txt", &format!("{list}.bak")] {
-        place.rename(&list, target);
+        location.rename(&list, target);
         check(target, target);
-        place.rename(target, &list);
+        location.rename(target, &list);
     }
     let other_image = ("another name".to_owned(), format!("{}\n", name(2)).into_bytes());
     for (how, bytes) in damages(&whole, 25).into_iter().chain([other_image]) {
-        place.put(&list, &bytes);
+        location.put(&list, &bytes);
         check(&list, &how);
     }
-    place.archive().write(images([DAY_SECONDS])).unwrap();
+    location.archive().write(images([DAY_SECONDS])).unwrap();
 }
 
 #[test]
 fn verification_reads_the_lists_of_a_day_without_images() {
-    let place = TestLocation::with(&[]);
-    place.archive().list_as_erased(&[name(1)]).unwrap();
-    let list = place.names("erased").remove(0);
-    place.put(&list, b"");
-    assert_eq!(verify(&place.archive(), &query(&[])).1, [format!("damaged {list}")]);
+    let location = TestLocation::with(&[]);
+    location.archive().list_as_erased(&[name(1)]).unwrap();
+    let list = location.names("erased").remove(0);
+    location.put(&list, b"");
+    assert_eq!(verify(&location.archive(), &query(&[])).1, [format!("damaged {list}")]);
 }
 
 #[test]
 fn place_without_an_intact_marker_is_left_alone() {
-    let place = TestLocation::with(&[&[1]]);
-    let running = place.archive();
+    let location = TestLocation::with(&[&[1]]);
+    let running = location.archive();
     let check = |remedy: &str| {
-        let before = place.files();
-        let opened = [OpenMode::Open, OpenMode::Create].map(|intent| place.open(intent).err());
+        let before = location.files();
+        let opened = [OpenMode::Open, OpenMode::Create].map(|intent| location.open(intent).err());
         for error in opened.into_iter().chain([running.write(images([2])).err()]) {
             assert!(matches!(&error, Some(Error::Setting(text)) if text.contains(remedy)), "{error:?}: {before:?}");
         }
-        assert_eq!(place.files(), before);
+        assert_eq!(location.files(), before);
     };
-    for (_, bytes) in damages(place.get("archive.json").trim_ascii(), 8) {
-        place.put("archive.json", &bytes);
+    for (_, bytes) in damages(location.get("archive.json").trim_ascii(), 8) {
+        location.put("archive.json", &bytes);
         check("the archive has");
     }
-    place.put("archive.json", br#"{"format":"heliograph-archive","version":2}"#);
+    location.put("archive.json", br#"{"format":"heliograph-archive","version":2}"#);
     check("upgrade helio");
-    place.rename("archive.json", "archive.old");
+    location.rename("archive.json", "archive.old");
     check("no archive.json");
-    place.delete("archive.old");
+    location.delete("archive.old");
     check("no archive.json");
     assert!(
         matches!(TestLocation::empty().open(OpenMode::Open), Err(Error::Setting(text)) if text.contains("is empty"))
@@ -166,13 +166,13 @@ fn place_without_an_intact_marker_is_left_alone() {
 
 #[test]
 fn damaged_object_is_never_given_whole() {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     let check = |(row, whole): Image, damages: Vec<(String, Vec<u8>)>| {
         archive.write(vec![(row.clone(), whole.clone())]).unwrap();
         assert!(bytes_of(&archive, &row).unwrap() == whole);
         for (how, bytes) in damages {
-            place.put(&row.object.to_string(), &bytes);
+            location.put(&row.object.to_string(), &bytes);
             let mut given = 0;
             let outcome = archive.read(&row, |piece| {
                 given += piece.len();
@@ -191,18 +191,18 @@ fn damaged_object_is_never_given_whole() {
 
 #[test]
 fn verification_names_each_fault_and_changes_nothing() {
-    let place = TestLocation::with(&[&[1, 2, 3, 4, 5, 6, 3599, 3600, DAY_SECONDS - 1]]);
+    let location = TestLocation::with(&[&[1, 2, 3, 4, 5, 6, 3599, 3600, DAY_SECONDS - 1]]);
     let object = |number| name(number).to_string();
-    place.put(&object(1), b"image 0");
-    place.rename(&object(2), &object(7));
-    place.put(&object(DAY_SECONDS), b"its day has no index");
+    location.put(&object(1), b"image 0");
+    location.rename(&object(2), &object(7));
+    location.put(&object(DAY_SECONDS), b"its day has no index");
     // Of these erased images, both parts are left, only the row, and only the object.
-    place.archive().list_as_erased(&[3, 4, 8].map(name)).unwrap();
-    place.delete(&object(4));
-    place.put(&object(8), b"image 8");
+    location.archive().list_as_erased(&[3, 4, 8].map(name)).unwrap();
+    location.delete(&object(4));
+    location.put(&object(8), b"image 8");
     // Image 5 is still being written.
-    place.delete(&object(5));
-    let shared = place.clone();
+    location.delete(&object(5));
+    let shared = location.clone();
     let mut reads = 0;
     let hook = move |request: &HookedRequest<'_>| {
         assert!(!request.is_change());
@@ -212,7 +212,7 @@ fn verification_names_each_fault_and_changes_nothing() {
         }
         HookAction::Pass
     };
-    let archive = place.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
+    let archive = location.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
     let faults =
         [("damaged", &[1][..]), ("missing", &[2]), ("undeleted", &[3, 4, 8]), ("unindexed", &[7, DAY_SECONDS])];
     let faults =

@@ -12,18 +12,18 @@ use crate::rows::index_only;
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/archive1");
 
-fn copy(place: &TestLocation, name: &Path) {
+fn copy(location: &TestLocation, name: &Path) {
     let path = Path::new(SAMPLE).join("archive").join(name);
     if path.is_file() {
-        return place.put(name.to_str().unwrap(), &fs::read(path).unwrap());
+        return location.put(name.to_str().unwrap(), &fs::read(path).unwrap());
     }
-    fs::read_dir(path).unwrap().for_each(|child| copy(place, &name.join(child.unwrap().file_name())));
+    fs::read_dir(path).unwrap().for_each(|child| copy(location, &name.join(child.unwrap().file_name())));
 }
 
 fn sample() -> TestLocation {
-    let place = TestLocation::empty();
-    copy(&place, Path::new(""));
-    place
+    let location = TestLocation::empty();
+    copy(&location, Path::new(""));
+    location
 }
 
 fn to_json(row: &IndexRow) -> Value {
@@ -35,8 +35,8 @@ fn to_json(row: &IndexRow) -> Value {
 
 #[test]
 fn format_1_opens_whole_and_can_be_continued() {
-    let place = sample();
-    let archive = place.archive();
+    let location = sample();
+    let archive = location.archive();
     let text = fs::read_to_string(Path::new(SAMPLE).join("rows.jsonl")).unwrap();
     let expected: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let rows = find(&archive, &first_hour());
@@ -52,8 +52,8 @@ fn format_1_opens_whole_and_can_be_continued() {
 
 #[test]
 fn format_1_is_found_through_its_label_filter() {
-    let place = sample();
-    let (archive, take_reads) = index_only(&place);
+    let location = sample();
+    let (archive, take_reads) = index_only(&location);
     for (spellings, expected) in [
         (["size=7", "size=7.0"], [1, 5]),
         (["ok=true", "ok=True"], [1, 5]),

@@ -11,9 +11,9 @@ use crate::place::TestLocation;
 
 /// Each stage of one picture is `SECOND INPUT LABEL...`, with `-` for no input. Ids count from 1, and places descend,
 /// as they may between pools. Each has a file of its own, so that the label filter decides.
-fn place_of(stages: &str) -> TestLocation {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+fn location_of(stages: &str) -> TestLocation {
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     for (stage, id) in stages.split(';').zip(1..) {
         let words = Vec::from_iter(stage.split_whitespace());
         let input = format!("input=s1.{}", words[1]);
@@ -25,12 +25,12 @@ fn place_of(stages: &str) -> TestLocation {
         row.original = "s1.1".parse().ok();
         archive.write(vec![(row, Bytes::from("a"))]).unwrap();
     }
-    place
+    location
 }
 
 /// The ids that it finds.
-fn latest(place: &TestLocation, labels: &str, query: &Query) -> Vec<u64> {
-    let archive = place.archive();
+fn latest(location: &TestLocation, labels: &str, query: &Query) -> Vec<u64> {
+    let archive = location.archive();
     let labels = Vec::from_iter(labels.split_terminator(',').map(str::to_owned));
     let latest = LatestStages::find(&archive, query, &labels, None).unwrap();
     let rows = rows_of(latest.search(&archive, query).unwrap()).unwrap();
@@ -52,11 +52,11 @@ fn newest_stage_that_set_the_first_label_counts() {
         ("a removed label", "1 - verdict=a; 2 1", 1, "a"),
         ("another spelling", "1 - verdict=x; 2 1 review=7.0", 2, "7"),
     ] {
-        let place = place_of(stages);
-        assert_eq!(latest(&place, "review,verdict", &query(&[])), [counts], "{what}");
+        let location = location_of(stages);
+        assert_eq!(latest(&location, "review,verdict", &query(&[])), [counts], "{what}");
         for key in ["review", "verdict"] {
             for wanted in ["a", "b", "c", "x", "7", "none", "pass", "fail"] {
-                let found = latest(&place, "review,verdict", &query(&[&format!("{key}={wanted}")]));
+                let found = latest(&location, "review,verdict", &query(&[&format!("{key}={wanted}")]));
                 let expected = if wanted == value { vec![counts] } else { vec![] };
                 assert_eq!(found, expected, "{what}: {key}={wanted}");
             }
@@ -66,18 +66,18 @@ fn newest_stage_that_set_the_first_label_counts() {
 
 #[test]
 fn picture_without_the_labels_counts_by_its_last_stage() {
-    let place = place_of("1 - serial=7; 2 1 serial=7");
-    assert_eq!(latest(&place, "review,verdict", &query(&["serial=7"])), [2]);
-    assert_eq!(latest(&place, "review,verdict", &query(&["verdict=fail"])), [0; 0]);
+    let location = location_of("1 - serial=7; 2 1 serial=7");
+    assert_eq!(latest(&location, "review,verdict", &query(&["serial=7"])), [2]);
+    assert_eq!(latest(&location, "review,verdict", &query(&["verdict=fail"])), [0; 0]);
 }
 
 #[test]
 fn review_before_the_time_of_a_search_still_counts() {
-    let place = place_of("1 - review=fail; 90000 9 verdict=pass");
+    let location = location_of("1 - review=fail; 90000 9 verdict=pass");
     let mut today = query(&["verdict=pass"]);
     today.since_ms = Some((START_MS + DAY_SECONDS * 1000) as i64);
-    assert_eq!(latest(&place, "review,verdict", &today), [0; 0]);
-    assert_eq!(latest(&place, "verdict", &today), [2]);
+    assert_eq!(latest(&location, "review,verdict", &today), [0; 0]);
+    assert_eq!(latest(&location, "verdict", &today), [2]);
 }
 
 #[test]
@@ -94,17 +94,17 @@ fn each_label_of_the_filter_counts_by_the_newest_stage_that_set_it() {
         ("two other values", "1 - verdict=a; 2 1 verdict=b; 3 1 verdict=c", "", "verdict=b", &[]),
         ("one of two is overturned", "1 - verdict=a serial=7; 2 1 serial=8", "", "verdict=a serial=7", &[]),
     ] {
-        assert_eq!(latest(&place_of(stages), list, &query(&Vec::from_iter(labels.split(' ')))), found, "{what}");
+        assert_eq!(latest(&location_of(stages), list, &query(&Vec::from_iter(labels.split(' ')))), found, "{what}");
     }
 }
 
 #[test]
 fn labels_count_alike_if_they_do_not_fit_in_memory() {
-    let place = TestLocation::with(&[]);
+    let location = TestLocation::with(&[]);
     let skips = |request: &HookedRequest<'_>| {
         if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
     };
-    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
+    let archive = location.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
     // A still scene fills one part. Each third picture has a review, and then all get a new verdict.
     let stage = |number: u64| {
         let picture = (number - 1) % 600 + 1;

@@ -42,12 +42,12 @@ impl TestLocation {
 
     /// An archive with an index file for each batch.
     pub fn with(batches: &[&[u64]]) -> TestLocation {
-        let place = TestLocation::empty();
-        let archive = place.open(OpenMode::Create).unwrap();
+        let location = TestLocation::empty();
+        let archive = location.open(OpenMode::Create).unwrap();
         for batch in batches {
             archive.write(images(batch.iter().copied())).unwrap();
         }
-        place
+        location
     }
 
     pub fn open(&self, intent: OpenMode) -> Result<Archive, Error> {

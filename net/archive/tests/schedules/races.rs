@@ -47,8 +47,8 @@ impl Party {
     }
 
     /// Returns whether it reports success.
-    fn attempt(self, place: &TestLocation, listing: ListingMode, hook: impl Hook) -> bool {
-        match place.hooked(OpenMode::Open, listing, hook).and_then(|archive| self.run(&archive)) {
+    fn attempt(self, location: &TestLocation, listing: ListingMode, hook: impl Hook) -> bool {
+        match location.hooked(OpenMode::Open, listing, hook).and_then(|archive| self.run(&archive)) {
             Err(Error::Unavailable(_)) => false,
             outcome => outcome.map(|()| true).unwrap(),
         }
@@ -60,21 +60,21 @@ impl Party {
 }
 
 /// The names in all rows, also erased ones, and those of all objects.
-fn contents(place: &TestLocation) -> [BTreeSet<String>; 2] {
-    let rows = rows_of(place.archive().search(&query(&[])).unwrap().with_erased()).unwrap();
-    let objects = place.store.list(&format!("images/{}/00", first_day())).unwrap();
+fn contents(location: &TestLocation) -> [BTreeSet<String>; 2] {
+    let rows = rows_of(location.archive().search(&query(&[])).unwrap().with_erased()).unwrap();
+    let objects = location.store.list(&format!("images/{}/00", first_day())).unwrap();
     [rows.iter().map(|row| row.object.to_string()).collect(), objects.into_iter().map(|entry| entry.name).collect()]
 }
 
 /// Exactly those rows and objects exist that these parties leave when they run in turn.
-fn check_end(place: &TestLocation, parties: &[Party], schedule: &str) {
+fn check_end(location: &TestLocation, parties: &[Party], schedule: &str) {
     let mut left = BATCHES.concat();
     if parties.contains(&Archiver) {
         left.extend(NEW);
     }
     left.retain(|number| !parties.iter().any(|party| party.erases(*number)));
     let expected = BTreeSet::from_iter(left.into_iter().map(|number| name(number).to_string()));
-    let [rows, objects] = contents(place);
+    let [rows, objects] = contents(location);
     assert_eq!(rows, expected, "rows after {schedule}");
     assert_eq!(objects, expected, "objects after {schedule}");
 }
@@ -102,26 +102,26 @@ fn kill_after(mut changes: usize) -> impl Hook {
 
 #[test]
 fn kill_outage_or_lost_answer_at_any_request_is_reported_and_mended_by_repeating() {
-    let place = TestLocation::with(BATCHES);
-    let start = place.files();
+    let location = TestLocation::with(BATCHES);
+    let start = location.files();
     for party in [Archiver, Merger, Eraser, Reader] {
         for verdict in [HookAction::Kill, HookAction::Fail, HookAction::LoseAnswer] {
             // Request 0 opens the archive.
             for at in 1.. {
-                place.restore(&start);
+                location.restore(&start);
                 let schedule = format!("{verdict:?} of {party:?} at request {at}");
                 let (hook, reached) = at_request(at, move || verdict);
-                let archive = place.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
+                let archive = location.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
                 let outcome = party.run(&archive);
                 assert_eq!(outcome.is_err(), reached.get().is_some(), "{schedule}");
                 if outcome.is_ok() {
                     assert!(at > 5, "{schedule}");
                     break;
                 }
-                let [rows, objects] = contents(&place);
+                let [rows, objects] = contents(&location);
                 assert!(objects.is_subset(&rows), "an object has no row after {schedule}");
-                party.run(&if verdict == HookAction::Kill { place.archive() } else { archive }).unwrap();
-                check_end(&place, &[party], &schedule);
+                party.run(&if verdict == HookAction::Kill { location.archive() } else { archive }).unwrap();
+                check_end(&location, &[party], &schedule);
             }
         }
     }
@@ -137,18 +137,18 @@ enum Victim {
 
 /// Freezes one party at each request while the other runs. The victim is also killed after each of its changes.
 fn race(frozen: Party, other: Party, listing: ListingMode, victim: Victim) {
-    let place = TestLocation::with(BATCHES);
-    let start = place.files();
+    let location = TestLocation::with(BATCHES);
+    let start = location.files();
     for at in 1.. {
         for changes in 1.. {
-            place.restore(&start);
+            location.restore(&start);
             let schedule = format!("{other:?} at request {at} of {frozen:?}, {victim:?} killed at change {changes}");
             let hook_of = move |whose| kill_after(if whose == victim { changes } else { usize::MAX });
             let other_succeeded = Arc::new(OnceLock::new());
             let outcome = other_succeeded.clone();
-            let shared = place.clone();
+            let shared = location.clone();
             let mut resumed = hook_of(Victim::Frozen);
-            let has_succeeded = frozen.attempt(&place, listing, move |request: &HookedRequest<'_>| {
+            let has_succeeded = frozen.attempt(&location, listing, move |request: &HookedRequest<'_>| {
                 if request.number < at {
                     return HookAction::Pass;
                 }
@@ -161,11 +161,11 @@ fn race(frozen: Party, other: Party, listing: ListingMode, victim: Victim) {
             assert!(has_succeeded || victim == Victim::Frozen, "{schedule}");
             assert!(other_succeeded || victim == Victim::Other, "{schedule}");
             if !has_succeeded {
-                restart(&place, frozen, other, &schedule);
+                restart(&location, frozen, other, &schedule);
             } else if !other_succeeded {
-                restart(&place, other, frozen, &schedule);
+                restart(&location, other, frozen, &schedule);
             }
-            check_end(&place, &[frozen, other], &schedule);
+            check_end(&location, &[frozen, other], &schedule);
             if has_succeeded && other_succeeded {
                 break;
             }
@@ -174,8 +174,8 @@ fn race(frozen: Party, other: Party, listing: ListingMode, victim: Victim) {
 }
 
 /// What a killed party has left of an erasure is hidden at once, and gone after the next start.
-fn restart(place: &TestLocation, killed: Party, finished: Party, schedule: &str) {
-    let archive = place.archive();
+fn restart(location: &TestLocation, killed: Party, finished: Party, schedule: &str) {
+    let archive = location.archive();
     assert!(!find(&archive, &query(&[])).iter().any(|row| finished.erases(row.place)), "{schedule}");
     sweep(&archive).unwrap();
     match killed {
@@ -233,13 +233,13 @@ fn verification_beside_other_work_raises_no_false_alarm() {
 
 #[test]
 fn output_of_a_merge_is_listed_after_its_inputs() {
-    let place = TestLocation::with(&[&[1]]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[&[1]]);
+    let archive = location.archive();
     for number in 2..14 {
         archive.write(images([1, number])).unwrap();
-        let inputs = place.names("index");
+        let inputs = location.names("index");
         archive.merge(first_day(), 2).unwrap();
-        let [output] = place.names("index").try_into().unwrap();
+        let [output] = location.names("index").try_into().unwrap();
         assert!(inputs.iter().all(|input| *input < output), "{output} of {inputs:?}");
         assert!(output.contains(&format!("-{number}-")), "{output} has duplicates");
     }
@@ -247,25 +247,25 @@ fn output_of_a_merge_is_listed_after_its_inputs() {
 
 #[test]
 fn merger_without_the_right_to_delete_adds_nothing() {
-    let place = TestLocation::with(BATCHES);
-    let start = place.files();
+    let location = TestLocation::with(BATCHES);
+    let start = location.files();
     let hook = |request: &HookedRequest<'_>| {
         if request.verb == StoreCall::Delete { HookAction::Fail } else { HookAction::Pass }
     };
-    assert!(!Merger.attempt(&place, ListingMode::Whole, hook));
-    assert_eq!(place.files(), start);
+    assert!(!Merger.attempt(&location, ListingMode::Whole, hook));
+    assert_eq!(location.files(), start);
 }
 
 #[test]
 fn two_archivers_create_one_archive() {
     for at in 0.. {
-        let place = TestLocation::empty();
-        let shared = place.clone();
+        let location = TestLocation::empty();
+        let shared = location.clone();
         let (hook, reached) = at_request(at, move || {
             Archiver.run(&shared.open(OpenMode::Create).unwrap()).unwrap();
             HookAction::Pass
         });
-        let archive = place.hooked(OpenMode::Create, ListingMode::Paged, hook).unwrap();
+        let archive = location.hooked(OpenMode::Create, ListingMode::Paged, hook).unwrap();
         if reached.get().is_none() {
             break;
         }
@@ -275,8 +275,8 @@ fn two_archivers_create_one_archive() {
 
 #[test]
 fn id_that_a_rebuilt_or_restored_cluster_reuses_overwrites_nothing() {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     let twins = [(1, 0, "image a"), (2, 0, "image a"), (1, 1000, "image a"), (1, 0, "image b")];
     let twins = twins.map(|(cluster, later_ms, text)| {
         let (mut row, _) = image(1);
@@ -297,30 +297,30 @@ fn id_that_a_rebuilt_or_restored_cluster_reuses_overwrites_nothing() {
 #[test]
 fn erased_image_of_a_restored_cluster_is_never_written_again() {
     let erased = [3, DAY_SECONDS];
-    let place = TestLocation::with(&[&erased]);
-    Eraser.run(&place.archive()).unwrap();
+    let location = TestLocation::with(&[&erased]);
+    Eraser.run(&location.archive()).unwrap();
     let hook =
         |request: &HookedRequest<'_>| if request.verb == StoreCall::Put { HookAction::Fail } else { HookAction::Pass };
-    assert_eq!(place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap().write(images(erased)).unwrap(), 2);
-    assert_eq!([place.names("images"), place.names("index")].concat(), [""; 0]);
+    assert_eq!(location.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap().write(images(erased)).unwrap(), 2);
+    assert_eq!([location.names("images"), location.names("index")].concat(), [""; 0]);
 }
 
 #[test]
 fn versions_are_noticed_where_the_store_keeps_them() {
     let versioned = TestLocation::in_bucket_of("HELIO_TEST_VERSIONED_BUCKET");
-    for (has_versions, place) in [(false, TestLocation::empty()), (versioned.is_bucket, versioned)] {
-        let archive = place.open(OpenMode::Create).unwrap();
+    for (has_versions, location) in [(false, TestLocation::empty()), (versioned.is_bucket, versioned)] {
+        let archive = location.open(OpenMode::Create).unwrap();
         archive.write(images(BATCHES.concat())).unwrap();
         let parties = [Archiver, Merger, Eraser];
         parties.iter().for_each(|party| party.run(&archive).unwrap());
-        check_end(&place, &parties, "one after the other");
-        assert_eq!(place.store.has_versions(), has_versions);
+        check_end(&location, &parties, "one after the other");
+        assert_eq!(location.store.has_versions(), has_versions);
     }
 }
 
 #[test]
 fn confirmed_object_is_not_sent_again() {
-    let place = TestLocation::with(&[]);
+    let location = TestLocation::with(&[]);
     let mut sent = BTreeSet::new();
     let mut has_failed = false;
     let hook = move |request: &HookedRequest<'_>| {
@@ -331,7 +331,7 @@ fn confirmed_object_is_not_sent_again() {
         }
         HookAction::Pass
     };
-    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap();
+    let archive = location.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap();
     Archiver.run(&archive).unwrap_err();
     Archiver.run(&archive).unwrap();
     assert_eq!(verify(&archive, &first_hour()), (2, vec![]));
@@ -339,7 +339,7 @@ fn confirmed_object_is_not_sent_again() {
 
 #[test]
 fn deletion_that_a_proxy_passes_on_late_takes_no_output_of_a_merge() {
-    let place = TestLocation::with(BATCHES);
+    let location = TestLocation::with(BATCHES);
     let (sender, deleted) = mpsc::channel();
     let hook = move |request: &HookedRequest<'_>| {
         if request.verb == StoreCall::Delete {
@@ -347,21 +347,21 @@ fn deletion_that_a_proxy_passes_on_late_takes_no_output_of_a_merge() {
         }
         HookAction::Pass
     };
-    assert!(Merger.attempt(&place, ListingMode::Whole, hook));
-    deleted.try_iter().for_each(|name| place.delete(&name));
-    check_end(&place, &[Merger], "each deletion came again");
+    assert!(Merger.attempt(&location, ListingMode::Whole, hook));
+    deleted.try_iter().for_each(|name| location.delete(&name));
+    check_end(&location, &[Merger], "each deletion came again");
 }
 
 #[test]
 fn sizes_are_proven_among_the_objects_of_other_writers() {
-    let place = TestLocation::empty();
+    let location = TestLocation::empty();
     let name = |number: usize| format!("images/{}/é{number}", number % 2);
     let is_there = |number: &usize| !number.is_multiple_of(7);
-    (0..60).filter(is_there).for_each(|number| place.put(&name(number), &vec![0; number]));
+    (0..60).filter(is_there).for_each(|number| location.put(&name(number), &vec![0; number]));
     for step in [1, 5, 19, 60] {
         let numbers = Vec::from_iter((0..64).rev().step_by(step));
         let names = Vec::from_iter(numbers.iter().copied().map(name));
-        let sizes = place.store.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str))).unwrap();
+        let sizes = location.store.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str))).unwrap();
         let expected = numbers.iter().map(|number| (*number < 60 && is_there(number)).then_some(*number as u64));
         assert_eq!(sizes, Vec::from_iter(expected), "{step}");
     }

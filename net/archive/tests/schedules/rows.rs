@@ -15,7 +15,7 @@ use crate::images::*;
 use crate::place::TestLocation;
 
 /// It stores no objects. The function returns the reads of index files since its last call.
-pub fn index_only(place: &TestLocation) -> (Archive, impl Fn() -> usize + use<>) {
+pub fn index_only(location: &TestLocation) -> (Archive, impl Fn() -> usize + use<>) {
     let reads = Arc::new(AtomicUsize::new(0));
     let counter = reads.clone();
     let hook = move |request: &HookedRequest<'_>| {
@@ -24,7 +24,7 @@ pub fn index_only(place: &TestLocation) -> (Archive, impl Fn() -> usize + use<>)
         }
         if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
     };
-    (place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), move || reads.swap(0, Ordering::Relaxed))
+    (location.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), move || reads.swap(0, Ordering::Relaxed))
 }
 
 fn everything(is_backwards: bool) -> Query {
@@ -63,8 +63,8 @@ fn extreme_images() -> Vec<Image> {
 
 #[test]
 fn extreme_rows_survive_writing_merging_and_erasing() {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     let mut rows = Vec::from_iter(extreme_images().into_iter().map(|(row, _)| row));
     rows.sort_by_key(|row| row.object);
     for image in extreme_images() {
@@ -72,20 +72,20 @@ fn extreme_rows_survive_writing_merging_and_erasing() {
     }
     assert_eq!(find(&archive, &everything(false)), rows);
     archive.merge(first_day(), 2).unwrap();
-    assert_eq!(place.names("index").len(), 4);
+    assert_eq!(location.names("index").len(), 4);
     assert!(find(&archive, &everything(true)).iter().rev().eq(&rows));
     assert_eq!(verify(&archive, &query(&[])), (rows.len(), vec![]));
     archive.list_as_erased(&Vec::from_iter(rows.iter().map(|row| row.object))).unwrap();
     sweep(&archive).unwrap();
-    assert_eq!([place.names("images"), place.names("index")].concat(), [""; 0]);
+    assert_eq!([location.names("images"), location.names("index")].concat(), [""; 0]);
 }
 
 #[test]
 fn label_filter_passes_every_spelling_that_a_search_accepts() {
     let values = "7|7.0|7.00|7.0.0|07|70|-7|-7.0|0|0.0|.0||true|True|TRUE|false|False|é|e\u{301}|É|K|\u{212a}|v1|v1.0";
     let values = || (1..).zip(values.split('|'));
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     // A file for each, so that no other spelling opens it.
     for (number, value) in values() {
         archive.write(vec![labelled(number, &[&format!("Key={value}")])]).unwrap();
@@ -100,8 +100,8 @@ fn label_filter_passes_every_spelling_that_a_search_accepts() {
 
 #[test]
 fn search_says_when_seals_hide_what_it_asks_for() {
-    let place = TestLocation::with(&[&[1]]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[&[1]]);
+    let archive = location.archive();
     archive.write(vec![image_of(2, Description::named(seal::OUTER_NAME), "sealed".into())]).unwrap();
     archive.merge(first_day(), 2).unwrap();
     for (labels, count) in [(&[][..], 2), (&["serial=2"], 0)] {
@@ -113,8 +113,8 @@ fn search_says_when_seals_hide_what_it_asks_for() {
 
 #[test]
 fn only_the_row_groups_that_may_fit_are_read() {
-    let place = TestLocation::with(&[]);
-    let (archive, take_reads) = index_only(&place);
+    let location = TestLocation::with(&[]);
+    let (archive, take_reads) = index_only(&location);
     archive.write(images(1..=17_000)).unwrap();
     for serial in [1, 8192, 8193, 17_000] {
         assert_eq!(numbers(&find(&archive, &query(&[&format!("serial={serial}.0")]))), [serial]);
@@ -129,8 +129,8 @@ fn only_the_row_groups_that_may_fit_are_read() {
     assert_eq!(take_reads(), 3);
 
     // Damage to the first group leaves the others readable.
-    let file = place.names("index").remove(0);
-    place.put(&file, &[&[0; 100], &place.get(&file)[100..]].concat());
+    let file = location.names("index").remove(0);
+    location.put(&file, &[&[0; 100], &location.get(&file)[100..]].concat());
     let mut search = archive.search(&query(&[])).unwrap();
     assert!(numbers(&search.next_rows(usize::MAX).unwrap()).into_iter().eq(8193..=17_000));
     assert!(search.damage().contains_key(&file));
@@ -138,8 +138,8 @@ fn only_the_row_groups_that_may_fit_are_read() {
 
 #[test]
 fn search_keeps_its_position_when_its_files_are_replaced() {
-    let place = TestLocation::with(&[&[1, 5000, 9000]]);
-    let (archive, _) = index_only(&place);
+    let location = TestLocation::with(&[&[1, 5000, 9000]]);
+    let (archive, _) = index_only(&location);
     archive.write(images(1..=9000)).unwrap();
     let mut searches = [false, true].map(|is_backwards| archive.search(&everything(is_backwards)).unwrap());
     let heads = searches.each_mut().map(|search| numbers(&search.next_rows(2).unwrap()));
@@ -155,8 +155,8 @@ fn search_keeps_its_position_when_its_files_are_replaced() {
 fn rows_beyond_the_memory_bound_are_read_again() {
     const FILES: usize = 8;
     const ROWS: u64 = 13_600; // 60 MiB, in one group for each file
-    let place = TestLocation::with(&[]);
-    let (archive, take_reads) = index_only(&place);
+    let location = TestLocation::with(&[]);
+    let (archive, take_reads) = index_only(&location);
     let label = format!("text={}", "x".repeat(4000));
     for first in 1..=FILES as u64 {
         archive.write((first..=ROWS).step_by(FILES).map(|number| labelled(number, &[&label])).collect()).unwrap();

@@ -35,13 +35,13 @@ fn parse(text: &str) -> Vec<Image> {
 }
 
 /// With a file for each row, so that each is found by its own filter.
-fn place_of(text: &str) -> TestLocation {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+fn location_of(text: &str) -> TestLocation {
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     for image in parse(text) {
         archive.write(vec![image]).unwrap();
     }
-    place
+    location
 }
 
 fn latest(archive: &Archive, query: &Query) -> Vec<u64> {
@@ -69,8 +69,8 @@ fn only_the_last_stage_of_a_proven_picture_counts() {
         ("0.4.0 and two inputs", "1 1 a - -; 2 1 a - -; 3 2 a - 1", &[1, 2, 3]),
         ("0.4.0 and a later input", "1 2 a - 1; 2 1 a - -", &[1, 2]),
     ] {
-        let place = place_of(rows);
-        let archive = place.archive();
+        let location = location_of(rows);
+        let archive = location.archive();
         assert_eq!(latest(&archive, &query(&[])), last, "{what}");
         for (row, _) in parse(rows) {
             let mut only = query(&[&format!("place={}", row.place)]);
@@ -83,11 +83,11 @@ fn only_the_last_stage_of_a_proven_picture_counts() {
 
 #[test]
 fn stages_that_do_not_fit_in_memory_are_judged_alike() {
-    let place = TestLocation::with(&[]);
+    let location = TestLocation::with(&[]);
     let skips = |request: &HookedRequest<'_>| {
         if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
     };
-    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
+    let archive = location.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
     // A still scene fills one part.
     let rows = Vec::from_iter((1..=3000).map(|number| format!("{number} {number} a {} -", (number - 1) % 1500 + 1)));
     archive.write(parse(&rows.join(";"))).unwrap();
@@ -97,17 +97,17 @@ fn stages_that_do_not_fit_in_memory_are_judged_alike() {
 #[test]
 fn known_original_survives_a_merge_with_its_duplicate() {
     for rows in ["1 2 a - 1; 1 2 a 1 1", "1 2 a 1 1; 1 2 a - 1"] {
-        let place = place_of(rows);
-        place.archive().merge(first_day(), 2).unwrap();
-        assert_eq!(find(&place.archive(), &query(&[]))[0].original, "s1.1".parse().ok());
+        let location = location_of(rows);
+        location.archive().merge(first_day(), 2).unwrap();
+        assert_eq!(find(&location.archive(), &query(&[]))[0].original, "s1.1".parse().ok());
     }
 }
 
 /// For each row: X fits the filters, x goes too, r is named as a result, and ? as a suspect.
 #[track_caller]
 fn check_erasure(what: &str, images: &[Image], takes_results: bool, expected: &str) {
-    let place = TestLocation::with(&[]);
-    let archive = place.archive();
+    let location = TestLocation::with(&[]);
+    let archive = location.archive();
     // With a file for each row, so that each is found by its own filter.
     images.iter().for_each(|image| _ = archive.write(vec![image.clone()]).unwrap());
     let mut family = Family::new(slice::from_ref(&archive), takes_results);
@@ -180,8 +180,8 @@ fn only_a_later_stage_with_another_value_overturns_a_match() {
             let details = row.description.details().clone().with_label("verdict", verdict).unwrap();
             row.description = Description::new("a.jpg", details).unwrap();
         }
-        let place = TestLocation::with(&[]);
-        let archive = place.archive();
+        let location = TestLocation::with(&[]);
+        let archive = location.archive();
         archive.write(images).unwrap();
         let passed = query(&["verdict=pass"]);
         let mut family = Family::new(slice::from_ref(&archive), true).with_labels(&passed.details);
@@ -199,8 +199,8 @@ fn records_survive_a_merge_with_an_older_duplicate() {
     found.input = Some(LogIndex(u64::MAX));
     let new = IndexRow { records: IndexRow::from_found(ClusterId(1), &found).records, ..old.clone() };
     for rows in [[&old, &new], [&new, &old]] {
-        let place = TestLocation::with(&[]);
-        let archive = place.archive();
+        let location = TestLocation::with(&[]);
+        let archive = location.archive();
         rows.into_iter().for_each(|row| _ = archive.write(vec![(row.clone(), bytes.clone())]).unwrap());
         archive.merge(first_day(), 2).unwrap();
         assert_eq!(find(&archive, &query(&[])), slice::from_ref(&new));
@@ -209,7 +209,7 @@ fn records_survive_a_merge_with_an_older_duplicate() {
 
 #[test]
 fn erasure_costs_the_same_after_earlier_ones() {
-    let place = TestLocation::with(&[&Vec::from_iter(1..=12)]);
+    let location = TestLocation::with(&[&Vec::from_iter(1..=12)]);
     let costs = Vec::from_iter((1..=10).map(|number| {
         let requests = Arc::new(Mutex::new(0));
         let shared = requests.clone();
@@ -217,10 +217,10 @@ fn erasure_costs_the_same_after_earlier_ones() {
             *shared.lock().unwrap() = request.number;
             HookAction::Pass
         };
-        erase(&place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), &format!("serial={number}"), &[])
+        erase(&location.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), &format!("serial={number}"), &[])
             .unwrap();
         *requests.lock().unwrap()
     }));
     assert_eq!(costs, [costs[0]; 10]);
-    assert_eq!(verify(&place.archive(), &first_hour()), (2, vec![]));
+    assert_eq!(verify(&location.archive(), &first_hour()), (2, vec![]));
 }

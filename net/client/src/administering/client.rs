@@ -52,7 +52,7 @@ pub struct Client(pub(crate) AsyncClient);
 /// A [`Client`] for tokio. A call that is cancelled may still take effect.
 #[derive(Debug)]
 pub struct AsyncClient {
-    route: ClientChannel,
+    channel: ClientChannel,
     choice: Option<Arc<ClusterChoice>>,
     pub(crate) runtime: Runtime,
     pub(crate) deadline: Option<Duration>,
@@ -112,7 +112,7 @@ impl SharedConnection {
     pub fn client(&self) -> AsyncClient {
         let known = self.multiplexer.known();
         AsyncClient {
-            route: ClientChannel::Shared(self.multiplexer.clone()),
+            channel: ClientChannel::Shared(self.multiplexer.clone()),
             choice: self.choice.clone(),
             runtime: Runtime::Tokio,
             deadline: self.deadline,
@@ -175,8 +175,8 @@ impl AsyncClient {
         let choice = ClusterChoice::from_options(&options);
         let mut requests = RequestDriver::new(runtime, options)?;
         adjust(&mut requests.session);
-        let route = ClientChannel::Own(Box::new(requests));
-        Ok(AsyncClient { route, choice, runtime, deadline, cluster, restored: 0, connections: 0 })
+        let channel = ClientChannel::Own(Box::new(requests));
+        Ok(AsyncClient { channel, choice, runtime, deadline, cluster, restored: 0, connections: 0 })
     }
 
     /// The cluster; unknown until it has answered.
@@ -386,7 +386,7 @@ impl AsyncClient {
 
     /// Sets the deadline of later calls, unless the connection is shared.
     pub(crate) fn set_deadline(&mut self, deadline: Option<Duration>) {
-        match &mut self.route {
+        match &mut self.channel {
             ClientChannel::Own(requests) => {
                 self.deadline = deadline;
                 requests.session.deadline = deadline;
@@ -448,7 +448,7 @@ impl AsyncClient {
 
     /// The unverified bodies of several replies; empty for a refusal. Returns nothing on a shared connection.
     pub(crate) async fn read_chunks(&mut self, rpcs: Vec<Rpc>) -> Vec<Vec<u8>> {
-        match &mut self.route {
+        match &mut self.channel {
             ClientChannel::Own(requests) => requests.ask_all(rpcs).await.into_iter().map(|reply| reply.body).collect(),
             #[cfg(feature = "tokio")]
             ClientChannel::Shared(_) => Vec::new(),
@@ -457,7 +457,7 @@ impl AsyncClient {
 
     /// See `RequestDriver::knows_all`. A shared connection is not asked.
     pub(crate) async fn knows_all(&mut self, receivers: &[String]) -> Result<bool, ClientError> {
-        match &mut self.route {
+        match &mut self.channel {
             ClientChannel::Own(requests) => requests.knows_all(receivers, self.deadline).await,
             #[cfg(feature = "tokio")]
             ClientChannel::Shared(_) => Ok(true),
@@ -505,7 +505,7 @@ impl AsyncClient {
         };
         // Another client of a shared connection may have had a success meanwhile.
         if !choice.is_made.swap(true, Ordering::AcqRel) {
-            match &mut self.route {
+            match &mut self.channel {
                 ClientChannel::Own(requests) => requests.move_to(cluster),
                 #[cfg(feature = "tokio")]
                 ClientChannel::Shared(multiplexer) => multiplexer.move_to(cluster),
@@ -522,7 +522,7 @@ impl AsyncClient {
     }
 
     async fn request_here(&mut self, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
-        let reply = match &mut self.route {
+        let reply = match &mut self.channel {
             // Boxed, so that the many calls that wait on a shared connection stay small.
             ClientChannel::Own(requests) => Box::pin(requests.ask(rpc)).await,
             #[cfg(feature = "tokio")]

@@ -41,7 +41,7 @@ enum DiscoveryWait {
 enum ClusterFit {
     Empty,
     /// It has receivers, or could not be asked.
-    Used,
+    MaybeInUse,
     KnowsReceiver,
 }
 
@@ -97,7 +97,7 @@ impl Options {
 
 async fn fit_of(options: Options, receiver: Option<&str>) -> ClusterFit {
     let deadline = options.deadline;
-    let Ok(mut requests) = RequestDriver::<()>::new(Runtime::Threads, options) else { return ClusterFit::Used };
+    let Ok(mut requests) = RequestDriver::<()>::new(Runtime::Threads, options) else { return ClusterFit::MaybeInUse };
     let listed = requests.ask(Rpc::Inboxes(String::new(), String::new())).await;
     if matches!(listed.into_answer("listing inboxes", deadline), Ok(RpcReply::Inboxes(page)) if page.inboxes.is_empty())
     {
@@ -107,7 +107,7 @@ async fn fit_of(options: Options, receiver: Option<&str>) -> ClusterFit {
         Some(name) if requests.knows_all(&[name.to_owned()], deadline).await.unwrap_or(false) => {
             ClusterFit::KnowsReceiver
         }
-        _ => ClusterFit::Used,
+        _ => ClusterFit::MaybeInUse,
     }
 }
 

@@ -15,7 +15,7 @@ use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::refusal::Refusal;
 
 use crate::administering::client::AsyncClient;
-use crate::administering::erasure_steps::{self, PlaceErasure, PlaceSet, parents};
+use crate::administering::erasure_steps::{self, InboxPlaceSet, PlaceErasure, parents};
 use crate::administering::family::{FamilyMembers, check_count, find_unerased, gather, has_it, own_grant};
 use crate::administering::label_conflicts::{LabelConflicts, Overturned};
 use crate::administering::path_checks;
@@ -36,7 +36,7 @@ pub enum ErasureScope {
 /// An erasure that is planned or under way. Its images have no descriptions.
 #[derive(Clone, Debug)]
 pub struct Erasure {
-    order: String,
+    audit_detail: String,
     scope: ErasureScope,
     grant: Option<Grant>,
     /// The inbox that the query named, or empty.
@@ -46,7 +46,7 @@ pub struct Erasure {
     /// The records of the matches' originals.
     named: BTreeSet<LogIndex>,
     members: FamilyMembers,
-    matches: PlaceSet,
+    matches: InboxPlaceSet,
     /// An administrator's remaining work; the last one is erased next.
     originals: Vec<OriginalImage>,
     /// The remaining work of any other key, in the same order.
@@ -235,7 +235,7 @@ impl Erasure {
         HistoryAction::EraseAll {
             originals,
             takes_derived: self.scope == ErasureScope::Derived,
-            order: self.order.clone(),
+            order: self.audit_detail.clone(),
         }
     }
 }
@@ -274,10 +274,10 @@ pub(super) async fn find_all_to_erase(client: &mut AsyncClient, query: &Query) -
 pub(super) async fn plan_erasure_of(
     client: &mut AsyncClient,
     images: &[FoundImage],
-    order: &str,
+    audit_detail: &str,
     scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
-    plan(client, &Query::everywhere(), images, order, scope).await
+    plan(client, &Query::everywhere(), images, audit_detail, scope).await
 }
 
 /// See `AsyncClient::plan_erasure_among`.
@@ -433,7 +433,7 @@ async fn check_right(client: &mut AsyncClient, at: &Whereabouts) -> Result<(), C
     client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await.map(drop)
 }
 
-fn places_of(images: &[FoundImage]) -> PlaceSet {
+fn places_of(images: &[FoundImage]) -> InboxPlaceSet {
     images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
@@ -471,7 +471,7 @@ async fn plan(
     client: &mut AsyncClient,
     query: &Query,
     matches: &[FoundImage],
-    order: &str,
+    audit_detail: &str,
     scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
     let grant = own_grant(client).await?;
@@ -484,10 +484,11 @@ async fn plan(
     }
     let mut named = matches.iter().map(|image| image.original_record).collect();
     let (members, overturned) = gather_unless_overturned(client, &mut named, &query.details, scope).await?;
-    let mut order = if scope == ErasureScope::Derived { format!("--derived {order}") } else { order.to_owned() };
-    order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
+    let mut audit_detail =
+        if scope == ErasureScope::Derived { format!("--derived {audit_detail}") } else { audit_detail.to_owned() };
+    audit_detail.truncate(audit_detail.floor_char_boundary(DETAIL_BYTES_MAX));
     let mut erasure = Erasure {
-        order,
+        audit_detail,
         scope,
         grant,
         inbox: String::new(),

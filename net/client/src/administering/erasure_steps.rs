@@ -12,7 +12,7 @@ use proto::query::{Fate, FoundImage, Whereabouts};
 use crate::administering::family::FamilyMembers;
 
 /// Places, each with its inbox.
-pub(super) type PlaceSet = BTreeSet<(InboxId, InboxSeq)>;
+pub(super) type InboxPlaceSet = BTreeSet<(InboxId, InboxSeq)>;
 
 /// One place to erase.
 #[derive(Clone, Debug)]

@@ -228,15 +228,15 @@ impl AsyncClient {
         erasure::plan_erasure_among(self, query, matches, reach).await
     }
 
-    /// As `plan_erasure`, for exactly these images, whatever their labels and inboxes. The audit trail keeps `order`,
+    /// As `plan_erasure`, for exactly these images, whatever their labels and inboxes. The audit trail keeps `audit_detail`,
     /// so it should not name the images.
     pub async fn plan_erasure_of(
         &mut self,
         images: &[FoundImage],
-        order: &str,
+        audit_detail: &str,
         reach: ErasureScope,
     ) -> Result<Erasure, ClientError> {
-        erasure::plan_erasure_of(self, images, order, reach).await
+        erasure::plan_erasure_of(self, images, audit_detail, reach).await
     }
 
     /// One page of the search that `plan_erasure` makes. It also finds an original that only its copies keep. If
@@ -267,9 +267,11 @@ impl AsyncClient {
     /// With an administrator's key: enters an erasure in an archive into the audit trail. Notes with one order within
     /// ten minutes are one event, which has the highest count.
     #[doc(hidden)]
-    pub async fn note_erasure(&mut self, order: &str, images: u64) -> Result<(), ClientError> {
-        let order = order[..order.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
-        self.change_history(HistoryChange::for_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
+    pub async fn note_erasure(&mut self, audit_detail: &str, images: u64) -> Result<(), ClientError> {
+        let audit_detail = audit_detail[..audit_detail.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
+        self.change_history(HistoryChange::for_cluster(HistoryAction::NoteErasure { order: audit_detail, images }))
+            .await
+            .map(drop)
     }
 
     /// The archives of the pools that the key may read.

@@ -62,10 +62,13 @@ impl AsyncClient {
         let mut all: Vec<KnownKey> = Vec::new();
         loop {
             let rpc = Rpc::Keys(all.last().map(|last| last.grant.key));
-            let RpcReply::Keys(page, terms) = self.ask("asking for the keys", rpc).await? else { mismatched_reply() };
+            let RpcReply::Keys(page, restrictions) = self.ask("asking for the keys", rpc).await? else {
+                mismatched_reply()
+            };
             let is_over = !page.more || page.grants.is_empty();
             for grant in page.grants {
-                let own = terms.iter().find(|terms| terms.key == grant.key).copied().unwrap_or_default();
+                let own =
+                    restrictions.iter().find(|restrictions| restrictions.key == grant.key).copied().unwrap_or_default();
                 all.push(KnownKey { grant, is_restricted: own.is_restricted, parent: own.parent });
             }
             if is_over {

@@ -33,7 +33,7 @@ pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> 
         Connection::open(address, key_of(access).as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, timeout)
             .map_err(failed)?;
     let mut addresses = vec![address.to_owned()];
-    for contact in welcome.guide.contacts {
+    for contact in welcome.home_info.contacts {
         if !addresses.contains(&contact.address) && !contact.address.is_empty() {
             addresses.push(contact.address);
         }

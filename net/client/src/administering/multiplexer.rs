@@ -23,12 +23,12 @@ pub(crate) struct Multiplexer {
     commander: CommandSender<MultiplexerCommand>,
     /// One for each open request.
     permits: Semaphore,
-    known: Arc<Mutex<ConnectionInfo>>,
+    known: Arc<Mutex<MultiplexerStatus>>,
 }
 
 /// What the connection has learned.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ConnectionInfo {
+pub(crate) struct MultiplexerStatus {
     pub cluster: ClusterId,
     pub restored: u64,
     pub has_failed: bool,
@@ -44,14 +44,15 @@ enum MultiplexerCommand {
 
 impl Multiplexer {
     pub(crate) fn start(options: Options) -> Result<Multiplexer, ClientError> {
-        let known = Arc::new(Mutex::new(ConnectionInfo { cluster: options.cluster, ..ConnectionInfo::default() }));
+        let known =
+            Arc::new(Mutex::new(MultiplexerStatus { cluster: options.cluster, ..MultiplexerStatus::default() }));
         let mut requests = RequestDriver::new(Runtime::Tokio, options)?;
         let commander = requests.io.command_sender().map_err(ClientError::Resources)?;
         tokio::spawn(drive(requests, known.clone()));
         Ok(Multiplexer { commander, permits: Semaphore::new(REQUESTS_MAX), known })
     }
 
-    pub(crate) fn known(&self) -> ConnectionInfo {
+    pub(crate) fn known(&self) -> MultiplexerStatus {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -74,7 +75,7 @@ impl Drop for Multiplexer {
     }
 }
 
-async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex<ConnectionInfo>>) {
+async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex<MultiplexerStatus>>) {
     let mut waiting: BTreeMap<RequestKey, oneshot::Sender<RpcCompletion>> = BTreeMap::new();
     loop {
         // Like a client between its calls, an idle task neither pings nor connects.
@@ -111,7 +112,7 @@ async fn drive(mut requests: RequestDriver<MultiplexerCommand>, known: Arc<Mutex
             let RpcCompletion { cluster, restored, .. } = reply;
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             let answered_at = if reply.is_answer() { Some(Instant::now()) } else { known.answered_at };
-            *known = ConnectionInfo { answered_at, cluster, restored, has_failed: requests.failure.is_some() };
+            *known = MultiplexerStatus { answered_at, cluster, restored, has_failed: requests.failure.is_some() };
             // Sending fails only if the call was cancelled.
             if let Some(reply_to) = waiting.remove(&key) {
                 let _ = reply_to.send(reply);

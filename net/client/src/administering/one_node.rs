@@ -67,7 +67,7 @@ pub fn timelines_of(
 }
 
 /// Has the node at `address` count these among the refusals in its status.
-pub fn count_refusals(
+pub fn report_refusals(
     refusals: &[(Refusal, u64)],
     address: &str,
     key: Option<&KeySource>,

@@ -310,7 +310,7 @@ impl RequestSession {
         if self.phase != RequestPhase::Running {
             return;
         }
-        self.give_up(now, actions);
+        self.fail_overdue(now, actions);
         self.ask_again(now, actions);
         let is_between = || !self.open.is_empty() && self.open.values().all(|open| open.asked.is_none());
         if self.fails_back && self.connector.is_failback_due(now) && is_between() {
@@ -540,7 +540,7 @@ impl RequestSession {
         }
     }
 
-    fn give_up(&mut self, now: Timestamp, actions: &mut Actions) {
+    fn fail_overdue(&mut self, now: Timestamp, actions: &mut Actions) {
         let Some(deadline) = self.deadline else { return };
         let late = |open: &OpenRequest| now - open.since.max(self.connector.moved_at()) >= deadline;
         let requests: Vec<RequestId> =

@@ -75,7 +75,7 @@ pub struct Welcome {
     /// Which core serves the connection.
     pub core: CoreId,
     /// The home of the name in the handshake's target, and other nodes to contact.
-    pub guide: HomeInfo,
+    pub home_info: HomeInfo,
     /// Largest image that the cluster accepts.
     pub image_bytes_max: u64,
     /// Body bytes permitted since the connection began.
@@ -98,7 +98,7 @@ impl Welcome {
                 credit,
                 enabled,
                 restored: _,
-            } => Ok(Welcome { version, cluster, node, core, guide: home_info, image_bytes_max, credit, enabled }),
+            } => Ok(Welcome { version, cluster, node, core, home_info: home_info, image_bytes_max, credit, enabled }),
             other => Err(Box::new(other)),
         }
     }

@@ -72,8 +72,8 @@ impl AddressErrors {
     }
 
     /// Finds out, from the voters as last known, whether no majority of them can be reached.
-    pub(crate) fn with_quorum_check(mut self, guide: &HomeInfo) -> AddressErrors {
-        let voters = || guide.contacts.iter().filter(|contact| contact.voter);
+    pub(crate) fn with_quorum_check(mut self, home_info: &HomeInfo) -> AddressErrors {
+        let voters = || home_info.contacts.iter().filter(|contact| contact.voter);
         let can_be_reached = |address: &str, up: bool| {
             self.list
                 .iter()
@@ -105,21 +105,21 @@ mod tests {
 
     use super::AddressErrors;
     use crate::connecting::actions::AddressError;
-    use crate::connecting::scripted::guide;
+    use crate::connecting::scripted::home_info;
     use crate::limits::ADDRESS_ERRORS_MAX;
 
     fn last_error(address: &str, refusal: Option<Refusal>) -> AddressError {
         AddressError { address: address.to_owned(), refusal, text: "no".to_owned() }
     }
 
-    fn check(guide: &HomeInfo, found: &[(&str, Option<Refusal>)], expected: Option<Refusal>) {
+    fn check(home_info: &HomeInfo, found: &[(&str, Option<Refusal>)], expected: Option<Refusal>) {
         let last_errors: AddressErrors = found.iter().map(|(address, refusal)| last_error(address, *refusal)).collect();
-        assert_eq!(last_errors.with_quorum_check(guide).cause(), expected, "{found:?}");
+        assert_eq!(last_errors.with_quorum_check(home_info).cause(), expected, "{found:?}");
     }
 
     #[test]
     fn cause_is_what_explains_best() {
-        let (all, none) = (guide(1, &[]), HomeInfo::default());
+        let (all, none) = (home_info(1, &[]), HomeInfo::default());
         check(&all, &[], None);
         check(&all, &[("a", None)], None);
         check(&all, &[("a", None), ("b", None)], Some(Refusal::NoLeader));
@@ -130,8 +130,8 @@ mod tests {
         check(&all, &[("a", Some(Refusal::NotHome)), ("b", None)], Some(Refusal::NotHome));
         check(&all, &[("a", Some(Refusal::NotHome)), ("b", None), ("c", None)], Some(Refusal::NoLeader));
         // One was down already when the other one fell; the third answers.
-        check(&guide(2, &[2]), &[("a", None), ("c", Some(Refusal::NotReady))], Some(Refusal::NoLeader));
-        check(&guide(2, &[2]), &[("b", Some(Refusal::Busy)), ("c", Some(Refusal::NotReady))], Some(Refusal::Busy));
+        check(&home_info(2, &[2]), &[("a", None), ("c", Some(Refusal::NotReady))], Some(Refusal::NoLeader));
+        check(&home_info(2, &[2]), &[("b", Some(Refusal::Busy)), ("c", Some(Refusal::NotReady))], Some(Refusal::Busy));
     }
 
     #[test]

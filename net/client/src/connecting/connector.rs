@@ -38,13 +38,13 @@ use crate::connecting::actions::{
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::backoff::Backoff;
 use crate::connecting::failback::Failback;
-use crate::connecting::reachability::Reachability;
+use crate::connecting::reachability::AddressReachability;
 use crate::connecting::refusals::HandshakeRefusals;
 pub(crate) use crate::connecting::refusals::may_be_foreign;
 use crate::connecting::timeouts::Timeouts;
 use crate::health::is_ready_for_clients;
 use crate::limits::{
-    BACKOFF_FIRST, CONNECT_FIRST_MAX, CONNECT_MAX, GUIDE_UNCONFIRMED_MAX, HOME_FAILURES_MAX, HOME_RETRY,
+    BACKOFF_FIRST, CONNECT_FIRST_MAX, CONNECT_MAX, HOME_FAILURES_MAX, HOME_INFO_UNCONFIRMED_MAX, HOME_RETRY,
     KEEPALIVE_RECENT, PING_AFTER,
 };
 
@@ -113,7 +113,7 @@ struct AddressBackoff {
 #[derive(Debug)]
 pub struct NodeConnector {
     nodes: Vec<String>,
-    reachability: Reachability,
+    reachability: AddressReachability,
     failback: Failback,
     routing: Routing,
     /// Only the home serves this session.
@@ -122,10 +122,10 @@ pub struct NodeConnector {
     cluster: ClusterId,
     /// A node of `cluster` has answered.
     answered: bool,
-    guide: HomeInfo,
+    home_info: HomeInfo,
     /// A pool or route whose senders may use any node.
     unpinned_receiver: Option<String>,
-    /// Since when nodes have sent only a `HomeInfo` older than `guide`.
+    /// Since when nodes have sent only a `HomeInfo` older than `home_info`.
     older_since: Option<Timestamp>,
     state: ConnectorState,
     connection_last: u64,
@@ -154,14 +154,14 @@ impl NodeConnector {
     pub fn new(options: &SessionOptions, needs_home: bool) -> NodeConnector {
         NodeConnector {
             nodes: options.nodes.clone(),
-            reachability: Reachability::new(&options.nodes),
+            reachability: AddressReachability::new(&options.nodes),
             failback: Failback::new(&options.nodes),
             routing: options.routing,
             needs_home,
             sends_images: false,
             cluster: options.cluster,
             answered: false,
-            guide: HomeInfo::default(),
+            home_info: HomeInfo::default(),
             unpinned_receiver: None,
             older_since: None,
             state: ConnectorState::Down { retry_at: Timestamp::ZERO },
@@ -188,7 +188,7 @@ impl NodeConnector {
 
     /// Only the first address came from a user. The cluster named the others.
     pub fn with_first_given(self) -> NodeConnector {
-        NodeConnector { reachability: Reachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
+        NodeConnector { reachability: AddressReachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
     }
 
     /// The present node does not hand the connection over to the home, so the home's own address is worth another try.
@@ -219,7 +219,7 @@ impl NodeConnector {
             // That the other nodes cannot be reached from here does not mean that they are down.
             return last_errors.with_quorum_check(&HomeInfo::default());
         }
-        last_errors.with_quorum_check(&self.guide)
+        last_errors.with_quorum_check(&self.home_info)
     }
 
     /// When an answer is overdue that was asked for at `since` and takes up to `base` on a local network. It may be
@@ -250,21 +250,21 @@ impl NodeConnector {
 
     /// Adopts a node's `HomeInfo`, unless a newer one is known. If no node confirms the newer one for a while, it is
     /// given up: the cluster may have been restored from an older copy.
-    fn take_guide(&mut self, now: Timestamp, guide: HomeInfo) {
-        let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
-        if !is_older || now >= *self.older_since.get_or_insert(now) + GUIDE_UNCONFIRMED_MAX {
+    fn adopt_home_info(&mut self, now: Timestamp, home_info: HomeInfo) {
+        let is_older = home_info.name == self.home_info.name && home_info.epoch < self.home_info.epoch;
+        if !is_older || now >= *self.older_since.get_or_insert(now) + HOME_INFO_UNCONFIRMED_MAX {
             // A node that names itself as the home, without an address, asks a sender to stay.
-            if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
-                self.unpinned_receiver = if home.address.is_empty() { Some(guide.name.clone()) } else { None };
+            if let Some(home) = home_info.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
+                self.unpinned_receiver = if home.address.is_empty() { Some(home_info.name.clone()) } else { None };
             }
-            self.guide = guide;
+            self.home_info = home_info;
             self.older_since = None;
         }
     }
 
     /// Whether the home of `client` is known. If not, the node is asked for it, once.
     pub(crate) fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
-        if self.guide.name == client {
+        if self.home_info.name == client {
             return true;
         }
         if let ConnectorState::Established(up) = &mut self.state
@@ -475,7 +475,7 @@ impl NodeConnector {
 
     /// Whether the connection is up to another node than the first, and it is time to try that again.
     pub(crate) fn is_failback_due(&self, now: Timestamp) -> bool {
-        self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.guide)
+        self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.home_info)
     }
 
     /// Whether a node has said that senders to `client` may use any node.
@@ -559,7 +559,7 @@ impl NodeConnector {
         self.refusals = HandshakeRefusals::default();
         self.cursor = Some(address.clone());
         self.last_errors.on_reached(&address);
-        self.take_guide(now, welcome.guide.clone());
+        self.adopt_home_info(now, welcome.home_info.clone());
         let node = welcome.node;
         let core = welcome.core;
         let home_lookup = String::new();
@@ -595,8 +595,8 @@ impl NodeConnector {
             {
                 self.on_connected(now, connection, welcome, actions)
             }
-            (ReadinessCheck::Asked(mut welcome), ClientReply::HomeInfo(guide)) => {
-                welcome.guide = guide;
+            (ReadinessCheck::Asked(mut welcome), ClientReply::HomeInfo(home_info)) => {
+                welcome.home_info = home_info;
                 *check = ReadinessCheck::Asked(welcome);
                 ConnectorEvent::Nothing
             }
@@ -678,8 +678,8 @@ impl NodeConnector {
     ) -> ConnectorEvent {
         match reply {
             ClientReply::Pong => ConnectorEvent::Nothing,
-            ClientReply::HomeInfo(guide) => {
-                self.take_guide(now, guide);
+            ClientReply::HomeInfo(home_info) => {
+                self.adopt_home_info(now, home_info);
                 ConnectorEvent::Nothing
             }
             ClientReply::Welcome { .. } => {
@@ -750,7 +750,7 @@ impl NodeConnector {
     /// Addresses in the order of preference, none twice.
     fn candidates(&self) -> Vec<String> {
         let mut found: Vec<String> = Vec::with_capacity(self.nodes.len());
-        let contacts = self.guide.contacts.iter().filter(|contact| contact.up && self.routing != Routing::Fixed);
+        let contacts = self.home_info.contacts.iter().filter(|contact| contact.up && self.routing != Routing::Fixed);
         for address in self.nodes.iter().chain(contacts.map(|contact| &contact.address)) {
             if !address.is_empty() && !found.contains(address) {
                 found.push(address.clone());
@@ -774,7 +774,7 @@ impl NodeConnector {
     }
 
     fn known_home(&self, client: &str) -> Option<&NodeContact> {
-        if self.guide.name == client { self.guide.home() } else { None }
+        if self.home_info.name == client { self.home_info.home() } else { None }
     }
 
     fn is_avoided(&self, now: Timestamp, address: &str) -> bool {
@@ -827,7 +827,7 @@ impl NodeConnector {
     /// Keeps `backoffs` bounded: removes addresses that are neither given nor a contact's.
     fn forget_unknown_addresses(&mut self) {
         let nodes = &self.nodes;
-        let contacts = &self.guide.contacts;
+        let contacts = &self.home_info.contacts;
         if self.backoffs.len() > nodes.len() + contacts.len() {
             let is_known =
                 |address: &String| nodes.contains(address) || contacts.iter().any(|other| other.address == *address);

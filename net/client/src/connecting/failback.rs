@@ -45,8 +45,8 @@ impl Failback {
     }
 
     /// Whether it is time for an attempt. None is made while the cluster says that the node is down.
-    pub(crate) fn is_due(&self, now: Timestamp, guide: &HomeInfo) -> bool {
-        let mut down = guide.contacts.iter().filter(|contact| !contact.up);
+    pub(crate) fn is_due(&self, now: Timestamp, home_info: &HomeInfo) -> bool {
+        let mut down = home_info.contacts.iter().filter(|contact| !contact.up);
         self.due_at.is_some_and(|due_at| now >= due_at)
             && !down.any(|contact| Some(contact.node) == self.node || contact.address == self.address)
     }
@@ -61,7 +61,7 @@ impl Failback {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connecting::scripted::guide;
+    use crate::connecting::scripted::home_info;
 
     #[test]
     fn node_that_keeps_failing_is_tried_ever_more_rarely_until_a_return_lasts() {
@@ -70,10 +70,11 @@ mod tests {
         let mut wait_after = |stay: Duration| {
             failback.on_connected(now, "a", NodeId(1));
             now += stay;
-            assert!(!failback.is_due(now, &guide(1, &[])));
+            assert!(!failback.is_due(now, &home_info(1, &[])));
             failback.on_connected(now, "b", NodeId(2));
-            let seconds = (0..).find(|seconds| failback.is_due(now + Duration::from_secs(*seconds), &guide(1, &[])));
-            assert!(!failback.is_due(Timestamp::MAX, &guide(2, &[1])), "it is down");
+            let seconds =
+                (0..).find(|seconds| failback.is_due(now + Duration::from_secs(*seconds), &home_info(1, &[])));
+            assert!(!failback.is_due(Timestamp::MAX, &home_info(2, &[1])), "it is down");
             assert_eq!(failback.begin(), "a");
             seconds.unwrap_or_default()
         };

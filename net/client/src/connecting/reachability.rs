@@ -33,7 +33,7 @@ enum AdvertisedState {
 
 /// Tracks whether the nodes' advertised addresses are reachable from this client.
 #[derive(Debug)]
-pub(crate) struct Reachability {
+pub(crate) struct AddressReachability {
     given: Vec<String>,
     state: AdvertisedState,
     dialled_at: Timestamp,
@@ -41,9 +41,9 @@ pub(crate) struct Reachability {
     handshake_time: Option<Duration>,
 }
 
-impl Reachability {
-    pub(crate) fn new(given: &[String]) -> Reachability {
-        Reachability {
+impl AddressReachability {
+    pub(crate) fn new(given: &[String]) -> AddressReachability {
+        AddressReachability {
             given: given.to_vec(),
             state: AdvertisedState::Untried,
             dialled_at: Timestamp::ZERO,

@@ -42,7 +42,7 @@ pub(crate) fn ring(epoch: u64, down: &[u64]) -> Ring {
 }
 
 /// What the nodes tell a client that connects for no name.
-pub(crate) fn guide(epoch: u64, down: &[u64]) -> HomeInfo {
+pub(crate) fn home_info(epoch: u64, down: &[u64]) -> HomeInfo {
     ring(epoch, down).home_info("")
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
         cluster: CLUSTER,
         node: NodeId(node),
         core: CoreId(0),
-        guide: ring(1, &[]).home_info(client),
+        home_info: ring(1, &[]).home_info(client),
         image_bytes_max: 64 << 20,
         credit: UPLOAD_CREDIT_BYTES,
         enabled: Version::CURRENT,
@@ -110,10 +110,10 @@ impl ScriptedConnections {
             }
             ["found", client] => reply(ClientReply::HomeInfo(ring(1, &[]).home_info(client))),
             ["stay", node, client] => {
-                let mut guide = ring(1, &[]).home_info(client);
-                guide.contacts.sort_by_key(|contact| contact.node != NodeId(number(node)));
-                guide.contacts[0].address.clear();
-                reply(ClientReply::HomeInfo(guide))
+                let mut home_info = ring(1, &[]).home_info(client);
+                home_info.contacts.sort_by_key(|contact| contact.node != NodeId(number(node)));
+                home_info.contacts[0].address.clear();
+                reply(ClientReply::HomeInfo(home_info))
             }
             ["ring", epoch, down @ ..] => {
                 let down: Vec<u64> = down.iter().map(|node| number(node)).collect();

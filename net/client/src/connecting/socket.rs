@@ -21,7 +21,7 @@ use crate::limits::{ENCRYPTED_BYTES_MAX, SENT_PIECE_BYTES};
 /// A non-blocking TCP connection to a node, with TLS if the client has a key.
 pub(crate) struct NodeSocket {
     tcp: Tcp,
-    tunnel: Option<Box<TlsConnection>>,
+    tls: Option<Box<TlsConnection>>,
     received: u64,
     sent: u64,
     limiter: Option<RateLimiter>,
@@ -37,7 +37,7 @@ impl NodeSocket {
 
     /// For a socket that is non-blocking, and needs no options.
     pub(crate) fn from_nonblocking(tcp: Tcp) -> NodeSocket {
-        NodeSocket { tcp, tunnel: None, received: 0, sent: 0, limiter: None }
+        NodeSocket { tcp, tls: None, received: 0, sent: 0, limiter: None }
     }
 
     /// Whether a thread drives it, and not a task.
@@ -55,36 +55,36 @@ impl NodeSocket {
     pub(crate) async fn encrypt(&mut self, credentials: &Credentials, timeout: Duration) -> io::Result<()> {
         let refused = |error: KeyError| io::Error::new(ErrorKind::InvalidData, error);
         let name = ServerName::try_from(ANY_NODE).expect("a constant");
-        let mut tunnel = TlsConnection::client(credentials.client_config().map_err(refused)?, name)?;
+        let mut tls = TlsConnection::client(credentials.client_config().map_err(refused)?, name)?;
         loop {
-            let awaits = tunnel.handshake();
+            let awaits = tls.handshake();
             // Also after an error: the node is told why.
-            let sent = self.send_handshake(&mut tunnel, timeout).await;
+            let sent = self.send_handshake(&mut tls, timeout).await;
             let awaits = awaits?;
             sent?;
             match awaits {
                 HandshakeState::Done => break,
                 HandshakeState::Sending => {}
                 HandshakeState::Receiving => {
-                    match self.when_ready(PollFlags::IN, timeout, |tcp| read(tcp, tunnel.receive_buffer())).await? {
+                    match self.when_ready(PollFlags::IN, timeout, |tcp| read(tcp, tls.receive_buffer())).await? {
                         0 => {
                             let text = "the node closed the connection instead of encrypting it: perhaps it has no keys. Then connect without yours";
                             return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
                         }
-                        received => tunnel.on_received(received),
+                        received => tls.on_received(received),
                     }
                 }
             }
         }
-        self.tunnel = Some(Box::new(tunnel));
+        self.tls = Some(Box::new(tls));
         Ok(())
     }
 
-    async fn send_handshake(&self, tunnel: &mut TlsConnection, timeout: Duration) -> io::Result<()> {
-        while !tunnel.pending_output().is_empty() {
-            let bytes = tunnel.pending_output();
+    async fn send_handshake(&self, tls: &mut TlsConnection, timeout: Duration) -> io::Result<()> {
+        while !tls.pending_output().is_empty() {
+            let bytes = tls.pending_output();
             let count = self.when_ready(PollFlags::OUT, timeout, |tcp| send(tcp, bytes, SendFlags::NOSIGNAL)).await?;
-            tunnel.on_sent(count);
+            tls.on_sent(count);
         }
         Ok(())
     }
@@ -111,20 +111,20 @@ impl NodeSocket {
     pub(crate) fn read_now(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
         let filled = into.len();
         assert!(filled < into.capacity(), "no room after {filled} bytes");
-        let Some(tunnel) = &mut self.tunnel else {
+        let Some(tls) = &mut self.tls else {
             let count = received(recv(&self.tcp, spare_capacity(into), RecvFlags::DONTWAIT))?;
             self.received += count as u64;
             return Ok(count > 0);
         };
         loop {
-            if decrypt(tunnel, into)? {
+            if decrypt(tls, into)? {
                 return Ok(true);
             }
-            let count = received(recv(&self.tcp, tunnel.receive_buffer(), RecvFlags::DONTWAIT))?;
+            let count = received(recv(&self.tcp, tls.receive_buffer(), RecvFlags::DONTWAIT))?;
             if count == 0 {
                 return Ok(false);
             }
-            tunnel.on_received(count);
+            tls.on_received(count);
             self.received += count as u64;
         }
     }
@@ -189,22 +189,22 @@ impl NodeSocket {
         if budget == 0 {
             return Ok(None);
         }
-        let written = match &mut self.tunnel {
+        let written = match &mut self.tls {
             None => {
                 let both = [first(head, budget), first(tail, budget.saturating_sub(head.len()))];
                 writev(&self.tcp, &both.map(IoSlice::new)).map(|sent| (sent, sent))
             }
-            Some(tunnel) if tunnel.pending_output().is_empty() => {
+            Some(tls) if tls.pending_output().is_empty() => {
                 let mut taken = 0;
                 for bytes in [head, tail] {
                     let now = bytes.len().min(SENT_PIECE_BYTES - taken);
-                    tunnel.write(&bytes[..now])?;
+                    tls.write(&bytes[..now])?;
                     taken += now;
                 }
                 Ok((taken, 0))
             }
-            Some(tunnel) => send(&self.tcp, first(tunnel.pending_output(), budget), SendFlags::NOSIGNAL)
-                .inspect(|&sent| tunnel.on_sent(sent))
+            Some(tls) => send(&self.tcp, first(tls.pending_output(), budget), SendFlags::NOSIGNAL)
+                .inspect(|&sent| tls.on_sent(sent))
                 .map(|sent| (0, sent)),
         };
         match written {
@@ -223,7 +223,7 @@ impl NodeSocket {
 
     /// Whether encrypted bytes are still waiting to be sent.
     pub(crate) fn has_unsent(&self) -> bool {
-        self.tunnel.as_ref().is_some_and(|tunnel| !tunnel.pending_output().is_empty())
+        self.tls.as_ref().is_some_and(|tls| !tls.pending_output().is_empty())
     }
 
     /// Bytes given to the kernel so far.
@@ -245,7 +245,7 @@ impl NodeSocket {
 
     /// The certificate of the node, if there is encryption.
     pub(crate) fn certificate(&self) -> Option<Vec<u8>> {
-        Some(self.tunnel.as_ref()?.certificate()?.to_vec())
+        Some(self.tls.as_ref()?.certificate()?.to_vec())
     }
 }
 
@@ -280,11 +280,11 @@ fn first(bytes: &[u8], count_max: usize) -> &[u8] {
 }
 
 /// Appends what TLS can decrypt to `into`, up to its capacity. False if that is nothing.
-fn decrypt(tunnel: &mut TlsConnection, into: &mut Vec<u8>) -> io::Result<bool> {
+fn decrypt(tls: &mut TlsConnection, into: &mut Vec<u8>) -> io::Result<bool> {
     let filled = into.len();
     // Most replies are small, so zeroing all of the capacity would cost more than decrypting them.
-    into.resize(into.capacity().min(filled + tunnel.readable_max().clamp(1, ENCRYPTED_BYTES_MAX)), 0);
-    let read = tunnel.read(&mut into[filled..]);
+    into.resize(into.capacity().min(filled + tls.readable_max().clamp(1, ENCRYPTED_BYTES_MAX)), 0);
+    let read = tls.read(&mut into[filled..]);
     into.truncate(filled + read.as_ref().unwrap_or(&0));
     Ok(read? > 0)
 }

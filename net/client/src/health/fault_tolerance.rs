@@ -64,7 +64,7 @@ impl FaultTolerance {
         if found.is_mixed || found.is_partial || !found.has_leader() {
             return FaultTolerance { nodes: 0, zone: if zones.len() > 1 { Some(false) } else { None } };
         }
-        let remainder = Remainder::new(found, None);
+        let remainder = RemainingNodes::new(found, None);
         let majority = found.majority();
         let nodes = remainder.voters.len().saturating_sub(majority).min(remainder.copies.saturating_sub(1));
         let can_spare = |zone: &&str| remainder.voters.iter().filter(|voter| voter.zone != *zone).count() >= majority;
@@ -88,7 +88,7 @@ impl StopBlocker {
             Some(issue) => return vec![StopBlocker::Stopped(issue)],
         };
         let Some(member) = found.member(node) else { return vec![StopBlocker::NoMember] };
-        let remainder = Remainder::new(found, Some(node));
+        let remainder = RemainingNodes::new(found, Some(node));
         let mut blockers = Vec::new();
         if member.voter && remainder.voters.len() < found.majority() {
             blockers.push(StopBlocker::Votes { left: remainder.voters.len(), needed: found.majority() });
@@ -113,12 +113,12 @@ impl StopBlocker {
         if found.stored(node) == 0 {
             return None;
         }
-        Remainder::new(found, Some(node)).last_copies(found, member)
+        RemainingNodes::new(found, Some(node)).last_copies(found, member)
     }
 }
 
 /// What can be relied on, apart from a node that is to be stopped.
-struct Remainder<'a> {
+struct RemainingNodes<'a> {
     voters: Vec<&'a Member>,
     /// Nodes that can store a new image.
     storing: usize,
@@ -128,8 +128,8 @@ struct Remainder<'a> {
     copies: usize,
 }
 
-impl<'a> Remainder<'a> {
-    fn new(found: &Observations<'a>, stopped: Option<NodeId>) -> Remainder<'a> {
+impl<'a> RemainingNodes<'a> {
+    fn new(found: &Observations<'a>, stopped: Option<NodeId>) -> RemainingNodes<'a> {
         let others = || found.members().filter(|member| Some(member.node) != stopped);
         // A pair that cannot communicate does not show which end is at fault. Pairs with the stopped node do not count,
         // so the faulty node can always be stopped.
@@ -143,7 +143,7 @@ impl<'a> Remainder<'a> {
             stalled.extend(holders.copied().filter(matters).flat_map(|other| [member.node, other]));
         }
         let mut remainder =
-            Remainder { voters: Vec::new(), storing: 0, doubted: Vec::new(), copies: recorded_copies(found) };
+            RemainingNodes { voters: Vec::new(), storing: 0, doubted: Vec::new(), copies: recorded_copies(found) };
         for member in others() {
             let node = member.node;
             let is_present = member.up && found.status(node).is_some() && !cut.contains(&node);

@@ -447,8 +447,8 @@ impl AsyncInbox {
     }
 
     /// Handles everything but frames.
-    fn on_driver_input(&mut self, told: DriverInput<()>) -> Result<(), ClientError> {
-        let DriverInput::Connection(input) = told else { return Ok(()) };
+    fn on_driver_input(&mut self, driver_input: DriverInput<()>) -> Result<(), ClientError> {
+        let DriverInput::Connection(input) = driver_input else { return Ok(()) };
         self.is_slow = self.session.is_open() && matches!(input, ConnectionInput::Progress { .. });
         if let ConnectionInput::Connected { welcome, .. } = &input {
             self.cluster = welcome.cluster;

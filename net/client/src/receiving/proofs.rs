@@ -87,7 +87,7 @@ impl DeliveryProofs {
     }
 
     /// This draft is about to be renamed.
-    pub(crate) fn expect(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
+    pub(crate) fn track_rename(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
         // The record has moved past the oldest one.
         if self.whiteouts.len() as u64 >= INBOX_RECORD_PLACES
             && let Some((_, oldest)) = self.whiteouts.pop_front()

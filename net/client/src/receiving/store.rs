@@ -185,7 +185,7 @@ impl FileStore {
     pub(crate) fn take_batch(&mut self) -> FileBatch {
         for (image, _) in &self.whole {
             if let Some(draft) = image.draft {
-                self.proofs.expect(&self.directory, image.head.seq, draft);
+                self.proofs.track_rename(&self.directory, image.head.seq, draft);
             }
         }
         let (images, files) = self.whole.drain(..).unzip();

@@ -46,7 +46,7 @@ pub(super) struct CachedImage {
     pub source: Arc<dyn ImageSource>,
     pub fingerprint: Fingerprint,
     pub seals: u64,
-    pub repeat: CacheFiles,
+    pub cache_files: CacheFiles,
 }
 
 /// The text of a note.
@@ -151,7 +151,12 @@ impl CacheIndex {
             Err(error) if error.kind() == ErrorKind::NotFound => Arc::new(EvictedSource(self.fingerprint.length)),
             Err(error) => return Err(error),
         };
-        Ok(CachedImage { source, fingerprint: self.fingerprint, seals: self.seals, repeat: CacheFiles { note, bytes } })
+        Ok(CachedImage {
+            source,
+            fingerprint: self.fingerprint,
+            seals: self.seals,
+            cache_files: CacheFiles { note, bytes },
+        })
     }
 }
 

@@ -83,7 +83,7 @@ impl Sealer {
         }
         if let Some(fingerprint) = image.fingerprint {
             let Image { source, description, receivers, .. } = image;
-            let seals = self.number_for(source.clone(), &receivers).await?;
+            let seals = self.seals_digest_for(source.clone(), &receivers).await?;
             return Ok(Outgoing {
                 source,
                 fingerprint,
@@ -140,7 +140,7 @@ impl Sealer {
         let outer = Description::named(seal::OUTER_NAME);
         if let Some(secret) = secret.or(self.secret) {
             let kept = self.cache.prepare(secret, &*source, &description, &receivers, number, seal).map_err(failed)?;
-            let CachedImage { source, fingerprint, seals, repeat: cache_files } = kept;
+            let CachedImage { source, fingerprint, seals, cache_files } = kept;
             return Ok(Outgoing {
                 source,
                 fingerprint,
@@ -161,7 +161,7 @@ impl Sealer {
     }
 
     /// The digest of the receivers' keys for an image that the program has sealed itself; 0 for a plain image.
-    async fn number_for(&self, source: Arc<dyn ImageSource>, receivers: &[String]) -> Result<u64, SendError> {
+    async fn seals_digest_for(&self, source: Arc<dyn ImageSource>, receivers: &[String]) -> Result<u64, SendError> {
         let is_sealed = self.runtime.offload(source.in_memory().is_none(), move || {
             let mut start = [0; seal::MAGIC.len()];
             source.length() > start.len() as u64 && source.read_at(0, &mut start).is_ok() && start == seal::MAGIC

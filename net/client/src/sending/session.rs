@@ -564,7 +564,7 @@ impl SenderSession {
 
     /// Begins images again whose pause is over or that had no news for long, and gives up those past their deadline.
     fn on_tick(&mut self, now: Timestamp, actions: &mut Actions) {
-        self.give_up(now, actions);
+        self.fail_overdue(now, actions);
         // On a slow network, a request waits behind the bytes of images.
         let asked_at = self.session_opens.asked_at().map(|at| at.max(self.progressed_at));
         if asked_at.is_some_and(|at| now >= self.connector.due_at(at, REQUEST_RETRY)) {
@@ -595,7 +595,7 @@ impl SenderSession {
         }
     }
 
-    fn give_up(&mut self, now: Timestamp, actions: &mut Actions) {
+    fn fail_overdue(&mut self, now: Timestamp, actions: &mut Actions) {
         let Some(deadline) = self.deadline else { return };
         let moved_at = self.connector.moved_at();
         let is_over = |since: Timestamp| now - since.max(moved_at) >= deadline;

@@ -31,13 +31,13 @@ pub struct Job {
     accepted_ms: u64,
     pub(crate) lease: u64,
     pub(crate) proof: ImageProof,
-    /// See `LeaseGrant::is_shared`.
-    pub(crate) is_shared: bool,
+    /// See `LeaseGrant::expiry_costs_no_attempt`.
+    pub(crate) expiry_costs_no_attempt: bool,
     pub(crate) pool: PoolId,
     /// The head as the nodes know it, once a sealed image is opened.
     pub(crate) outer: Option<Box<ImageHead>>,
     /// How it ended, if the last attempt to read it failed.
-    pub(crate) unread: Option<Ending>,
+    pub(crate) read_failure: Option<Ending>,
 }
 
 impl Job {
@@ -90,7 +90,7 @@ pub struct LeaseGrant {
     /// The first lease has no image any more, and never gets another.
     pub is_over: bool,
     /// If the leases run out, that costs no attempt. Only such images should wait behind others.
-    pub is_shared: bool,
+    pub expiry_costs_no_attempt: bool,
 }
 
 impl LeaseGrant {
@@ -101,12 +101,12 @@ impl LeaseGrant {
         match answer {
             RpcReply::Leased(BatchLeases { images, lease_ms, is_over }) => {
                 let work = images.first().and_then(|first| first.image.work.as_ref());
-                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
-                Some(LeaseGrant { images, lease_ms, is_over, is_shared })
+                let expiry_costs_no_attempt = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
+                Some(LeaseGrant { images, lease_ms, is_over, expiry_costs_no_attempt })
             }
             RpcReply::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
                 let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
-                Some(LeaseGrant { images, lease_ms, is_over, is_shared: false })
+                Some(LeaseGrant { images, lease_ms, is_over, expiry_costs_no_attempt: false })
             }
             _ => None,
         }
@@ -114,10 +114,10 @@ impl LeaseGrant {
 }
 
 pub(super) fn jobs_of(pool: PoolId, grant: LeaseGrant) -> Vec<Job> {
-    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.is_shared)).collect()
+    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.expiry_costs_no_attempt)).collect()
 }
 
-fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_no_attempt: bool) -> Job {
     let proof = ImageProof::from_image(&image);
     let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
     let inbox = pool.inbox;
@@ -131,9 +131,9 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, is_shared: bo
         accepted_ms,
         lease,
         proof,
-        is_shared,
+        expiry_costs_no_attempt,
         pool,
-        unread: None,
+        read_failure: None,
         outer: None,
     }
 }

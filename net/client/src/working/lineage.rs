@@ -55,12 +55,12 @@ pub enum DescribeError {
     Number,
     /// The input descends from an output of this pool.
     #[error("the image comes from an output of {0:?} itself, so this would never end: keep outputs out of that pool")]
-    Circle(String),
+    Cycle(String),
 }
 
 /// An image of a pool, as far as its result and outputs inherit from it.
 #[derive(Clone, Debug)]
-pub struct Lineage {
+pub struct Inheritance {
     image: ImageId,
     name: String,
     origin: String,
@@ -69,25 +69,25 @@ pub struct Lineage {
     pools: Vec<String>,
 }
 
-impl Lineage {
+impl Inheritance {
     /// The lineage of the image with this id, sender, name and details.
-    pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Lineage {
+    pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Inheritance {
         let origin = details.origin().unwrap_or(sender).to_owned();
         let known_here = |pool: &str| match link_of(sender) {
             Some(link) if !pool.contains('@') => format!("{pool}@{link}"),
             _ => pool.to_owned(),
         };
         let pools = details.label(OUTPUT_OF_LABEL).into_iter().flat_map(|pools| pools.split(',')).map(known_here);
-        Lineage { image, name: name.to_owned(), origin, details: details.clone(), pools: pools.collect() }
+        Inheritance { image, name: name.to_owned(), origin, details: details.clone(), pools: pools.collect() }
     }
 
-    pub(crate) fn from_head(head: &ImageHead) -> Lineage {
-        Lineage::new(head.image, &head.sender, &head.name, &head.details)
+    pub(crate) fn from_head(head: &ImageHead) -> Inheritance {
+        Inheritance::new(head.image, &head.sender, &head.name, &head.details)
     }
 
     /// What a plain result may show of a sealed input: the id, the origin, and the pools that the `opened` image names.
-    pub(crate) fn hidden(self, opened: &Lineage) -> Lineage {
-        Lineage { name: HIDDEN_NAME.to_owned(), details: Details::default(), pools: opened.pools.clone(), ..self }
+    pub(crate) fn hidden(self, opened: &Inheritance) -> Inheritance {
+        Inheritance { name: HIDDEN_NAME.to_owned(), details: Details::default(), pools: opened.pools.clone(), ..self }
     }
 
     /// Describes a result that begins with these bytes. `TYPE_BYTES` of them are enough.
@@ -117,7 +117,7 @@ impl Lineage {
         // A pool of this name in another cluster is probably another one. Twice, it is this one after a round trip.
         let namesakes = self.pools.iter().filter(|earlier| earlier.split('@').next() == Some(pool));
         if namesakes.count() > 1 || self.pools.iter().any(|earlier| earlier == pool) {
-            return Err(DescribeError::Circle(pool.to_owned()));
+            return Err(DescribeError::Cycle(pool.to_owned()));
         }
         let mut changes = changes.clone();
         changes.set_label(OUTPUT_LABEL, number);

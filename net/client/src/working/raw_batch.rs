@@ -52,7 +52,7 @@ impl<'a> RawBatch<'a> {
 
     /// Whether the cluster had to lease its image alone, as after a crash. Then more may be waiting.
     pub fn is_alone(&self) -> bool {
-        !self.jobs[0].is_shared
+        !self.jobs[0].expiry_costs_no_attempt
     }
 
     /// The checked bytes of the first jobs, up to one that cannot be read.

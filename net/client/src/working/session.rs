@@ -275,7 +275,7 @@ impl WorkerSession {
 
     /// Starts the attempt, or returns the requests that give the jobs back. Shared jobs always start.
     pub fn on_admission(&mut self, now: Timestamp, jobs: &[Job], is_admitted: bool) -> Vec<PoolRequest> {
-        if jobs[0].is_shared {
+        if jobs[0].expiry_costs_no_attempt {
             // If a call with several jobs hangs, none loses an attempt.
             self.hold(now, &jobs[0], u32::from(jobs.len() > 1));
         } else if is_admitted {
@@ -312,7 +312,7 @@ impl WorkerSession {
     pub fn on_returned(&mut self, now: Timestamp, job: &Job) -> bool {
         self.sizer.on_returned(now);
         self.on_activity(now, JobActivity::Ending);
-        job.is_shared && job.unread.is_none()
+        job.expiry_costs_no_attempt && job.read_failure.is_none()
     }
 
     /// The job is done, or its result is under way. `WorkerAction::Confirm` follows, unless the image was leased alone.
@@ -320,7 +320,7 @@ impl WorkerSession {
         if result_bytes.is_none() {
             self.status.on_finished();
         }
-        if job.is_shared {
+        if job.expiry_costs_no_attempt {
             self.attempt = None;
             let is_done = result_bytes.is_none() || self.mutant == Some(WorkerMutant::DoneBeforeResult);
             let done_since = if is_done { Some(now) } else { None };
@@ -549,13 +549,13 @@ impl WorkerSession {
         if let Goal::Take(..) = self.progress.goal {
             self.hold(now, first, span_of(&jobs));
             self.sizer.on_called(now, jobs.len() as u32);
-        } else if first.is_shared && (jobs.len() > 1 || self.call_size() > 1) {
+        } else if first.expiry_costs_no_attempt && (jobs.len() > 1 || self.call_size() > 1) {
             self.progress.is_over = false;
             return self.add_ahead(now, jobs, asked);
         } else {
             self.hold(now, first, 0);
             self.on_activity(now, JobActivity::Waiting);
-            jobs[0].is_shared = false;
+            jobs[0].expiry_costs_no_attempt = false;
         }
         self.progress.jobs = jobs;
         self.progress.has_lease = true;

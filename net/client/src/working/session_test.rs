@@ -28,7 +28,7 @@ fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> LeaseGrant {
         work: None,
     };
     let images = leases.into_iter().map(|lease| LeasedImage { lease, image: image(lease) }).collect();
-    LeaseGrant { images, lease_ms, is_over: false, is_shared: true }
+    LeaseGrant { images, lease_ms, is_over: false, expiry_costs_no_attempt: true }
 }
 
 impl Trace {

@@ -8,7 +8,7 @@ use proto::pools::PoolPlace;
 use proto::refusal::Refusal;
 
 use super::content_type::TYPE_BYTES;
-use super::lineage::{DescribeError, Lineage, ResultChanges};
+use super::lineage::{DescribeError, Inheritance, ResultChanges};
 use super::outcome::{Outcome, ResultBody, SharedSource};
 use crate::error::SendError;
 use crate::sending::image::{Image, SealRule};
@@ -38,8 +38,8 @@ impl OutcomeUpload {
     /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
     pub(crate) fn new(job: &Job, outcome: &Outcome, settings: &UploadSettings) -> Result<OutcomeUpload, Fault> {
         let outer = if settings.reveals_details { None } else { job.outer.as_deref() };
-        let whole = Lineage::from_head(&job.head);
-        let views = LineageViews { plain: outer.map(|outer| Lineage::from_head(outer).hidden(&whole)), whole };
+        let whole = Inheritance::from_head(&job.head);
+        let views = LineageViews { plain: outer.map(|outer| Inheritance::from_head(outer).hidden(&whole)), whole };
         let place = PoolPlace { name: settings.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
         let mut outputs = BTreeMap::new();
         for (number, output) in (1..).zip(&outcome.outputs) {
@@ -125,15 +125,15 @@ impl OutcomeUpload {
 
 /// The input, and what a plain image may show of it if that is less.
 struct LineageViews {
-    whole: Lineage,
-    plain: Option<Lineage>,
+    whole: Inheritance,
+    plain: Option<Inheritance>,
 }
 
 impl LineageViews {
     fn describe(
         &self,
         mut image: Image,
-        describe: impl Fn(&Lineage) -> Result<Description, DescribeError>,
+        describe: impl Fn(&Inheritance) -> Result<Description, DescribeError>,
     ) -> Result<Image, DescribeError> {
         image.if_plain = self.plain.as_ref().map(&describe).transpose()?;
         Ok(image.description(describe(&self.whole)?))

@@ -31,7 +31,7 @@ pub use crate::working::content_type::{TYPE_BYTES, content_type_of};
 use crate::working::job::LeaseGrant;
 pub use crate::working::job::{Ending, Fault, Job};
 use crate::working::job_guard::JobGuard;
-pub use crate::working::lineage::{DescribeError, INPUT_LABEL, Lineage, OUTPUTS_MAX, REMOVE_KEY, ResultChanges};
+pub use crate::working::lineage::{DescribeError, INPUT_LABEL, Inheritance, OUTPUTS_MAX, REMOVE_KEY, ResultChanges};
 pub use crate::working::outcome::{Outcome, Output};
 pub use crate::working::prefetch::Batching;
 use crate::working::retry::RetryState;
@@ -228,7 +228,7 @@ impl AsyncWorker {
     /// The image is done, without a result. If `read` has failed, it stays, and this returns how the job ended then.
     pub async fn done(&mut self, job: &Job) -> Result<Ending, ClientError> {
         self.check_own(job)?;
-        if let Some(ending) = &job.unread {
+        if let Some(ending) = &job.read_failure {
             return Ok(ending.clone());
         }
         self.end(job, JobEnd::Done).await?;

@@ -383,8 +383,8 @@ impl FakeConnection {
             ClientRequest::CountRefusals { .. } => Ok(()),
             ClientRequest::Ping => self.say(&ClientReply::Pong),
             ClientRequest::Locate { name } => {
-                let guide = self.world.lock().ring.home_info(&name);
-                self.say(&ClientReply::HomeInfo(guide))
+                let home_info = self.world.lock().ring.home_info(&name);
+                self.say(&ClientReply::HomeInfo(home_info))
             }
             ClientRequest::EndSession { .. } => Ok(()),
             ClientRequest::Drop { request, drop, proof: _ } => {
@@ -542,8 +542,8 @@ impl FakeConnection {
 
     fn on_open_inbox(&mut self, name: &str, credit: u64) -> io::Result<()> {
         let mut state = self.world.lock();
-        let guide = state.ring.home_info(name);
-        let refusal = if guide.home().unwrap().node != NodeId(self.node) {
+        let home_info = state.ring.home_info(name);
+        let refusal = if home_info.home().unwrap().node != NodeId(self.node) {
             Some(Refusal::NotHome)
         } else if !state.names.contains_key(name) {
             Some(Refusal::UnknownReceiver)
@@ -553,7 +553,7 @@ impl FakeConnection {
         if let Some(refusal) = refusal {
             drop(state);
             let text = "scripted".to_owned();
-            self.say(&ClientReply::HomeInfo(guide))?;
+            self.say(&ClientReply::HomeInfo(home_info))?;
             self.say(&ClientReply::Failure { request: None, refusal, text })?;
             return Err(io::ErrorKind::Other.into());
         }
@@ -616,11 +616,11 @@ impl Pusher {
             }
             if superseded || moved {
                 let refusal = if moved { Refusal::NotHome } else { Refusal::Superseded };
-                let guide = ClientReply::HomeInfo(state.ring.home_info(&self.name));
+                let home_info = ClientReply::HomeInfo(state.ring.home_info(&self.name));
                 drop(state);
                 let failure = ClientReply::Failure { request: None, refusal, text: "scripted".to_owned() };
                 let mut out = self.out.lock().unwrap();
-                out.say(&guide, &[])?;
+                out.say(&home_info, &[])?;
                 out.say(&failure, &[])?;
                 return Err(io::ErrorKind::Other.into());
             }

@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::watch::InboxWatch;
-use crate::shared::callers::Caller;
+use crate::http::watch::WatchPager;
+use crate::shared::callers::KeyClient;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::limits::CLAIM_GAP;
@@ -95,7 +95,7 @@ async fn claim(
     }
     let id = view.expected.inbox.clone();
     let fill = InboxFill::from_status(&status);
-    let pages = InboxWatch::new(view, fill.last, CLAIM_GAP, gateway.waiting.permit(caller.owner(&name), 2)?);
+    let pages = WatchPager::new(view, fill.last, CLAIM_GAP, gateway.waiting.permit(caller.owner(&name), 2)?);
     let keeper = ClaimKeeper { caller, name: name.clone(), inbox: status.inbox, claim: None };
     let news = Box::pin(keeper.news().or(arrivals(pages)));
     let events = events(news, name, id, fill).map(Ok::<_, Infallible>);
@@ -138,7 +138,7 @@ fn events(
 }
 
 /// Yields an event when images arrive. It never ends: only the home reports the end of a claim.
-fn arrivals(pages: InboxWatch) -> impl Stream<Item = ClaimEvent> {
+fn arrivals(pages: WatchPager) -> impl Stream<Item = ClaimEvent> {
     stream::unfold(pages, |mut pages| async move {
         match pages.next().await {
             Some(page) => Some((ClaimEvent::Filled(InboxFill::from_status(&page.inbox)), pages)),
@@ -149,7 +149,7 @@ fn arrivals(pages: InboxWatch) -> impl Stream<Item = ClaimEvent> {
 
 /// Holds a claim at the home.
 struct ClaimKeeper {
-    caller: Arc<Caller>,
+    caller: Arc<KeyClient>,
     name: String,
     inbox: InboxId,
     claim: Option<Box<AsyncInboxClaim>>,

@@ -11,7 +11,7 @@ use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::KEY_CHECK_TIMEOUT;
 use crate::shared::offload::offload;
@@ -33,7 +33,7 @@ async fn cluster(State(gateway): GatewayState, headers: HeaderMap) -> Result<Res
 /// Checks the caller's key by a status request, since reports and metrics are made with the gateway's own key.
 ///
 /// A node is asked only once: its operator wants these pages most when it has no leader, and then it may refuse for long.
-async fn admit(gateway: &Gateway, caller: &Caller) -> Result<(), Problem> {
+async fn admit(gateway: &Gateway, caller: &KeyClient) -> Result<(), Problem> {
     match (gateway.node, gateway.options.nodes.first()) {
         (Some(_), Some(address)) => {
             NodeReport::fetch(address, caller.key().as_ref(), gateway.options.cluster, KEY_CHECK_TIMEOUT).await?.status
@@ -44,7 +44,7 @@ async fn admit(gateway: &Gateway, caller: &Caller) -> Result<(), Problem> {
 }
 
 /// What a caller may know of a report. The refusals of other clusters name receivers, so they are for administrators.
-async fn redact(caller: &Caller, mut report: Value) -> Value {
+async fn redact(caller: &KeyClient, mut report: Value) -> Value {
     let has_leader = !report["leader"].is_null();
     let links = report.get_mut("links").and_then(Value::as_object_mut).into_iter().flat_map(|links| links.values_mut());
     let errors: Vec<&mut Value> = links.filter(|text| text.as_str() != Some("")).collect();

@@ -22,7 +22,7 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::watch::InboxWatch;
+use crate::http::watch::WatchPager;
 use crate::shared::description::label_filter;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -56,7 +56,7 @@ struct EventStream {
     /// When the cluster last confirmed that the key may see these images.
     admitted_at: Instant,
     /// Yields the images that follow `images`.
-    pages: InboxWatch,
+    pages: WatchPager,
 }
 
 impl EventStream {
@@ -122,7 +122,7 @@ async fn events(
     }
     let after = page.images.last().map_or(after, |last| last.seq);
     let permit = gateway.waiting.permit(view.caller.owner(&view.name), 1)?;
-    let pages = InboxWatch::new(view, after, EVENTS_GAP, permit);
+    let pages = WatchPager::new(view, after, EVENTS_GAP, permit);
     let coverage = AckCoverage::new(&page.inbox);
     let watch = EventStream { wanted, coverage, images: page.images.into(), admitted_at: Instant::now(), pages };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });

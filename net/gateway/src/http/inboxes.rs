@@ -26,7 +26,7 @@ use crate::http::receivers;
 use crate::http::rules::InboxSummary;
 use crate::shared::body::content::RequestBody;
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::{label_filter, labels_of};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, Image, ImagePage, InboxView};
@@ -87,7 +87,7 @@ async fn register(
 
 /// Checks the preconditions of a request that changes an inbox. An inbox has no ETag, so only `*` can match: if the
 /// name is registered.
-async fn check_conditions(caller: &Arc<Caller>, name: &str, headers: &HeaderMap) -> Result<(), Problem> {
+async fn check_conditions(caller: &Arc<KeyClient>, name: &str, headers: &HeaderMap) -> Result<(), Problem> {
     let failed = |text: &str| Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
     let wants_known = match headers.typed_get::<IfMatch>() {
         Some(tags) if !tags.is_any() => return failed("an inbox has no ETag for If-Match: use ?inbox=ID"),

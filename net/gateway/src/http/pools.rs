@@ -24,7 +24,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::hangup::Hangup;
 use crate::shared::ignored_input::NoIgnoredInput;
@@ -49,7 +49,7 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
 
 /// The pool that a request means.
 pub struct PoolHandle {
-    caller: Arc<Caller>,
+    caller: Arc<KeyClient>,
     name: String,
     pub inbox: InboxId,
     /// The inbox's id as responses show it.
@@ -59,7 +59,7 @@ pub struct PoolHandle {
 
 impl PoolHandle {
     /// Resolves the pool. An inbox id in the request is trusted here, since the cluster checks it with each change.
-    pub async fn find(caller: Arc<Caller>, name: String, expected: &ExpectedInbox) -> Result<PoolHandle, Problem> {
+    pub async fn find(caller: Arc<KeyClient>, name: String, expected: &ExpectedInbox) -> Result<PoolHandle, Problem> {
         let named = expected
             .inbox
             .as_ref()
@@ -328,7 +328,7 @@ async fn lease(
         lease: format!("{:016x}", leased.lease),
         image: view.describe(&leased.image),
     };
-    let batch = if changed.is_shared { changed.images.iter().map(shown).collect() } else { Vec::new() };
+    let batch = if changed.expiry_costs_no_attempt { changed.images.iter().map(shown).collect() } else { Vec::new() };
     Ok(Json(Lease { image, was_failed, batch, name: view.name, inbox, time }))
 }
 

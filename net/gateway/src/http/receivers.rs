@@ -8,12 +8,12 @@ use heliograph::{AsyncClient, Options, Routing};
 use proto::client::NodeStatus;
 use proto::inboxes::InboxStatus;
 
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::limits::LOCAL_QUERY_TIMEOUT;
 
 /// The receivers or workers of each of these inboxes, which are a page of the list with that `prefix` and `after`. An inbox is left
 /// out if its node does not answer in time.
-pub async fn count(caller: &Caller, inboxes: &[InboxStatus], prefix: &str, after: &str) -> BTreeMap<String, u64> {
+pub async fn count(caller: &KeyClient, inboxes: &[InboxStatus], prefix: &str, after: &str) -> BTreeMap<String, u64> {
     let Ok(NodeStatus { ring, leader, .. }) = caller.status().await else { return BTreeMap::new() };
     let mut by_address: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for inbox in inboxes {

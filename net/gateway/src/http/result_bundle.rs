@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use heliograph::working::worker::{Lineage, ResultChanges};
+use heliograph::working::worker::{Inheritance, ResultChanges};
 use heliograph::{AsyncSender, PendingImage};
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
@@ -146,7 +146,7 @@ impl BundleInputs {
             return Err(alone("the place has another image"));
         }
         let changes = parse_changes(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
-        let lineage = Lineage::new(image.image, &image.sender, &image.name, &image.details);
+        let lineage = Inheritance::new(image.image, &image.sender, &image.name, &image.details);
         let is_sealed = !self.pool.seal.is_empty() || image.name == seal::OUTER_NAME;
         let description = match &result {
             Some(result) => lineage.result(&changes, &first_bytes(result).await?),

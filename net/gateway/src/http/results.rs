@@ -14,7 +14,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use heliograph::Description;
-use heliograph::working::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
+use heliograph::working::worker::{DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -29,7 +29,7 @@ use crate::http::send::{Receipt, read_image, with_described};
 use crate::shared::body::content::RequestBody;
 use crate::shared::body::parameters::HeaderParameters;
 use crate::shared::body::unused::UnusedBody;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::ResolvedDescription;
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -228,7 +228,7 @@ fn gone(place: InboxSeq) -> Problem {
 
 impl ResultInput {
     async fn find(
-        caller: Arc<Caller>,
+        caller: Arc<KeyClient>,
         name: String,
         place: u64,
         address: &ResultParams,
@@ -276,8 +276,8 @@ impl ResultInput {
         Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text))
     }
 
-    fn lineage(&self) -> Lineage {
-        Lineage::new(self.image.image, &self.image.sender, &self.image.name, &self.image.details)
+    fn lineage(&self) -> Inheritance {
+        Inheritance::new(self.image.image, &self.image.sender, &self.image.name, &self.image.details)
     }
 
     async fn submission(

@@ -27,7 +27,7 @@ use crate::shared::body::head;
 use crate::shared::body::parameters::HeaderParameters;
 use crate::shared::body::parts::{self, MultipartReader};
 use crate::shared::budgets::{self, ADMISSION};
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::{ExplicitDetails, FileHints, ResolvedDescription};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::{ADMISSION_HOLD_READING, ADMISSION_HOLD_SENDING, ADMISSION_TIMEOUT};
@@ -286,7 +286,7 @@ fn describe_files(
 
 /// Sends the files in their order, and stops at the first that fails.
 async fn send_all(
-    caller: Arc<Caller>,
+    caller: Arc<KeyClient>,
     address: &SendParams,
     files: Vec<(ResolvedDescription, SpooledImage)>,
     key: Option<String>,

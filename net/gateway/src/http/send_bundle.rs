@@ -18,13 +18,13 @@ use utoipa_axum::routes;
 
 use crate::http::bundle::{Answer, Answers, Bundle, uri_of};
 use crate::http::send::Receipt;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::{ExplicitDetails, FileHints};
 use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::BUNDLE_IMAGE_TIMEOUT;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Problem, Query};
-use crate::shared::refusals::RequestPurpose;
+use crate::shared::refusals::UploadPurpose;
 use crate::shared::spool::SpooledImage;
 use crate::shared::submission::{Envelope, Submission, check_from};
 
@@ -133,7 +133,7 @@ async fn send_several(
 }
 
 async fn start(
-    caller: &Arc<Caller>,
+    caller: &Arc<KeyClient>,
     sender: &AsyncSender,
     from: &str,
     item: &BundleItem,
@@ -178,7 +178,7 @@ async fn collect(mut started: mpsc::Receiver<Result<StartedImage, Problem>>) -> 
         }
         let is_full = outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::INSUFFICIENT_STORAGE);
         if let Err(problem) = &outcome {
-            RequestPurpose::Sending.on_error(problem.cause());
+            UploadPurpose::Sending.on_error(problem.cause());
         }
         answers.push(outcome.into());
         if is_full {

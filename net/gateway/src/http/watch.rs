@@ -12,7 +12,7 @@ use crate::shared::limits::WATCH_RETRY_DELAY;
 use crate::shared::wait_budget::WaitPermit;
 
 /// The images that come after a place, page by page.
-pub struct InboxWatch {
+pub struct WatchPager {
     pub view: InboxView,
     after: InboxSeq,
     gap: Duration,
@@ -20,10 +20,10 @@ pub struct InboxWatch {
     _permit: WaitPermit,
 }
 
-impl InboxWatch {
+impl WatchPager {
     /// Images that come within `gap` may share a page.
-    pub fn new(view: InboxView, after: InboxSeq, gap: Duration, permit: WaitPermit) -> InboxWatch {
-        InboxWatch { view, after, gap, next_at: Instant::now(), _permit: permit }
+    pub fn new(view: InboxView, after: InboxSeq, gap: Duration, permit: WaitPermit) -> WatchPager {
+        WatchPager { view, after, gap, next_at: Instant::now(), _permit: permit }
     }
 
     /// Waits for the next page. `None` once the inbox or the right to read it is gone.

@@ -52,7 +52,7 @@ pub async fn begin(request: S3Request) -> Result<Response, S3Error> {
     let headers = checksum.as_ref().map(|checksum| {
         [(ALGORITHM_HEADER, checksum.algorithm.to_uppercase()), (TYPE_HEADER, checksum.kind().to_owned())]
     });
-    let id = request.s3.uploads.begin(admitted_subject(&request).await?, details, checksum)?;
+    let id = request.s3.uploads.begin(admitted_target(&request).await?, details, checksum)?;
     let mut xml = Xml::new("InitiateMultipartUploadResult");
     Ok((headers, xml.add("Bucket", &request.bucket).add("Key", &request.key).add("UploadId", id).finish())
         .into_response())
@@ -80,7 +80,7 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
         .filter(|number| (1..=NUMBER_MAX).contains(number));
     let number = number.ok_or_else(|| S3Error::invalid(format!("partNumber must be 1 to {NUMBER_MAX}")))?;
     let uploads = &request.s3.uploads;
-    let subject = admitted_subject(&request).await?;
+    let target = admitted_target(&request).await?;
     let bytes_max = request.caller.image_bytes_max().await?;
     let check = |upload: &MultipartUpload, bytes: u64| match upload {
         MultipartUpload { finished: Some(_), .. } => Err(no_such_upload()),
@@ -90,9 +90,9 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
         }
         _ => Ok(()),
     };
-    let _held = uploads.with(id, &subject, |upload| check(upload, 0).map(|()| upload.hold()))?;
+    let _held = uploads.with(id, &target, |upload| check(upload, 0).map(|()| upload.hold()))?;
     let permit = uploads.reserve_part()?;
-    let wanted = uploads.with(id, &subject, |upload| Ok(upload.checksum.clone().map(|checksum| checksum.algorithm)))?;
+    let wanted = uploads.with(id, &target, |upload| Ok(upload.checksum.clone().map(|checksum| checksum.algorithm)))?;
     let (bytes, sums) = payload::spool(&request, body, bytes_max, wanted.as_deref()).await?;
     request.check_sending().await?;
     let mut headers = put::confirm(&request, &sums);
@@ -100,7 +100,7 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
         checksums::add_header(&mut headers, algorithm, &sums[algorithm]);
     }
     let part = Arc::new(UploadedPart { bytes, sums, arrived_at: now(), _permit: permit });
-    uploads.with(id, &subject, |upload| {
+    uploads.with(id, &target, |upload| {
         check(upload, part.bytes.fingerprint.length).map(|()| upload.parts.insert(number, part))
     })?;
     Ok(headers.into_response())
@@ -110,7 +110,7 @@ pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, S3Err
     request.check_parameters(&["uploadId", "max-parts", "part-number-marker"])?;
     let after = request.number("part-number-marker")?.unwrap_or(0);
     let count = request.number("max-parts")?.unwrap_or(usize::MAX).min(1000);
-    request.s3.uploads.with(id, &admitted_subject(request).await?, |upload| {
+    request.s3.uploads.with(id, &admitted_target(request).await?, |upload| {
         let mut xml = Xml::new("ListPartsResult");
         let mut parts = upload.parts.iter().filter(|(number, _)| usize::from(**number) > after);
         let mut last = after;
@@ -142,18 +142,18 @@ pub async fn complete(request: S3Request, id: &str, body: Body) -> Result<Respon
     request.check_parameters(&["uploadId"])?;
     put::check_supported_headers(&request)?;
     let uploads = &request.s3.uploads;
-    let subject = admitted_subject(&request).await?;
-    let _held = uploads.with(id, &subject, |upload| Ok(upload.hold()))?;
+    let target = admitted_target(&request).await?;
+    let _held = uploads.with(id, &target, |upload| Ok(upload.hold()))?;
     let listed: CompleteBody = payload::document(&request, body, ChecksumScope::Object).await?;
     request.check_sending().await?;
-    let upload = uploads.with(id, &subject, |upload| Ok(upload.clone()))?;
+    let upload = uploads.with(id, &target, |upload| Ok(upload.clone()))?;
     let CompletedUpload { etag, checksum, sum, .. } = match upload.finished {
         Some(finished) if finished.listed == listed.hash() => finished,
         Some(_) => return Err(no_such_upload()),
         None => {
             let finished = send(&request, upload, &listed).await?;
             // If it was aborted meanwhile, it is accepted all the same.
-            let _ = uploads.with(id, &subject, |upload| {
+            let _ = uploads.with(id, &target, |upload| {
                 upload.finished = Some(finished.clone());
                 Ok(std::mem::take(&mut upload.parts))
             });
@@ -184,10 +184,10 @@ async fn send(request: &S3Request, upload: MultipartUpload, listed: &CompleteBod
 
 pub async fn abort(request: &S3Request, id: &str) -> Result<Response, S3Error> {
     request.check_parameters(&["uploadId"])?;
-    let subject = admitted_subject(request).await?;
+    let target = admitted_target(request).await?;
     request.s3.uploads.with(
         id,
-        &subject,
+        &target,
         |upload| if upload.finished.is_some() { Err(no_such_upload()) } else { Ok(()) },
     )?;
     request.s3.uploads.table.remove(id);
@@ -195,7 +195,7 @@ pub async fn abort(request: &S3Request, id: &str) -> Result<Response, S3Error> {
 }
 
 /// The client, bucket and key by which an upload is found. Fails unless the client may still send.
-async fn admitted_subject(request: &S3Request) -> Result<UploadTarget, S3Error> {
+async fn admitted_target(request: &S3Request) -> Result<UploadTarget, S3Error> {
     request.check_sending().await?;
     Ok(UploadTarget { owner: request.owner.clone(), bucket: request.bucket.clone(), key: request.key.clone() })
 }

@@ -21,7 +21,7 @@ use super::secret::S3Secret;
 use super::secret_file::SecretFile;
 use super::signature::{ESCAPED, SignatureChain, SignatureV4};
 use super::uploads::MultipartUploads;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::domains::Domains;
 use crate::shared::gateway::Gateway;
 use crate::shared::inbox_view::{ExpectedInbox, InboxView};
@@ -52,7 +52,7 @@ pub struct S3State {
 pub struct S3Request {
     pub s3: Arc<S3State>,
     pub head: Parts,
-    pub caller: Arc<Caller>,
+    pub caller: Arc<KeyClient>,
     /// The client that made the request.
     pub owner: S3Client,
     /// Empty if the request names none.

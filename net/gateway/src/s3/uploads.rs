@@ -42,7 +42,7 @@ pub struct MultipartUploads {
 
 #[derive(Clone)]
 pub struct MultipartUpload {
-    subject: UploadTarget,
+    target: UploadTarget,
     pub details: Details,
     pub checksum: Option<UploadChecksum>,
     started_at: WallTime,
@@ -112,14 +112,14 @@ impl MultipartUploads {
     /// Begins an upload, and returns its id.
     pub fn begin(
         &self,
-        subject: UploadTarget,
+        target: UploadTarget,
         details: Details,
         checksum: Option<UploadChecksum>,
     ) -> Result<String, S3Error> {
         let mut all = self.table.lock();
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
-            || unfinished().filter(|upload| upload.subject.owner == subject.owner).count() >= UPLOADS_PER_CLIENT_MAX
+            || unfinished().filter(|upload| upload.target.owner == target.owner).count() >= UPLOADS_PER_CLIENT_MAX
         {
             return Err(too_many("uploads"));
         }
@@ -134,7 +134,7 @@ impl MultipartUploads {
         all.insert(
             id.clone(),
             MultipartUpload {
-                subject,
+                target,
                 details,
                 checksum,
                 started_at: now(),
@@ -152,9 +152,9 @@ impl MultipartUploads {
     pub fn unfinished(&self, owner: &S3Client, bucket: &str) -> Vec<ListedUpload> {
         let mut listed = Vec::new();
         for (id, upload) in self.table.lock().iter() {
-            if upload.finished.is_none() && upload.subject.owner == *owner && upload.subject.bucket == bucket {
+            if upload.finished.is_none() && upload.target.owner == *owner && upload.target.bucket == bucket {
                 listed.push(ListedUpload {
-                    key: upload.subject.key.clone(),
+                    key: upload.target.key.clone(),
                     id: id.clone(),
                     begun_ms: upload.started_at.as_millis(),
                     checksum: upload.checksum.clone(),
@@ -167,11 +167,11 @@ impl MultipartUploads {
     pub fn with<T>(
         &self,
         id: &str,
-        subject: &UploadTarget,
+        target: &UploadTarget,
         work: impl FnOnce(&mut MultipartUpload) -> Result<T, S3Error>,
     ) -> Result<T, S3Error> {
         let mut all = self.table.lock();
-        let upload = all.get_mut(id).filter(|upload| upload.subject == *subject).ok_or_else(no_such_upload)?;
+        let upload = all.get_mut(id).filter(|upload| upload.target == *target).ok_or_else(no_such_upload)?;
         upload.used = Instant::now();
         work(upload)
     }

@@ -39,9 +39,7 @@ pub async fn check(State(readiness): State<Arc<Readiness>>, request: Request, ne
 
 fn refusal(expected: &HeaderValue, identity: ServedCluster) -> Option<Response> {
     match identity {
-        ServedCluster::CachedVerdict(cluster)
-            if !expected.as_bytes().eq_ignore_ascii_case(cluster.to_string().as_bytes()) =>
-        {
+        ServedCluster::Known(cluster) if !expected.as_bytes().eq_ignore_ascii_case(cluster.to_string().as_bytes()) => {
             let text = format!(
                 "this node belongs to cluster {cluster}, and Heliograph-Cluster names another one: try another node"
             );
@@ -56,6 +54,6 @@ fn refusal(expected: &HeaderValue, identity: ServedCluster) -> Option<Response> 
             let text = "this node does not know its cluster yet; try again, or another node";
             Some(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into_response())
         }
-        ServedCluster::CachedVerdict(_) | ServedCluster::Open => None,
+        ServedCluster::Known(_) | ServedCluster::Unpinned => None,
     }
 }

@@ -45,11 +45,11 @@ pub struct Readiness {
 /// The cluster to which a gateway passes requests.
 #[derive(Clone, Copy)]
 pub enum ServedCluster {
-    CachedVerdict(ClusterId),
+    Known(ClusterId),
     /// The gateway's node is starting, or has no cluster yet.
     Pending,
     /// The cluster is not fixed: without a node, each connection uses the cluster that answers.
-    Open,
+    Unpinned,
 }
 
 #[derive(Default)]
@@ -151,9 +151,9 @@ impl Readiness {
         let is_due = self.cluster().is_none() && self.voters.is_none();
         let is_leaderless = is_due && matches!(self.get().await, ReadyState::Leaderless);
         match self.cluster() {
-            Some(cluster) => ServedCluster::CachedVerdict(cluster),
+            Some(cluster) => ServedCluster::Known(cluster),
             None if is_leaderless => ServedCluster::Pending,
-            None => ServedCluster::Open,
+            None => ServedCluster::Unpinned,
         }
     }
 

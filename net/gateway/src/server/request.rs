@@ -18,7 +18,7 @@ use tower::ServiceExt;
 use super::connection::HttpConnection;
 use crate::server::probes;
 use crate::shared::problem::Problem;
-use crate::shared::refusals::RequestPurpose;
+use crate::shared::refusals::UploadPurpose;
 use crate::shared::relay;
 
 const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
@@ -74,7 +74,7 @@ pub async fn handle(
     }
     let routes = if info.is_s3 { routers.s3 } else { routers.http };
     probes::translate(&mut request);
-    let purpose = RequestPurpose::from_request(&request, info.is_s3);
+    let purpose = UploadPurpose::from_request(&request, info.is_s3);
     let mut response = match info.refusal(&request) {
         Some(problem) => problem.into_response(),
         None => routes.oneshot(request).await?,

@@ -45,7 +45,7 @@ pub struct Callers {
 }
 
 /// A caller, and when it was last used.
-type CallerEntry = (Arc<Caller>, Instant);
+type CallerEntry = (Arc<KeyClient>, Instant);
 
 /// What all keys share.
 struct CallerContext {
@@ -63,7 +63,7 @@ struct CallerContext {
 }
 
 /// The connections of one key.
-pub struct Caller {
+pub struct KeyClient {
     context: Arc<CallerContext>,
     key: Option<Mutex<TokenKey>>,
     /// Sessions that concurrent requests share, one for each sender's name.
@@ -130,13 +130,13 @@ impl Callers {
     }
 
     /// The connections for a token.
-    pub fn get(&self, token: Option<String>) -> Result<Arc<Caller>, Problem> {
+    pub fn get(&self, token: Option<String>) -> Result<Arc<KeyClient>, Problem> {
         let mut entries = lock(&self.entries);
         if let Some((caller, used)) = entries.get_mut(&token) {
             *used = Instant::now();
             return Ok(caller.clone());
         }
-        let caller = Arc::new(Caller::new(self.context.clone(), self.key_of(token.as_deref())?));
+        let caller = Arc::new(KeyClient::new(self.context.clone(), self.key_of(token.as_deref())?));
         if entries.len() >= self.entries_max {
             // Made-up tokens replace each other, and not the keys that are in use.
             let oldest = entries.iter().min_by_key(|(_, (caller, used))| (caller.admitted_at().is_some(), *used));
@@ -189,11 +189,11 @@ impl TokenKey {
     }
 }
 
-impl Caller {
-    fn new(context: Arc<CallerContext>, key: Option<TokenKey>) -> Caller {
+impl KeyClient {
+    fn new(context: Arc<CallerContext>, key: Option<TokenKey>) -> KeyClient {
         let senders =
             || Mutex::new(IdlePool::new(&context.spare_senders, SENDERS_MAX * context.sizes.connection_scale()));
-        Caller {
+        KeyClient {
             key: key.map(Mutex::new),
             senders: senders(),
             overflow: senders(),
@@ -300,7 +300,7 @@ impl Caller {
 
     /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together
     /// share one query, and a key whose images are being accepted needs none.
-    pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
+    pub async fn image_bytes_max(self: &Arc<KeyClient>) -> Result<u64, Problem> {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
         let _asking = timeout(CLUSTER_TIMEOUT, self.admission.lock()).await.map_err(silent)?;
         let is_admitted = self.admitted_at().is_some_and(|at| at.elapsed() < LIMIT_TTL);
@@ -460,7 +460,7 @@ mod tests {
             caller.on_admitted();
             caller
         };
-        let cameras: Vec<Arc<Caller>> = (0..1000).map(admit).collect();
+        let cameras: Vec<Arc<KeyClient>> = (0..1000).map(admit).collect();
         for number in 1000..1200 {
             drop(of(number));
         }

@@ -9,7 +9,7 @@ use proto::ids::NodeId;
 use serde_json::Value;
 
 use crate::shared::body_files::BodyFiles;
-use crate::shared::callers::{self, Caller, Callers};
+use crate::shared::callers::{self, Callers, KeyClient};
 use crate::shared::problem::Problem;
 use crate::shared::wait_budget::WaitBudget;
 
@@ -35,7 +35,7 @@ pub type GatewayState = State<Arc<Gateway>>;
 
 impl Gateway {
     /// Finds the caller by the request's bearer token. Only its form is checked here: the cluster judges the key.
-    pub fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<Caller>, Problem> {
+    pub fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<KeyClient>, Problem> {
         self.callers.get(callers::token(headers)?)
     }
 }

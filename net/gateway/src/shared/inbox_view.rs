@@ -13,7 +13,7 @@ use proto::pools::{self, PoolStage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::DetailsJson;
 use crate::shared::gateway::Gateway;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
@@ -124,7 +124,7 @@ pub struct ImagePage {
 /// One caller's read access to one inbox.
 #[derive(Clone)]
 pub struct InboxView {
-    pub caller: Arc<Caller>,
+    pub caller: Arc<KeyClient>,
     pub name: String,
     /// The inbox that is meant. The first page pins it.
     pub expected: ExpectedInbox,

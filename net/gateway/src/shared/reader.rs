@@ -54,7 +54,7 @@ pub struct ImageReader {
 /// The image was received or lost while it was read.
 #[derive(Debug, thiserror::Error)]
 #[error("the image cannot be read any more")]
-pub struct StreamEnd;
+pub struct ReadAborted;
 
 /// The image at a place with its first chunk, by one query. On `None`, use `InboxView::find` to learn what is there.
 pub async fn open(
@@ -74,7 +74,7 @@ pub async fn open(
 
 /// Streams each image after its length in 4 bytes. The length is 0 unless the image is one chunk, can be read, and fits
 /// into memory.
-pub fn small_images(view: InboxView, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, StreamEnd>> {
+pub fn small_images(view: InboxView, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, ReadAborted>> {
     // The fetches run as tasks, so that they return their permits even if the client stalls.
     let fetch = move |place: InboxSeq| {
         let mut view = view.clone();
@@ -145,7 +145,7 @@ impl ImageReader {
     pub async fn begin(
         mut self,
         chunk: Option<Vec<u8>>,
-    ) -> Result<(Option<&'static str>, impl Stream<Item = Result<Bytes, StreamEnd>>), Problem> {
+    ) -> Result<(Option<&'static str>, impl Stream<Item = Result<Bytes, ReadAborted>>), Problem> {
         let mut chunk = match chunk {
             Some(chunk) => chunk,
             None => self.fetch(0).await?,
@@ -162,7 +162,7 @@ impl ImageReader {
                 None => reader.next().await,
             };
             // After an error the connection breaks, so the other end knows that bytes are missing.
-            piece.map(|piece| Some((piece?, (reader, None)))).map_err(|_| StreamEnd)
+            piece.map(|piece| Some((piece?, (reader, None)))).map_err(|_| ReadAborted)
         });
         Ok((kind, pieces))
     }

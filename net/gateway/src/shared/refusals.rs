@@ -26,17 +26,17 @@ pub struct RefusalCause {
 
 /// What a request is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RequestPurpose {
+pub enum UploadPurpose {
     Sending,
     /// Further bytes of a resumable upload.
     Resuming,
     Other,
 }
 
-impl RequestPurpose {
-    pub fn from_request<B>(request: &Request<B>, is_s3: bool) -> RequestPurpose {
+impl UploadPurpose {
+    pub fn from_request<B>(request: &Request<B>, is_s3: bool) -> UploadPurpose {
         if ![Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
-            return RequestPurpose::Other;
+            return UploadPurpose::Other;
         }
         let path = request.uri().path();
         let is_sending = if is_s3 {
@@ -44,11 +44,11 @@ impl RequestPurpose {
             !parameters.any(|parameter| matches!(parameter, "delete" | "delete="))
                 && !request.headers().contains_key("x-amz-copy-source")
         } else if path.trim_end_matches('/').starts_with("/v1/uploads/") {
-            return RequestPurpose::Resuming;
+            return UploadPurpose::Resuming;
         } else {
             ["/v1/images", "/v1/batch/images", "/v1/uploads"].iter().any(|start| path.starts_with(start))
         };
-        if is_sending { RequestPurpose::Sending } else { RequestPurpose::Other }
+        if is_sending { UploadPurpose::Sending } else { UploadPurpose::Other }
     }
 
     /// Counts the answer to such a request, if it refuses a sender.
@@ -60,15 +60,14 @@ impl RequestPurpose {
 
     /// Like `on_response`, for one image's error inside a response.
     pub fn on_error(self, RefusalCause { status, counting }: RefusalCause) {
-        if counting == RefusalCounting::Done || counting == RefusalCounting::IfSending && self == RequestPurpose::Other
-        {
+        if counting == RefusalCounting::Done || counting == RefusalCounting::IfSending && self == UploadPurpose::Other {
             return;
         }
         InProcessNode::count_refusal(match status.as_u16() {
             // These repeat a node's answer, or tell the client where to go on. After 504 the image may still arrive.
             409 | 410 | 422 | 423 | 504 => return,
             // The connection broke, or the upload is gone and begins again.
-            400 | 404 | 408 if self == RequestPurpose::Resuming => return,
+            400 | 404 | 408 if self == UploadPurpose::Resuming => return,
             401 | 403 => Refusal::NotPermitted,
             404 => Refusal::UnknownReceiver,
             413 => Refusal::ImageTooLarge,

@@ -37,7 +37,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::shared::body::plain::check_plain_trailers;
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::limits::RELAY_CHECK_INTERVAL;
 use crate::shared::problem::Problem;
 
@@ -70,7 +70,7 @@ pub fn admits<B>(request: &axum::http::Request<B>) -> bool {
 }
 
 /// As `forward`, to the S3 endpoint of that node, which checks the signature again.
-pub async fn forward_s3(caller: Arc<Caller>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
+pub async fn forward_s3(caller: Arc<KeyClient>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
     let host = request.headers().get(header::HOST).cloned().unwrap_or(HeaderValue::from_static("localhost"));
     let address = request.uri().path_and_query().map_or("/", |address| address.as_str());
     let address = HeaderValue::try_from(address).map_err(Problem::bad)?;
@@ -90,7 +90,7 @@ pub fn restore_s3(request: &mut Request) -> bool {
 
 /// Relays the request to the gateway of `node`. 409 if that is not possible: the client begins again, at a live
 /// gateway.
-pub async fn forward(caller: Arc<Caller>, node: NodeId, request: Request) -> Result<Response, Problem> {
+pub async fn forward(caller: Arc<KeyClient>, node: NodeId, request: Request) -> Result<Response, Problem> {
     if request.extensions().get::<Relayed>().is_some() || request.headers().contains_key(RELAYED_HEADER) {
         return Err(unreachable(node, "another node answers at its address"));
     }
@@ -117,7 +117,7 @@ fn unreachable(node: NodeId, why: impl std::fmt::Display) -> Problem {
 }
 
 /// What the ring says of a node. This also checks the caller's key.
-async fn member(caller: Arc<Caller>, node: NodeId) -> Result<Option<Member>, Problem> {
+async fn member(caller: Arc<KeyClient>, node: NodeId) -> Result<Option<Member>, Problem> {
     let status = caller.status().await?;
     Ok(status.ring.member(node).cloned())
 }
@@ -194,7 +194,7 @@ async fn exchange(stream: Box<dyn RelayStream>, request: Request<MonitoredBody>)
 
 /// Returns once waiting for the node is pointless. A machine that loses power closes no connection, so the ring is
 /// asked.
-async fn until_silent(caller: Arc<Caller>, node: NodeId, progress: &Mutex<BodyProgress>) -> Problem {
+async fn until_silent(caller: Arc<KeyClient>, node: NodeId, progress: &Mutex<BodyProgress>) -> Problem {
     loop {
         sleep(RELAY_CHECK_INTERVAL).await;
         let silence = lock(progress).awaits_node_since.map_or(Duration::ZERO, |since| since.elapsed());

@@ -15,7 +15,7 @@ use proto::timelines::ImageProof;
 use tokio::time::timeout;
 
 use crate::shared::budgets::{BUFFERS, UPLOADS};
-use crate::shared::callers::Caller;
+use crate::shared::callers::KeyClient;
 use crate::shared::description::ResolvedDescription;
 use crate::shared::limits::{CLUSTER_TIMEOUT, KEY_BYTES_MAX};
 use crate::shared::problem::{Notes, Problem, quoted};
@@ -32,7 +32,7 @@ pub struct Envelope {
 /// One image that is about to be sent, with all that the request says about it. It has no session until it is sent.
 #[derive(Clone)]
 pub struct Submission {
-    caller: Arc<Caller>,
+    caller: Arc<KeyClient>,
     from: String,
     receivers: Vec<String>,
     described: ResolvedDescription,
@@ -50,7 +50,7 @@ pub struct Submission {
 
 impl Submission {
     /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
-    pub async fn open(caller: Arc<Caller>, envelope: Envelope, key: Option<String>) -> Result<Submission, Problem> {
+    pub async fn open(caller: Arc<KeyClient>, envelope: Envelope, key: Option<String>) -> Result<Submission, Problem> {
         if let Some(key) = &key {
             check_key(key)?;
         }

@@ -14,7 +14,7 @@ use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Limits, RgbImage};
 
 use self::samples::flatten;
-use self::tiffs::Tiff;
+use self::tiffs::ParsedTiff;
 
 /// The largest file that is decoded.
 pub const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -26,7 +26,7 @@ const QUALITY: u8 = 80;
 
 /// Why a file cannot be decoded.
 #[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
+pub enum ImageDecodeError {
     /// The file is encrypted.
     #[error("it is sealed, so only its receiver can see it")]
     Sealed,
@@ -51,19 +51,19 @@ pub enum DecodeError {
 }
 
 /// The format of a file that begins with these bytes. Its name does not count.
-pub fn format_of(head: &[u8]) -> Result<ImageFormat, DecodeError> {
+pub fn format_of(head: &[u8]) -> Result<ImageFormat, ImageDecodeError> {
     if head.starts_with(seal::MAGIC) {
-        return Err(DecodeError::Sealed);
+        return Err(ImageDecodeError::Sealed);
     }
     // BigTIFF, which `image` does not recognise.
     if head.starts_with(b"II+\0") || head.starts_with(b"MM\0+") {
         return Ok(ImageFormat::Tiff);
     }
-    image::guess_format(head).ok().filter(ImageFormat::reading_enabled).ok_or(DecodeError::Unknown)
+    image::guess_format(head).ok().filter(ImageFormat::reading_enabled).ok_or(ImageDecodeError::Unknown)
 }
 
 /// Decodes a file into an upright image that is at most `side` pixels wide and high.
-pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, DecodeError> {
+pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, ImageDecodeError> {
     let (mut picture, orientation) = whole(file)?;
     if picture.width().max(picture.height()) > side {
         picture = picture.thumbnail(side, side);
@@ -75,13 +75,13 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, DecodeError> {
 }
 
 /// Decodes the whole image, opaque and in 8 bits. All sizes are made from it, so they agree.
-fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError> {
+fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), ImageDecodeError> {
     let format = format_of(file)?;
     if file.len() as u64 > FILE_BYTES_MAX {
-        return Err(DecodeError::Long);
+        return Err(ImageDecodeError::Long);
     }
     if format == ImageFormat::Tiff {
-        let mut tiff = Tiff::open(file)?;
+        let mut tiff = ParsedTiff::open(file)?;
         let (width, height) = tiff.dimensions();
         check_size(width, height, tiff.decoded_bytes())?;
         let orientation = tiff.orientation();
@@ -96,7 +96,7 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError
     check_size(width, height, decoder.total_bytes())?;
     // The decoder would fill the rest with grey.
     if format == ImageFormat::Jpeg && !has_end(file) {
-        return Err(DecodeError::Cut);
+        return Err(ImageDecodeError::Cut);
     }
     let exif = decoder.exif_metadata().ok().flatten().unwrap_or_default();
     // Some programs keep the prefix that Exif data has in a JPEG.
@@ -104,13 +104,13 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), DecodeError
     Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
-fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), DecodeError> {
+fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), ImageDecodeError> {
     let fits = u64::from(width) * u64::from(height) <= PIXELS_MAX && bytes <= DECODED_BYTES_MAX;
-    if fits { Ok(()) } else { Err(DecodeError::Large(width, height)) }
+    if fits { Ok(()) } else { Err(ImageDecodeError::Large(width, height)) }
 }
 
 /// Encodes an image as JPEG, and shrinks it until the file has at most `bytes_max`.
-pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, DecodeError> {
+pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, ImageDecodeError> {
     loop {
         let mut file = Vec::new();
         JpegEncoder::new_with_quality(&mut file, QUALITY).encode_image(&picture)?;
@@ -187,7 +187,7 @@ mod tests {
         let turned = decode(&file, 400).unwrap();
         assert_eq!(turned.dimensions(), (32, 64));
         assert!(turned.get_pixel(16, 8)[0] > 200 && turned.get_pixel(16, 56)[0] < 50);
-        assert!(matches!(decode(&file[..file.len() - 9], 400), Err(DecodeError::Cut)));
+        assert!(matches!(decode(&file[..file.len() - 9], 400), Err(ImageDecodeError::Cut)));
     }
 
     #[test]
@@ -245,15 +245,15 @@ mod tests {
         }
     }
 
-    /// A TIFF with these chunks, of which `places` names the tags for offsets and lengths.
-    fn tiff_from(chunks: &[Vec<u8>], places: [Tag; 2], tags: &[(Tag, u16)]) -> Vec<u8> {
+    /// A TIFF with these chunks, of which `offset_tags` names the tags for offsets and lengths.
+    fn tiff_from(chunks: &[Vec<u8>], offset_tags: [Tag; 2], tags: &[(Tag, u16)]) -> Vec<u8> {
         let mut file = Cursor::new(Vec::new());
         let mut encoder = TiffEncoder::new(&mut file).unwrap();
         let mut page = encoder.image_directory().unwrap();
         let offsets: Vec<u32> = chunks.iter().map(|chunk| page.write_data(&chunk[..]).unwrap() as u32).collect();
         let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len() as u32).collect();
-        page.write_tag(places[0], &offsets[..]).unwrap();
-        page.write_tag(places[1], &lengths[..]).unwrap();
+        page.write_tag(offset_tags[0], &offsets[..]).unwrap();
+        page.write_tag(offset_tags[1], &lengths[..]).unwrap();
         for (tag, value) in tags {
             page.write_tag(*tag, *value).unwrap();
         }
@@ -316,6 +316,6 @@ mod tests {
         let mut file = saved(RgbImage::new(8, 8), ImageFormat::Jpeg);
         let frame = file.windows(2).position(|pair| pair == [0xff, 0xc0]).unwrap();
         file[frame + 5..frame + 9].copy_from_slice(&[0x80, 0, 0x80, 0]);
-        assert!(matches!(decode(&file, 400), Err(DecodeError::Large(32768, 32768))));
+        assert!(matches!(decode(&file, 400), Err(ImageDecodeError::Large(32768, 32768))));
     }
 }

@@ -24,7 +24,7 @@ const PLAIN_GREYS: (Tag, usize) = (Tag::PhotometricInterpretation, 1);
 const ASSOCIATED_ALPHA: u16 = 1;
 
 /// A TIFF whose header is parsed, and whose pixels are not decoded yet.
-pub struct Tiff {
+pub struct ParsedTiff {
     head: TiffHead,
     layout: SampleLayout,
     /// For each channel of `layout`, its position among the samples of a pixel.
@@ -38,8 +38,8 @@ pub struct Tiff {
     chunk_height: usize,
 }
 
-impl Tiff {
-    pub fn open(file: &[u8]) -> TiffResult<Tiff> {
+impl ParsedTiff {
+    pub fn open(file: &[u8]) -> TiffResult<ParsedTiff> {
         let mut head = head_of(file)?;
         let (width, height) = head.dimensions()?;
         let (chunk_width, chunk_height) = head.chunk_dimensions();
@@ -65,7 +65,7 @@ impl Tiff {
                 && matches!(model, ColourModel::Grey | ColourModel::InvertedGrey | ColourModel::Rgb),
             model,
         };
-        Ok(Tiff {
+        Ok(ParsedTiff {
             interleaved: if first(&mut head, Tag::PlanarConfiguration, 1)? == 1 { channels } else { 1 },
             head,
             layout,

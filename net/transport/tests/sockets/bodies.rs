@@ -12,7 +12,7 @@ use proto::codec::decode_client_request;
 use proto::frame::FrameLimits;
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 use transport::{
-    BufferSource, Connection, ConnectionEnd, FreshBuffers, OutBody, ReadError, ReadStats, SendQueue, SendQueueLimits,
+    BufferSource, ConnectionEnd, FreshBuffers, OutBody, ReadError, ReadStats, SendQueue, SendQueueLimits, TcpConnection,
 };
 
 use crate::support::{body, chunk, encode, ends, payload, run};
@@ -50,7 +50,7 @@ fn send(send_queue: &SendQueue, request: &ClientRequest, body: Option<OutBody>) 
 
 /// Reads until the other end closes, and gives each request with its body to `take`.
 async fn read_all<S: BufferSource>(
-    connection: Connection,
+    connection: TcpConnection,
     buffers: S,
     mut take: impl FnMut(ClientRequest, Option<transport::ReceivedBody<S::Buffer>>),
 ) -> ReadStats {
@@ -73,36 +73,36 @@ fn bodies_of_every_size_arrive_intact_between_small_frames() {
     run(async {
         let (dialled, accepted) = ends();
         let send_queue = SendQueue::new(SendQueueLimits::CLIENT);
-        for (place, size) in SIZES.into_iter().enumerate() {
-            let bytes = payload(size, place as u64);
-            send(&send_queue, &chunk(place as u64 * CHUNK, &bytes), Some(body(&bytes).await));
-            for _ in 0..place % 3 {
+        for (position, size) in SIZES.into_iter().enumerate() {
+            let bytes = payload(size, position as u64);
+            send(&send_queue, &chunk(position as u64 * CHUNK, &bytes), Some(body(&bytes).await));
+            for _ in 0..position % 3 {
                 send(&send_queue, &ClientRequest::Ping, None);
             }
         }
         send_queue.close();
-        let mut place = 0;
+        let mut position = 0;
         let mut pings = 0;
         let reading = read_all(accepted, FreshBuffers, |request, body| match request {
             ClientRequest::Ping => pings += 1,
             ClientRequest::Chunk(head) => {
-                let (body, expected) = (body.unwrap(), payload(SIZES[place], place as u64));
+                let (body, expected) = (body.unwrap(), payload(SIZES[position], position as u64));
                 let end = CHUNK_HEADER_BYTES + expected.len();
-                assert_eq!(head.offset, place as u64 * CHUNK);
+                assert_eq!(head.offset, position as u64 * CHUNK);
                 assert_eq!(head.crc32, body.crc32);
                 assert_eq!((body.crc32, body.crc64), (crc32(&expected), crc64(&expected)), "size {}", expected.len());
                 assert_eq!(body.length as usize, expected.len());
                 assert!(body.buffer.as_bytes()[CHUNK_HEADER_BYTES..end] == expected[..], "size {}", expected.len());
                 assert!(body.buffer.as_bytes()[..CHUNK_HEADER_BYTES].iter().all(|&byte| byte == 0));
                 assert!(body.buffer.as_bytes()[end..].iter().all(|&byte| byte == 0));
-                place += 1;
+                position += 1;
             }
             other => panic!("{other:?}"),
         });
         let (end, stats) = both(dialled.serve(&send_queue, future::pending()), reading).await;
         assert!(matches!(end, ConnectionEnd::Finished), "{end:?}");
-        assert_eq!(place, SIZES.len());
-        assert_eq!(stats.frames, (place + pings) as u64);
+        assert_eq!(position, SIZES.len());
+        assert_eq!(stats.frames, (position + pings) as u64);
         assert_eq!(stats.body_bytes, SIZES.iter().sum::<usize>() as u64);
         assert_eq!((send_queue.queued_bytes(), send_queue.queued_frames()), (0, 0));
     });
@@ -130,8 +130,8 @@ fn relay_sends_each_body_from_the_buffer_it_was_received_into() {
         let (relay_out, last) = ends();
         let (sent, passed_on) = (SendQueue::new(SendQueueLimits::CHUNKS), SendQueue::new(SendQueueLimits::CHUNKS));
         let bytes = payload(CHUNK_BYTES_MAX, 1);
-        for place in 0..CHUNKS {
-            send(&sent, &chunk(place as u64 * CHUNK, &bytes), Some(body(&bytes).await));
+        for position in 0..CHUNKS {
+            send(&sent, &chunk(position as u64 * CHUNK, &bytes), Some(body(&bytes).await));
         }
         sent.close();
         let given = Watched::default();

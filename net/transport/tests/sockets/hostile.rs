@@ -45,15 +45,15 @@ fn every_flipped_bit_of_a_header_or_body_is_found() {
         let body = payload(40, 1);
         let frame = chunk_frame(0, &body);
         let body_at = frame.len() - body.len();
-        for place in (0..FRAME_HEADER_BYTES).chain(body_at..frame.len()) {
+        for position in (0..FRAME_HEADER_BYTES).chain(body_at..frame.len()) {
             let mut frame = frame.clone();
-            frame[place] ^= 1 << (place % 8);
+            frame[position] ^= 1 << (position % 8);
             let error = error_of(&frame).await;
-            let right = match place {
-                place if place >= body_at => matches!(error, ReadError::Body(_)),
+            let right = match position {
+                position if position >= body_at => matches!(error, ReadError::Body(_)),
                 _ => matches!(error, ReadError::Frame(_)),
             };
-            assert!(right, "byte {place}: {error:?}");
+            assert!(right, "byte {position}: {error:?}");
         }
     });
 }

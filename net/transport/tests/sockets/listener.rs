@@ -177,8 +177,8 @@ fn connection_moves_to_another_core_without_losing_a_byte() {
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let mut bytes = encode(&hello(), 0);
             let mut sums = Vec::new();
-            for place in 0..FRAMES {
-                let payload = payload(if place % 2 == 0 { 40_000 } else { CHUNK_BYTES_MAX }, place as u64);
+            for position in 0..FRAMES {
+                let payload = payload(if position % 2 == 0 { 40_000 } else { CHUNK_BYTES_MAX }, position as u64);
                 sums.push(Some(proto::checksum::crc32(&payload)));
                 bytes.extend_from_slice(&chunk_frame(0, &payload));
             }

@@ -31,11 +31,11 @@ fn note(request: u64) -> PeerMessage {
     PeerMessage::Reply { request: RequestId(request), body: LeaderReply::Noted }
 }
 
-fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
+fn chunk(position: u64, bytes: &[u8]) -> PeerMessage {
     PeerMessage::Store {
         image: image(),
         fingerprint: Fingerprint { length: 1, checksum: 7 },
-        offset: place * CHUNK,
+        offset: position * CHUNK,
         crc32: crc32(bytes),
         is_outbound: false,
         is_batched: false,
@@ -141,9 +141,9 @@ fn sender_waits_for_credit_and_then_goes_on() {
         let taker = Taker::start(loopback(), WINDOW as u64 * CHUNK, |_| None);
         let (peers, _events) = peers(taker.address());
         let bytes = payload(CHUNK_BYTES_MAX, 5);
-        for place in 0..CHUNKS {
+        for position in 0..CHUNKS {
             let body = Some(body(&bytes).await);
-            peers.send(there(), Lane::Store, &chunk(place as u64, &bytes), body).unwrap();
+            peers.send(there(), Lane::Store, &chunk(position as u64, &bytes), body).unwrap();
         }
         until(|| taker.count() == WINDOW).await;
         pause().await;
@@ -185,8 +185,8 @@ fn small_bodies_flow_for_ever_through_the_smallest_window() {
         let shared = body(&bytes).await;
         let freed = Cell::new(0);
         let sending = async {
-            for place in 0..BODIES {
-                let message = chunk(place % 1000, &bytes);
+            for position in 0..BODIES {
+                let message = chunk(position % 1000, &bytes);
                 while peers.send(there(), Lane::Fetch, &message, Some(shared.clone())) == Err(SendQueueError::Full) {
                     yield_to_io().await;
                 }

@@ -13,7 +13,7 @@ use proto::client::{ChunkHead, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, CoreAddress, CoreId, ImageId, NodeId, Sequence, SessionId};
 use proto::limits::CHUNK_HEADER_BYTES;
-use transport::{BoundPort, BufferSource, Connection, FreshBuffers, Listener, OutBody, with_timeout};
+use transport::{BoundPort, BufferSource, FreshBuffers, Listener, OutBody, TcpConnection, with_timeout};
 
 pub use crate::timeout::TIMEOUT;
 
@@ -103,11 +103,11 @@ pub async fn pause() {
 }
 
 /// Both ends of one connection, on this core.
-pub fn ends() -> (Connection, Connection) {
+pub fn ends() -> (TcpConnection, TcpConnection) {
     let (dialled, accepted) = sockets();
     let adopt = |socket: TcpStream| {
         let peer = socket.peer_addr().unwrap();
-        Connection::from_fd(OwnedFd::from(socket), peer).unwrap()
+        TcpConnection::from_fd(OwnedFd::from(socket), peer).unwrap()
     };
     (adopt(dialled), adopt(accepted))
 }

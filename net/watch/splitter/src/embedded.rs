@@ -40,7 +40,9 @@ impl EmbeddedImages {
         let data = &segment[4..];
         let thumbnail = match segment[1] {
             0xe0 if data.starts_with(b"JFXX\0\x10") => Some(6),
-            0xe1 if let Some(tiff) = data.strip_prefix(b"Exif\0\0") => Tiff(tiff).thumbnail().map(|at| 6 + at),
+            0xe1 if let Some(tiff) = data.strip_prefix(b"Exif\0\0") => {
+                TagDirectories(tiff).thumbnail().map(|at| 6 + at)
+            }
             0xed => memmem::find(data, b"8BIM\x04\x0c").map(|at| at + PHOTOSHOP_HEAD_BYTES),
             _ => None,
         };
@@ -53,7 +55,7 @@ impl EmbeddedImages {
         match segment[1] {
             0xe1 if data.starts_with(b"http://ns.adobe.com/xap/") => self.add_xmp(&String::from_utf8_lossy(data)),
             0xe2 if data.starts_with(ISO_GAIN_MAP) => self.has_secondary_marker |= data.len() > ISO_GAIN_MAP.len() + 4,
-            0xe2 if let Some(tiff) = data.strip_prefix(b"MPF\0") => match Tiff(tiff).further(offset + 8) {
+            0xe2 if let Some(tiff) = data.strip_prefix(b"MPF\0") => match TagDirectories(tiff).further(offset + 8) {
                 Some(further) => {
                     self.further = further;
                     self.has_index = true;
@@ -77,9 +79,9 @@ impl EmbeddedImages {
 }
 
 /// Directories of tags, as Exif and the Multi-Picture Format have them. `None` if something is missing.
-struct Tiff<'a>(&'a [u8]);
+struct TagDirectories<'a>(&'a [u8]);
 
-impl Tiff<'_> {
+impl TagDirectories<'_> {
     fn thumbnail(&self) -> Option<usize> {
         let first = self.number(4, 4)?;
         let second = self.number(first + 2 + 12 * self.number(first, 2)?, 4).filter(|at| *at > 0)?;

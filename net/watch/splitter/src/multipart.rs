@@ -14,7 +14,7 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Default)]
 pub struct Multipart {
     pub boundaries: Boundaries,
-    place: PartPosition,
+    position: PartPosition,
     content: PartContent,
 }
 
@@ -40,20 +40,20 @@ impl Multipart {
     /// The length of the delimiter at the end of a part; `None` at the end of the stream.
     pub fn pass_delimiter(&mut self) -> Option<usize> {
         let delimiter = self.boundaries.take_delimiter()?;
-        self.place = PartPosition::Headers;
+        self.position = PartPosition::Headers;
         self.content = PartContent { is_text: delimiter.is_last, is_base64: false };
         Some(delimiter.bytes)
     }
 
     /// The length of a line break with the next header, or 0. Its bytes may be in any encoding.
     pub fn pass_header(&mut self, input: StreamView<'_>) -> Option<usize> {
-        if self.place != PartPosition::Headers {
+        if self.position != PartPosition::Headers {
             return Some(0);
         }
         let line_break = input.line_break()?;
         let line = if line_break > 0 { header_line(input.after(line_break))? } else { &[] };
         if !is_header(line) {
-            self.place = PartPosition::AfterHeaders;
+            self.position = PartPosition::AfterHeaders;
             return Some(0);
         }
         self.on_header(line);
@@ -65,7 +65,7 @@ impl Multipart {
         if input.has_word(0, b"content-")? || input.has_word(0, b"http/")? {
             let line = header_line(input)?;
             self.on_header(line);
-            self.place = PartPosition::Headers;
+            self.position = PartPosition::Headers;
             return Some(line.len());
         }
         let line = text_line(input)?;
@@ -73,14 +73,14 @@ impl Multipart {
         let has_name = line.iter().find(|byte| !is_name(byte)) == Some(&b':');
         // The stream may end in the middle of a line.
         let is_cut = line.len() == input.bytes.len() && !self.boundaries.has_next() && !self.boundaries.is_empty();
-        if self.place != PartPosition::Body && (has_name || is_cut) {
+        if self.position != PartPosition::Body && (has_name || is_cut) {
             return Some(line.len());
         }
         if !(line.starts_with(b"--") || self.boundaries.is_at(input)? || input.has(line.len(), b"\r\nContent-")?) {
             return Some(0);
         }
         self.boundaries.learn(line.trim_ascii_end());
-        self.place = PartPosition::Headers;
+        self.position = PartPosition::Headers;
         self.content = PartContent::default();
         Some(line.len())
     }
@@ -103,7 +103,7 @@ impl Multipart {
 
     /// The body begins, with a frame or with other bytes.
     pub fn on_body(&mut self) {
-        self.place = PartPosition::Body;
+        self.position = PartPosition::Body;
         self.content = PartContent::default();
     }
 

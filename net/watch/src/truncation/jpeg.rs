@@ -1,7 +1,7 @@
 //! Follows the segments of a JPEG by their lengths, so a thumbnail inside one never counts as the end.
 
 use super::reader::{ByteOrder, WalkError, WindowedReader};
-use super::tiff::Tiff;
+use super::tiff::TiffHeader;
 
 pub const START: &[u8] = b"\xff\xd8\xff";
 const START_OF_IMAGE: u8 = 0xd8;
@@ -62,7 +62,7 @@ fn pass_marker(reader: &mut WindowedReader<'_>, at: &mut u64) -> Result<u8, Walk
 
 /// Where the last image ends that the index names, or 0.
 fn announced_end(reader: &mut WindowedReader<'_>, index: u64, first_bytes: u64) -> Result<u64, WalkError> {
-    let tiff = Tiff::new(reader, index)?;
+    let tiff = TiffHeader::new(reader, index)?;
     let Some(&entries) = tiff.directory(reader, tiff.first)?.fields.get(&MP_ENTRIES) else { return Ok(0) };
     // An editor removes the further images, and leaves the index behind.
     if reader.number(tiff.order, entries.at.saturating_add(4), 4)? != first_bytes {

@@ -13,7 +13,7 @@ const VALUES_MAX: u64 = 1 << 20;
 const BIG_TIFF: u64 = 43;
 
 /// The header of a TIFF, or of an index in the Multi-Picture Format.
-pub struct Tiff {
+pub struct TiffHeader {
     pub order: ByteOrder,
     /// The offset of the first directory.
     pub first: u64,
@@ -37,7 +37,7 @@ pub struct IfdEntry {
 }
 
 pub fn follow(reader: &mut WindowedReader<'_>) -> Result<(), WalkError> {
-    let tiff = Tiff::new(reader, 0)?;
+    let tiff = TiffHeader::new(reader, 0)?;
     // A writer may leave this offset for last.
     if tiff.first == 0 || tiff.directory(reader, tiff.first)?.fields.is_empty() {
         return Err(WalkError::Missing("first page"));
@@ -70,18 +70,18 @@ pub fn follow(reader: &mut WindowedReader<'_>) -> Result<(), WalkError> {
     Ok(())
 }
 
-impl Tiff {
-    pub fn new(reader: &mut WindowedReader<'_>, base: u64) -> Result<Tiff, WalkError> {
+impl TiffHeader {
+    pub fn new(reader: &mut WindowedReader<'_>, base: u64) -> Result<TiffHeader, WalkError> {
         let order = if reader.has(base, b"I")? { ByteOrder::Little } else { ByteOrder::Big };
         let word_bytes = if reader.number(order, base + 2, 2)? == BIG_TIFF { 8 } else { 4 };
         let first = reader.number(order, base + word_bytes, word_bytes)?;
-        Ok(Tiff { order, first, base, word_bytes })
+        Ok(TiffHeader { order, first, base, word_bytes })
     }
 
     /// Reads an image file directory (IFD): a count, entries, and the next offset. An entry has tag, type, count, and
     /// values or their offset.
     pub fn directory(&self, reader: &mut WindowedReader<'_>, offset: u64) -> Result<Ifd, WalkError> {
-        let Tiff { order, base, word_bytes, .. } = *self;
+        let TiffHeader { order, base, word_bytes, .. } = *self;
         let count_bytes = if word_bytes == 8 { 8 } else { 2 };
         let entry_bytes = 4 + 2 * word_bytes;
         let mut at = base.saturating_add(offset);
@@ -93,11 +93,11 @@ impl Tiff {
             let tag = reader.number(order, at, 2)?;
             if let Some(value_bytes) = bytes_of_type(reader.number(order, at + 2, 2)?) {
                 let count = reader.number(order, at + 4, word_bytes)?;
-                let mut place = at + 4 + word_bytes;
+                let mut values_at = at + 4 + word_bytes;
                 if count.saturating_mul(value_bytes) > word_bytes {
-                    place = base.saturating_add(reader.number(order, place, word_bytes)?);
+                    values_at = base.saturating_add(reader.number(order, values_at, word_bytes)?);
                 }
-                fields.insert(tag, IfdEntry { at: place, count, value_bytes });
+                fields.insert(tag, IfdEntry { at: values_at, count, value_bytes });
             }
             at += entry_bytes;
         }

@@ -151,8 +151,8 @@ fn picture_with_a_later_verdict_stays_at_every_entrance() {
         fixture.says(&format!("{erase} --dry-run"), 0, &format!("cracked: image {stage} has verdict=fail"));
         let expected = json!([{ "image": stage, "path": "cracked", "label": "verdict=fail" }]);
         assert_eq!(fixture.json(&format!("{erase} --dry-run"))[0]["overturned"], expected, "{reach}");
-        let question = "Keeping 1 picture whose later stage contradicts the filter";
-        fixture.says(&format!("echo n | script -qec \"{erase}\" /dev/null"), 3, question);
+        let prompt = "Keeping 1 picture whose later stage contradicts the filter";
+        fixture.says(&format!("echo n | script -qec \"{erase}\" /dev/null"), 3, prompt);
         assert!(!fixture.ok(&format!("{erase} --path good --dry-run")).contains("later stage"), "{reach}");
     }
     fixture.verify(9);

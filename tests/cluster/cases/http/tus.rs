@@ -48,12 +48,16 @@ impl Tus {
         header(&answer, "location")
     }
 
-    pub fn patch(self, place: &str, offset: usize, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        self.ask(&format!("PATCH {place}"), &[&[BYTES, ("Upload-Offset", &offset.to_string())], headers].concat(), body)
+    pub fn patch(self, location: &str, offset: usize, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+        self.ask(
+            &format!("PATCH {location}"),
+            &[&[BYTES, ("Upload-Offset", &offset.to_string())], headers].concat(),
+            body,
+        )
     }
 
-    fn head(self, place: &str) -> Answer {
-        self.ask(&format!("HEAD {place}"), &[], b"")
+    fn head(self, location: &str) -> Answer {
+        self.ask(&format!("HEAD {location}"), &[], b"")
     }
 
     /// Sends a request as it is written. The connection stays open.
@@ -67,9 +71,9 @@ impl Tus {
     }
 
     /// Begins a `PATCH` at offset 0, and returns once the gateway reads its body.
-    fn begin(self, place: &str, headers: &str) -> TcpStream {
+    fn begin(self, location: &str, headers: &str) -> TcpStream {
         let rest = format!("{}: {}\r\nUpload-Offset: 0\r\nExpect: 100-continue\r\n{headers}\r\n\r\n", BYTES.0, BYTES.1);
-        let mut stream = self.raw(&format!("PATCH {place} HTTP/1.1"), rest.as_bytes());
+        let mut stream = self.raw(&format!("PATCH {location} HTTP/1.1"), rest.as_bytes());
         let mut answer = [0; 25];
         stream.read_exact(&mut answer).unwrap();
         assert_eq!(&answer, b"HTTP/1.1 100 Continue\r\n\r\n");
@@ -160,48 +164,52 @@ fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
 
 #[test]
 fn upload_follows_the_core_protocol() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let abilities = tus.ask("OPTIONS /v1/uploads/", &[("Tus-Resumable", "0.1")], b"");
     assert_eq!((abilities.status, &*header(&abilities, "tus-version")), (204, "1.0.0"));
     assert!(header(&abilities, "tus-checksum-algorithm").contains("sha1"));
 
     let given = format!("{},flag,binary /w==", metadata(&with(&[("filename", "trip/cat.png")])));
     let created = tus.ask("POST /v1/uploads", &[("Upload-Length", "6"), ("Upload-Metadata", &given)], b"");
-    let place = header(&created, "location");
+    let location = header(&created, "location");
     let notes = header(&created, "heliograph-note");
     assert!(["binary", "flag", "cat.png"].iter().all(|part| notes.contains(part)), "{created:?}");
-    let found = tus.head(&place);
+    let found = tus.head(&location);
     assert_eq!(
         ["upload-metadata", "upload-length", "cache-control"].map(|name| header(&found, name)),
         [&given, "6", "no-store"]
     );
 
-    let old = cluster::http::ask(tus.0, &format!("DELETE {place}"), &[("Tus-Resumable", "0.2.2")], b"").unwrap();
+    let old = cluster::http::ask(tus.0, &format!("DELETE {location}"), &[("Tus-Resumable", "0.2.2")], b"").unwrap();
     assert_eq!((old.status, &*header(&old, "tus-version")), (412, "1.0.0"));
-    assert_eq!(header(&tus.ask(&format!("GET {place}"), &[], b""), "allow"), "DELETE, HEAD, OPTIONS, PATCH");
-    let misplaced = tus.patch(&place, 2, &[], b"c");
+    assert_eq!(header(&tus.ask(&format!("GET {location}"), &[], b""), "allow"), "DELETE, HEAD, OPTIONS, PATCH");
+    let misplaced = tus.patch(&location, 2, &[], b"c");
     assert!(header(&misplaced, "upload-expires").ends_with("GMT"));
     misplaced.fails(409, "the next byte is 0");
 
     let instead = |actual: &str, meant: &str, body: &[u8]| {
-        tus.ask(&format!("{actual} {place}"), &[("X-HTTP-Method-Override", meant), BYTES, ("Upload-Offset", "0")], body)
+        tus.ask(
+            &format!("{actual} {location}"),
+            &[("X-HTTP-Method-Override", meant), BYTES, ("Upload-Offset", "0")],
+            body,
+        )
     };
     assert_eq!(offset(&instead("POST", "PATCH", b"abc")), 3);
     assert_eq!(offset(&instead("DELETE", "HEAD", b"")), 3);
-    assert_eq!(header(&tus.head(&place), "heliograph-receipt"), "pending");
-    assert_eq!(offset(&tus.patch(&place, 3, &[], b"def")), 6);
-    let finished = tus.head(&place);
+    assert_eq!(header(&tus.head(&location), "heliograph-receipt"), "pending");
+    assert_eq!(offset(&tus.patch(&location, 3, &[], b"def")), 6);
+    let finished = tus.head(&location);
     let receipt: Value = serde_json::from_str(&header(&finished, "heliograph-receipt")).unwrap();
     assert_eq!((offset(&finished), &receipt["checksum"]), (6, &format!("{:016x}", crc64(b"abcdef")).into()));
-    tus.patch(&place, 6, &[], b"g").fails(400, "more came");
+    tus.patch(&location, 6, &[], b"g").fails(400, "more came");
     assert_eq!(instead("POST", "DELETE", b"").status, 204);
-    assert_eq!(tus.head(&place).status, 404);
+    assert_eq!(tus.head(&location).status, 404);
     assert_eq!(tus.inbox("gallery"), [("cat.png".to_owned(), b"abcdef".to_vec())]);
 }
 
 #[test]
 fn creation_refuses_what_could_never_be_sent() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     tus.post(3, &[("from", "camera"), ("to", "gallery,galery")], &[], b"").fails(404, "galery");
     tus.post(3, &[("from", "camera"), ("to", "no name")], &[], b"").fails(400, "no name");
     tus.post(3, &ROUTE[..1], &[], b"").fails(400, "\"to\"");
@@ -220,11 +228,11 @@ fn creation_refuses_what_could_never_be_sent() {
 
 #[test]
 fn what_describes_a_body_is_honoured_or_refused() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let sum = format!("{:016x}", crc64(b"hello world, twice: hello world"));
     let right = [("Upload-Checksum", "sha1 Kq5sNclPz7QV2+lfQIuc6R7oRu0=")];
     let created = tus.post(31, &with(&[("checksum", &sum)]), &[BYTES, right[0]], b"hello world");
-    let place = header(&created, "location");
+    let location = header(&created, "location");
     assert_eq!(offset(&created), 11);
     for (name, value, status) in [
         (right[0].0, right[0].1, 460),
@@ -237,28 +245,28 @@ fn what_describes_a_body_is_honoured_or_refused() {
         ("Upload-Metadata", "to b3RoZXI=", 400),
         ("Content-Type", "multipart/form-data; boundary=a", 415),
     ] {
-        assert_eq!(tus.patch(&place, 11, &[(name, value)], b", twice: ").status, status, "{name}");
-        assert_eq!(offset(&tus.head(&place)), 11, "{name}");
+        assert_eq!(tus.patch(&location, 11, &[(name, value)], b", twice: ").status, status, "{name}");
+        assert_eq!(offset(&tus.head(&location)), 11, "{name}");
     }
-    assert_eq!(offset(&tus.patch(&place, 11, &[], b", twice: ")), 20);
-    assert_eq!(tus.patch(&place, 20, &right, b"hello wOrld").status, 460);
-    assert_eq!(offset(&tus.patch(&place, 20, &right, b"hello world")), 31);
+    assert_eq!(offset(&tus.patch(&location, 11, &[], b", twice: ")), 20);
+    assert_eq!(tus.patch(&location, 20, &right, b"hello wOrld").status, 460);
+    assert_eq!(offset(&tus.patch(&location, 20, &right, b"hello world")), 31);
 
-    let place = tus.create(3, &with(&[("checksum", &sum)]));
-    tus.patch(&place, 0, &[], b"abc").fails(400, "does not match");
-    let place = tus.create(3, &ROUTE);
+    let location = tus.create(3, &with(&[("checksum", &sum)]));
+    tus.patch(&location, 0, &[], b"abc").fails(400, "does not match");
+    let location = tus.create(3, &ROUTE);
     for chunks in ["3\r\nabc\r\n1\r\nd\r\n0\r\n\r\n", "3\r\nabc\r\n0\r\nUpload-Checksum: sha1 AA==\r\n\r\n"] {
-        let mut stream = tus.begin(&place, "Transfer-Encoding: chunked");
+        let mut stream = tus.begin(&location, "Transfer-Encoding: chunked");
         stream.write_all(chunks.as_bytes()).unwrap();
         assert!(rest_of(stream).starts_with("HTTP/1.1 400"), "{chunks:?}");
-        assert_eq!(offset(&tus.head(&place)), 0, "{chunks:?}");
+        assert_eq!(offset(&tus.head(&location)), 0, "{chunks:?}");
     }
     tus.assert_only(b"hello world, twice: hello world");
 }
 
 #[test]
 fn location_keeps_the_prefix_of_a_proxy() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     for (start, more, expected) in [
         ("/v1/uploads?from=a&to=gallery HTTP/1.1", "", "/v1/uploads/0."),
         ("/v1/uploads?from=a&to=gallery HTTP/1.0", "", "uploads/0."),
@@ -272,17 +280,17 @@ fn location_keeps_the_prefix_of_a_proxy() {
 
 #[test]
 fn finished_upload_of_uppy_does_not_stand_for_the_next_one() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let uppy = with(&[("name", "a.png"), ("type", "image/png"), ("filename", "a.png"), ("filetype", "image/png")]);
-    let place = tus.create(3, &uppy);
-    assert_eq!(offset(&tus.patch(&place, 0, &[], b"abc")), 3);
-    assert_eq!(tus.head(&place).status, 404);
+    let location = tus.create(3, &uppy);
+    assert_eq!(offset(&tus.patch(&location, 0, &[], b"abc")), 3);
+    assert_eq!(tus.head(&location).status, 404);
     tus.assert_only(b"abc");
 }
 
 #[test]
 fn usual_metadata_describes_the_image_and_never_fails_an_upload() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let uppy = [("name", "a.png"), ("type", "image/png"), ("filename", "a.png"), ("filetype", "image/png")];
     for (given, kept) in [("null", json!(null)), ("trip/a.png", json!("trip/a.png")), ("/b/a.png", json!("b/a.png"))] {
         let more = [("relativePath", given), ("lastModified", "1000000000500"), ("label.line", "3")];
@@ -312,7 +320,7 @@ fn usual_metadata_describes_the_image_and_never_fails_an_upload() {
 
 #[test]
 fn metadata_of_a_sealed_upload_does_not_reach_the_cluster() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let public = seal::Keys::generate().public();
     let mut bytes = Vec::new();
     seal::seal(std::slice::from_ref(&public), "a", (&b"abc"[..], 3), &mut bytes).unwrap();
@@ -339,54 +347,54 @@ fn details_stay_with_an_upload_that_continues_at_another_node() {
 
 #[test]
 fn refused_image_is_not_reported_as_finished() {
-    let (cluster, _door, tus) = lone();
-    let place = tus.create(3, &ROUTE);
+    let (cluster, _gateway, tus) = lone();
+    let location = tus.create(3, &ROUTE);
     let mut client = cluster.client();
     let inbox = client.inbox("gallery").unwrap();
     client.unregister(&inbox, false, |_| {}).unwrap();
-    tus.patch(&place, 0, &[], b"abc").fails(404, "gallery");
-    assert_eq!(offset(&tus.head(&place)), 2);
+    tus.patch(&location, 0, &[], b"abc").fails(404, "gallery");
+    assert_eq!(offset(&tus.head(&location)), 2);
 }
 
 #[test]
 fn unfinished_uploads_of_one_client_do_not_keep_others_out() {
     cluster::process::allow_files(4096).unwrap();
     // Without keys, each sender's name is a client. With them, all requests of this test would be one client's.
-    let (_cluster, _door, tus) = lone_in(Setup { makes_keys: false, ..shaped() });
+    let (_cluster, _gateway, tus) = lone_in(Setup { makes_keys: false, ..shaped() });
     let early = tus.create(3, &ROUTE);
     let greedy = [("from", "greedy"), ("to", "gallery"), ("key", "one session for all")];
     // Each has a byte, so it is under way.
     let statuses: Vec<u16> = (0..1030).map(|_| tus.post(3, &greedy, &[BYTES], b"a").status).collect();
     assert!(statuses[..1023].iter().all(|status| *status == 201));
     let places = [tus.create(3, &[("from", "late"), ("to", "gallery")]), early];
-    for place in &places {
-        assert_eq!(offset(&tus.patch(place, 0, &[], b"abc")), 3);
+    for location in &places {
+        assert_eq!(offset(&tus.patch(location, 0, &[], b"abc")), 3);
     }
     // A finished upload goes before any that is under way.
     tus.create(3, &[("from", "last"), ("to", "gallery")]);
-    assert_eq!(places.map(|place| tus.head(&place).status), [404, 200]);
+    assert_eq!(places.map(|location| tus.head(&location).status), [404, 200]);
 }
 
 /// A client that went silent at `lost` continues at `next`.
-fn check_take_over(lost: Tus, next: Tus, place: &str, bytes: &[u8]) {
-    let mut silent = lost.begin(place, &format!("Content-Length: {}", bytes.len()));
+fn check_take_over(lost: Tus, next: Tus, location: &str, bytes: &[u8]) {
+    let mut silent = lost.begin(location, &format!("Content-Length: {}", bytes.len()));
     // More than all sockets hold, so some of it has been stored.
     silent.write_all(&bytes[..bytes.len() - 1000]).unwrap();
-    let kept = offset(&next.head(place));
+    let kept = offset(&next.head(location));
     assert!(kept > 0 && kept <= bytes.len() - 1000, "{kept}");
     assert!(rest_of(silent).starts_with("HTTP/1.1 409"));
-    assert_eq!(offset(&next.patch(place, kept, &[], &bytes[kept..])), bytes.len());
+    assert_eq!(offset(&next.patch(location, kept, &[], &bytes[kept..])), bytes.len());
     next.assert_only(bytes);
 }
 
 #[test]
 fn new_request_takes_an_upload_over() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let bytes = bytes_of(1, 24 << 20);
     check_take_over(tus, tus, &tus.create(bytes.len(), &ROUTE), &bytes);
-    let place = tus.create(3, &ROUTE);
-    let silent = tus.begin(&place, "Content-Length: 3");
-    assert_eq!(offset(&tus.patch(&place, 0, &[], b"a")), 1);
+    let location = tus.create(3, &ROUTE);
+    let silent = tus.begin(&location, "Content-Length: 3");
+    assert_eq!(offset(&tus.patch(&location, 0, &[], b"a")), 1);
     assert!(rest_of(silent).contains("taken this upload over"));
 }
 
@@ -396,13 +404,13 @@ fn upload_continues_at_another_node_and_at_a_lone_gateway() {
     let endpoint = gateway(&cluster, 3);
     let lone = Tus(endpoint.address());
     let bytes = bytes_of(2, 32 << 20);
-    let place = first.create(bytes.len(), &ROUTE);
+    let location = first.create(bytes.len(), &ROUTE);
     // The refusal comes while the body is still being passed on.
-    second.patch(&place, 1, &[], &bytes[1..8 << 20]).fails(409, "the next byte is 0");
-    check_take_over(second, lone, &place, &bytes);
-    assert_eq!(header(&second.head(&place), "upload-metadata"), metadata(&ROUTE));
-    assert_eq!(second.ask(&format!("POST {place}"), &[("X-HTTP-Method-Override", "DELETE")], b"").status, 204);
-    assert_eq!([first, second].map(|tus| tus.head(&place).status), [404; 2]);
+    second.patch(&location, 1, &[], &bytes[1..8 << 20]).fails(409, "the next byte is 0");
+    check_take_over(second, lone, &location, &bytes);
+    assert_eq!(header(&second.head(&location), "upload-metadata"), metadata(&ROUTE));
+    assert_eq!(second.ask(&format!("POST {location}"), &[("X-HTTP-Method-Override", "DELETE")], b"").status, 204);
+    assert_eq!([first, second].map(|tus| tus.head(&location).status), [404; 2]);
     first.patch(&lone.create(3, &ROUTE), 0, &[], b"abc").fails(409, "without a node");
 }
 
@@ -418,11 +426,11 @@ fn relay_reaches_only_gateways_of_members_and_gives_up_on_a_silent_one() {
     }
     assert_eq!(bystander.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 
-    let place = first.create(3, &ROUTE);
-    let mut under_way = second.begin(&place, "Content-Length: 3");
+    let location = first.create(3, &ROUTE);
+    let mut under_way = second.begin(&location, "Content-Length: 3");
     cluster.process(1).pause().unwrap();
     under_way.write_all(b"abc").unwrap();
-    second.patch(&place, 0, &[], b"abc").fails(409, "does not answer");
+    second.patch(&location, 0, &[], b"abc").fails(409, "does not answer");
     let answer = rest_of(under_way);
     assert!(answer.starts_with("HTTP/1.1 409") && answer.contains("it is down"), "{answer}");
 }
@@ -444,15 +452,15 @@ fn key_that_may_only_send_hears_of_a_misspelt_receiver_and_alone_continues_its_u
     first.post(3, &[("from", "camera"), ("to", "galery")], &own, b"").fails(404, "galery");
     first.post(3, &[("from", "camera"), ("to", "secret")], &own, b"").fails(403, "may not send to");
     first.post(3, &ROUTE, &other, b"").fails(403, "may not send as");
-    let place = header(&first.post(3, &ROUTE, &own, b""), "location");
-    assert_eq!(second.patch(&place, 0, &[], b"abc").status, 401);
-    second.patch(&place, 0, &other, b"abc").fails(409, "has ended");
-    assert_eq!(offset(&second.patch(&place, 0, &own, b"abc")), 3);
+    let location = header(&first.post(3, &ROUTE, &own, b""), "location");
+    assert_eq!(second.patch(&location, 0, &[], b"abc").status, 401);
+    second.patch(&location, 0, &other, b"abc").fails(409, "has ended");
+    assert_eq!(offset(&second.patch(&location, 0, &own, b"abc")), 3);
 }
 
 #[test]
 fn console_names_nothing_by_its_whole_path() {
-    let (_cluster, _door, tus) = lone();
+    let (_cluster, _gateway, tus) = lone();
     let scripts = ["main", "parts", "cluster", "inboxes", "send", "pieces", "seals", "details", "files"];
     for path in scripts.map(|name| format!("/console/{name}.js")).into_iter().chain(["/".to_owned()]) {
         let answer = cluster::http::ask(tus.0, &format!("GET {path}"), &[], b"").unwrap();

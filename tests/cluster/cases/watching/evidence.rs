@@ -299,15 +299,15 @@ fn empty_idempotency_key_is_refused() {
 
 #[test]
 fn image_that_is_dropped_or_erased_does_not_count_as_received() {
-    for order in ["drop archive 2 --yes", "erase archive 2 --yes"] {
+    for command in ["drop archive 2 --yes", "erase archive 2 --yes"] {
         let mut fixture = Fixture::of_one_node();
         fixture.helio("send in --to archive").ok();
         let mut sending = fixture.start("send in --to archive --wait received");
         fixture.until("it is accepted", |fixture| fixture.said().contains("accepted as"));
-        fixture.helio(order).ok();
+        fixture.helio(command).ok();
         fixture.helio("inbox archive --out out --wait 0");
-        assert_eq!(sending.wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(17), "{order}");
-        assert!(fixture.said().contains("deleted"), "{order}: {}", fixture.said());
+        assert_eq!(sending.wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(17), "{command}");
+        assert!(fixture.said().contains("deleted"), "{command}: {}", fixture.said());
     }
 }
 

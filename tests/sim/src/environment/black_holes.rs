@@ -103,7 +103,7 @@ impl World {
     }
 
     fn deliver_soon(&mut self, at: CoreAddress, wait: Duration, input: Input) {
-        self.after(wait, WorldEvent::Told { at, start: self.nodes[&at.node].start, input: Box::new(input) });
+        self.after(wait, WorldEvent::DelayedInput { at, start: self.nodes[&at.node].start, input: Box::new(input) });
     }
 }
 

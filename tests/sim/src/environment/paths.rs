@@ -66,7 +66,7 @@ impl World {
         match keepalive {
             Keepalive::Client(conn) => self.send_client_keepalive(conn),
             Keepalive::Lane { to, at, lane, .. } => self.input(to, Input::PeerKeepalive { at, lane }),
-            Keepalive::Arriving { to, from, .. } => self.input(to, Input::StoreQueued { from }),
+            Keepalive::Arriving { to, from, .. } => self.input(to, Input::StoreBacklogMoving { from }),
         }
     }
 }

@@ -46,6 +46,6 @@ pub fn shard_config(
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
         start_mode: StartMode::Bootstrap,
         version: Version::CURRENT,
-        directory: 0,
+        copy_id: 0,
     }
 }

@@ -12,7 +12,7 @@ use proto::postponed_limits::DeletionPreview;
 use proto::query::{Fate, Query};
 use proto::rules::Rules;
 
-use super::model::{ModelImage, Place};
+use super::model::{InboxPlace, ModelImage};
 use super::tasks::HistoryTask;
 use crate::invariants::cluster::Checks;
 use crate::random::Random;
@@ -31,7 +31,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
     let is_open = |name: &str| OWN.contains(&name) || POOLS.contains(&name);
     let named = model.places().filter_map(|place| Some((state.inboxes().name_of(place.0)?, place)));
     let with_galleries = random.chance(40);
-    let places: Vec<(&str, Place)> =
+    let places: Vec<(&str, InboxPlace)> =
         named.filter(|(name, _)| is_open(name) || with_galleries && name.starts_with("gallery")).collect();
     if places.is_empty() {
         return None;
@@ -40,7 +40,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryT
     let image = model.image_at(place);
     let owner = &model.images[&image.owner];
     let may_delete =
-        |place: &Place| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
+        |place: &InboxPlace| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
     Some(match random.within(0, 37) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
@@ -142,7 +142,7 @@ pub(super) fn draw_review(random: &mut Random, checks: &Checks) -> Option<Histor
 }
 
 /// Receives an image, if nobody else does.
-pub(super) fn receive(name: &str, at: Place) -> Option<HistoryTask> {
+pub(super) fn receive(name: &str, at: InboxPlace) -> Option<HistoryTask> {
     let (inbox, upto) = at;
     let body = InboxAction::Discard { places: vec![upto], is_received: true, lease: 0 };
     Some(HistoryTask::Ask(match name {

@@ -12,7 +12,7 @@ use proto::time::Timestamp;
 use proto::versions::Version;
 
 use super::draws::{ARCHIVE, OWN, TRIAGE, draw_review, draw_task, receive};
-use super::model::Place;
+use super::model::InboxPlace;
 use super::tasks::HistoryTask;
 use crate::invariants::cluster::Checks;
 use crate::random::Random;
@@ -144,7 +144,7 @@ impl HistoryUser {
     }
 
     /// Sends on an image that he reviews. With a new seal, it has other bytes.
-    pub(super) fn send_on(&mut self, world: &mut World, at: Place, receiver: &str, is_resealed: bool) {
+    pub(super) fn send_on(&mut self, world: &mut World, at: InboxPlace, receiver: &str, is_resealed: bool) {
         let (inbox, place) = at;
         let reviewer = self.reviewer.get_or_insert_with(|| SenderUser::new(world, "reviewer", Routing::Any));
         let input = PoolPlace { name: TRIAGE.to_owned(), inbox, place };
@@ -226,7 +226,7 @@ impl HistoryProcess {
 }
 
 /// What waits in his inboxes.
-fn waiting(checks: &Checks) -> impl Iterator<Item = (&str, Place)> {
+fn waiting(checks: &Checks) -> impl Iterator<Item = (&str, InboxPlace)> {
     let named =
         checks.history.waiting.iter().filter_map(|&place| Some((checks.state().inboxes().name_of(place.0)?, place)));
     named.filter(|(name, _)| OWN.contains(name))

@@ -22,7 +22,7 @@ use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 use proto::timelines::image_digest;
 
-pub(crate) type Place = (InboxId, InboxSeq);
+pub(crate) type InboxPlace = (InboxId, InboxSeq);
 
 /// An accepted image, a forward, or the notice of a damaged one.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct ModelImage {
     pub sender: String,
     pub description: Description,
     pub accepted_s: u64,
-    pub places: Vec<Place>,
+    pub places: Vec<InboxPlace>,
     /// The owner of the bytes that it was made of, if it has others.
     pub parent: Option<LogIndex>,
     log_ms: u64,
@@ -59,10 +59,10 @@ pub(crate) struct ReviewDecision {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HistoryModel {
     pub images: BTreeMap<LogIndex, ModelImage>,
-    pub stays: BTreeMap<Place, Stay>,
-    pub waiting: BTreeSet<Place>,
+    pub stays: BTreeMap<InboxPlace, Stay>,
+    pub waiting: BTreeSet<InboxPlace>,
     /// Since when, by log time.
-    pub retained: BTreeMap<Place, u64>,
+    pub retained: BTreeMap<InboxPlace, u64>,
     pub retentions: BTreeMap<InboxId, Retention>,
     /// The last place of each inbox that was deleted while it waited.
     pub deleted_upto: BTreeMap<InboxId, InboxSeq>,
@@ -70,7 +70,7 @@ pub(crate) struct HistoryModel {
     pub forwarded: BTreeMap<SessionId, Vec<InboxSeq>>,
     /// Images that workers have passed on.
     pub passed: u64,
-    pub decisions: BTreeMap<Place, ReviewDecision>,
+    pub decisions: BTreeMap<InboxPlace, ReviewDecision>,
     /// Results that were taken back, and whose bytes each had. Since then they count as erased owners.
     pub withdrawn: BTreeMap<LogIndex, LogIndex>,
     /// Owners, and the record that erased each.
@@ -123,12 +123,12 @@ impl HistoryModel {
     }
 
     /// The image that is, or was, at a place.
-    pub fn image_at(&self, place: Place) -> &ModelImage {
+    pub fn image_at(&self, place: InboxPlace) -> &ModelImage {
         &self.images[&self.stays[&place].record]
     }
 
     /// The places at which an image waits or is retained.
-    pub fn places(&self) -> impl Iterator<Item = Place> {
+    pub fn places(&self) -> impl Iterator<Item = InboxPlace> {
         self.waiting.iter().chain(self.retained.keys()).copied()
     }
 
@@ -138,20 +138,20 @@ impl HistoryModel {
     }
 
     /// Whether the image at a place can be read and forwarded.
-    pub fn is_available(&self, place: Place) -> bool {
+    pub fn is_available(&self, place: InboxPlace) -> bool {
         (self.waiting.contains(&place) || self.retained.contains_key(&place))
             && self.is_intact(self.image_at(place).owner)
     }
 
     /// The request that takes back the decision at a place.
-    pub fn undo_of(&self, place: Place) -> Option<HistoryAction> {
+    pub fn undo_of(&self, place: InboxPlace) -> Option<HistoryAction> {
         let ReviewDecision { reviewer, result, .. } = self.decisions.get(&place)?.clone();
         let result = result.map(|record| self.images[&record].id);
         Some(HistoryAction::Undo { place: place.1, reviewer, result, proof: self.receipt_of(place) })
     }
 
     /// A retained image that should have gone by now.
-    pub fn overdue(&self, state: &State) -> Option<Place> {
+    pub fn overdue(&self, state: &State) -> Option<InboxPlace> {
         self.retained.keys().copied().find(|&place| self.is_over_limit(place, state))
     }
 
@@ -212,7 +212,7 @@ impl HistoryModel {
         assert_eq!(changed.images, count, "images that {change:?} has erased");
     }
 
-    fn receipt_of(&self, place: Place) -> u64 {
+    fn receipt_of(&self, place: InboxPlace) -> u64 {
         let image = self.image_at(place);
         image_digest(image.fingerprint.checksum, image.accepted_s * 1000)
     }
@@ -319,7 +319,7 @@ impl HistoryModel {
     }
 
     /// The same for a result that shares the bytes of its input.
-    fn pass(&mut self, input: Place, result: ModelImage) -> ModelImage {
+    fn pass(&mut self, input: InboxPlace, result: ModelImage) -> ModelImage {
         assert!(self.waiting.contains(&input) && self.is_available(input), "{result:?} counts without its input");
         self.passed += 1;
         let owner = self.image_at(input).owner;
@@ -343,7 +343,7 @@ impl HistoryModel {
     }
 
     fn follow_waiting(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
-        let left: Vec<Place> =
+        let left: Vec<InboxPlace> =
             self.waiting.extract_if(.., |place| !state.inboxes().is_waiting(place.0, place.1)).collect();
         for place @ (inbox, seq) in left {
             let is_received = self.is_received(place, record, outcome);
@@ -384,7 +384,7 @@ impl HistoryModel {
     }
 
     /// Whether a record that ends the wait of an image receives it, rather than deletes it.
-    fn is_received(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome) -> bool {
+    fn is_received(&self, place: InboxPlace, record: &RecordBody, outcome: &ApplyOutcome) -> bool {
         match (record, outcome) {
             (RecordBody::Acked { .. } | RecordBody::Dropped { .. }, _) | (_, ApplyOutcome::Result(..)) => true,
             (RecordBody::ChangeInbox(change, _), _) => !matches!(
@@ -413,7 +413,7 @@ impl HistoryModel {
     fn follow_retained(&mut self, change: Option<&HistoryChange>, state: &State) {
         if let Some(change) = change {
             let gone = self.retained.iter().filter(|(place, _)| !state.history().is_retained(place.0, place.1));
-            let oldest_first: BTreeSet<(u64, Place)> = gone.map(|(&place, &since_ms)| (since_ms, place)).collect();
+            let oldest_first: BTreeSet<(u64, InboxPlace)> = gone.map(|(&place, &since_ms)| (since_ms, place)).collect();
             for (since_ms, place) in oldest_first {
                 let is_due = matches!(change.body, HistoryAction::Trim { bytes } if self.may_trim(place, bytes, state));
                 assert!(
@@ -430,7 +430,7 @@ impl HistoryModel {
     }
 
     /// Whether a change deletes the image at a place, whatever the limits are.
-    fn is_named(&self, place: Place, change: &HistoryChange, is_waiting: bool) -> bool {
+    fn is_named(&self, place: InboxPlace, change: &HistoryChange, is_waiting: bool) -> bool {
         let (inbox, seq) = place;
         let owner = self.image_at(place).owner;
         let is_erased = self.erased.contains_key(&owner);
@@ -459,7 +459,7 @@ impl HistoryModel {
         }
     }
 
-    fn may_trim(&self, place: Place, wanted_bytes: u64, state: &State) -> bool {
+    fn may_trim(&self, place: InboxPlace, wanted_bytes: u64, state: &State) -> bool {
         let is_too_old = |keep_ms| state.log_time().as_millis() - self.image_at(place).log_ms >= keep_ms;
         if self.is_over_limit(place, state) || state.inboxes().rules_of(place.0).keep_ms.is_some_and(is_too_old) {
             return true;
@@ -468,11 +468,11 @@ impl HistoryModel {
         let yielding = self.retained.iter().filter(|(other, _)| !self.retentions.contains_key(&other.0));
         let free_space =
             yielding.clone().map(|(&other, _)| self.image_at(other).fingerprint.length + BLOCK_BYTES as u64);
-        let room_max = state.histories_from(InboxId(0), None).0.default_bytes_max;
-        (wanted_bytes > 0 || free_space.sum::<u64>() > room_max) && is_oldest(place, yielding)
+        let capacity = state.histories_from(InboxId(0), None).0.default_bytes_max;
+        (wanted_bytes > 0 || free_space.sum::<u64>() > capacity) && is_oldest(place, yielding)
     }
 
-    fn is_over_limit(&self, place: Place, state: &State) -> bool {
+    fn is_over_limit(&self, place: InboxPlace, state: &State) -> bool {
         let (inbox, _) = place;
         let retention = self.retentions.get(&inbox).copied().unwrap_or(Retention::new(self.default_ms, None));
         let of_inbox = self.retained.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX)));
@@ -484,7 +484,7 @@ impl HistoryModel {
 
     /// Nothing is left that a change names. Only in an ordered inbox may an erased image keep its place.
     fn check_finished(&self, change: &HistoryChange, state: &State) {
-        let must_go = |place: &Place| {
+        let must_go = |place: &InboxPlace| {
             let is_waiting = self.waiting.contains(place);
             let erases = change.name.is_empty() || matches!(change.body, HistoryAction::Undo { .. });
             let may_stay = erases && is_waiting && !state.inboxes().is_pool(place.0);
@@ -498,7 +498,7 @@ impl HistoryModel {
         }
     }
 
-    fn leave(&mut self, place: Place, state: &State) {
+    fn leave(&mut self, place: InboxPlace, state: &State) {
         self.stays.entry(place).and_modify(|stay| stay.gone = Some(state.applied()));
         let owner = self.image_at(place).owner;
         let Some(places) = self.needed.get_mut(&owner) else { return };
@@ -511,9 +511,9 @@ impl HistoryModel {
 
     fn check_bytes(&mut self, outcome: &ApplyOutcome, state: &State) {
         for owner in self.released.drain(..) {
-            let is_told = |has_holders: bool| has_holders || self.lost.contains(&owner);
+            let is_reported = |has_holders: bool| has_holders || self.lost.contains(&owner);
             let is_freed =
-                outcome.freed().iter().any(|freed| freed.index == owner && is_told(!freed.holders.is_empty()));
+                outcome.freed().iter().any(|freed| freed.index == owner && is_reported(!freed.holders.is_empty()));
             assert!(is_freed, "nothing needs the bytes of record {owner}, but they are not freed");
         }
         match outcome {
@@ -543,6 +543,6 @@ fn with_origin(description: &Description, sender: &str) -> Description {
 }
 
 /// Whether a place is among these, and none of them was received earlier.
-fn is_oldest<'a>(place: Place, among: impl Iterator<Item = (&'a Place, &'a u64)>) -> bool {
+fn is_oldest<'a>(place: InboxPlace, among: impl Iterator<Item = (&'a InboxPlace, &'a u64)>) -> bool {
     among.min_by_key(|(_, since_ms)| **since_ms).is_some_and(|(oldest, _)| *oldest == place)
 }

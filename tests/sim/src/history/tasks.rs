@@ -9,7 +9,7 @@ use proto::query::Query;
 use proto::refusal::Refusal;
 use proto::rules::Rules;
 
-use super::model::{HistoryModel, Place};
+use super::model::{HistoryModel, InboxPlace};
 use crate::invariants::cluster::Checks;
 use crate::users::caller::SimCaller;
 
@@ -25,7 +25,7 @@ pub(crate) enum HistoryTask {
     /// To its end, or until it has enough places for the replay.
     Find(Box<Query>, Option<ReplayTask>),
     /// Of this receiver, and what has come so far.
-    Read(String, Place, Fingerprint),
+    Read(String, InboxPlace, Fingerprint),
     /// Opens the session, which fixes the end of the search.
     Plan(Box<Query>, ReplayTask),
     Replay(ReplayTask),
@@ -53,13 +53,13 @@ impl HistoryTask {
     }
 
     /// A reviewer takes an image by its place. The lease's number says how that ends: see `decision`.
-    pub fn review(name: &str, at: Place, lease: u64) -> HistoryTask {
+    pub fn review(name: &str, at: InboxPlace, lease: u64) -> HistoryTask {
         let (inbox, place) = at;
         let body = InboxAction::Lease { lease, lease_ms: 1000, place, done: InboxSeq(0), wait_ms: 0 };
         HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }))
     }
 
-    pub fn read(name: &str, place: Place) -> HistoryTask {
+    pub fn read(name: &str, place: InboxPlace) -> HistoryTask {
         HistoryTask::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
     }
 
@@ -220,19 +220,19 @@ impl ReplayTask {
     }
 
     /// Another process may have the same plan, and may have left out what it found missing.
-    fn note(&mut self, told: Forwarded, model: &HistoryModel) {
+    fn note(&mut self, reply: Forwarded, model: &HistoryModel) {
         let ForwardRequest { inbox, ref places, .. } = self.forwarding;
-        let done = model.forwarded.get(&told.session).map_or(&[][..], Vec::as_slice);
+        let done = model.forwarded.get(&reply.session).map_or(&[][..], Vec::as_slice);
         assert!(done.iter().all(|place| places.contains(place)), "{done:?} were forwarded for {self:?}");
-        assert!(told.upto.0 == 0 || done.contains(&told.upto), "{told:?}, but only {done:?} were forwarded");
-        for place in &told.missing {
+        assert!(reply.upto.0 == 0 || done.contains(&reply.upto), "{reply:?}, but only {done:?} were forwarded");
+        for place in &reply.missing {
             assert!(!done.contains(place), "place {place} was forwarded, and is reported as missing");
         }
-        let skipped = places.iter().filter(|place| **place <= told.upto && !done.contains(place));
-        for &place in skipped.chain(&told.missing) {
-            assert!(!model.is_available((inbox, place)), "place {place} is left out of {self:?}: {told:?}");
+        let skipped = places.iter().filter(|place| **place <= reply.upto && !done.contains(place));
+        for &place in skipped.chain(&reply.missing) {
+            assert!(!model.is_available((inbox, place)), "place {place} is left out of {self:?}: {reply:?}");
         }
-        self.upto = self.upto.max(told.upto);
-        self.missing.extend(told.missing);
+        self.upto = self.upto.max(reply.upto);
+        self.missing.extend(reply.missing);
     }
 }

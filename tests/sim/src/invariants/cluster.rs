@@ -196,7 +196,7 @@ impl Checks {
         for place @ (inbox, seq) in self.history.places() {
             let image = self.history.image_at(place);
             let piece =
-                state.inboxes().name_of(inbox).and_then(|name| state.reader().piece_at(name, seq, 0, true).ok());
+                state.inboxes().name_of(inbox).and_then(|name| state.reader().chunk_at(name, seq, 0, true).ok());
             if let Some(piece) = piece.filter(|piece| piece.entry.image == image.id)
                 && !self.history.erased.contains_key(&image.owner)
             {
@@ -332,7 +332,7 @@ impl Checks {
             self.check_copied(index, copies, disks);
         }
         let is_whole = |index, holder: &Holder| {
-            self.state.images().is_holder(index, holder) && !self.state.images().is_coming(index, holder)
+            self.state.images().is_holder(index, holder) && !self.state.images().is_incoming(index, holder)
         };
         let was_holder = |lost: &HolderCopies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
@@ -447,7 +447,7 @@ impl Checks {
         let images = self.state.images();
         let is_lost =
             |record| images.image_at(record).is_some_and(|(image, _)| images.lost_record_of(image) == Some(record));
-        for &record in records.iter().filter(|&&record| images.is_coming(record, holder) || is_lost(record)) {
+        for &record in records.iter().filter(|&&record| images.is_incoming(record, holder) || is_lost(record)) {
             let (image, fingerprint) = self.state.images().image_at(record).expect("somebody gets its bytes");
             let is_there = disks.is_corrupt(holder) || disks.has(holder.address, image, fingerprint);
             let address = holder.address;

@@ -45,7 +45,7 @@ impl DedupChecks {
             let inbox = *named.unwrap_or(&inboxes[0]);
             let place = state.inboxes().last_of(inbox).expect("it has just got an image");
             let name = state.inboxes().name_of(inbox).expect("it has just got an image");
-            let sender = state.reader().piece_at(name, place, 0, false).expect("the image waits").placed.image.sender;
+            let sender = state.reader().chunk_at(name, place, 0, false).expect("the image waits").placed.image.sender;
             let dedup_record =
                 state.dedup_record(&sender, route.unwrap_or(name), ready.description.shown()).ok().flatten();
             // The sender is not told a place in an inbox of another name.

@@ -52,7 +52,8 @@ impl KeyChecks {
             self.allowed.entry(*key).or_default().extend(grant.receive.iter().cloned());
             let root = self.parents.get(key).unwrap_or(key);
             assert!(!self.ended.contains(key) && !self.ended.contains(root), "{key:?} of {root:?} has not ended");
-            let is_restricted = state.keys().terms().get(key).is_some_and(|terms| terms.is_restricted);
+            let is_restricted =
+                state.keys().restrictions().get(key).is_some_and(|restrictions| restrictions.is_restricted);
             assert_eq!(is_restricted, self.restricted.contains(root), "the restriction of {key:?}");
             if let Some(parent) = state.keys().grants().get(root) {
                 assert_eq!((grant.administer, &grant.receive), (parent.administer, &parent.receive), "{key:?}");

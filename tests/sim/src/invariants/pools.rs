@@ -26,7 +26,7 @@ use proto::workers::RetryPolicy;
 use crate::invariants::deduplication::DedupChecks;
 use crate::invariants::limits::LimitChecks;
 
-type Place = (InboxId, InboxSeq);
+type InboxPlace = (InboxId, InboxSeq);
 
 #[derive(Clone, Debug, Default)]
 struct PoolImage {
@@ -87,8 +87,8 @@ pub struct PoolChecks {
     pools: Vec<InboxId>,
     limits: LimitChecks,
     dedup: DedupChecks,
-    images: BTreeMap<Place, PoolImage>,
-    leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
+    images: BTreeMap<InboxPlace, PoolImage>,
+    leases: BTreeMap<u64, (InboxPlace, u64)>, // its image, and when it is over
     /// Leases that got an image.
     pub leased: u64,
     /// Images that were leased in batches.
@@ -99,7 +99,7 @@ pub struct PoolChecks {
 
 impl PoolChecks {
     /// The images of all pools, and their stages unless they are fresh.
-    pub fn images(&self) -> Vec<(Place, Option<PoolStage>)> {
+    pub fn images(&self) -> Vec<(InboxPlace, Option<PoolStage>)> {
         self.images.iter().map(|(place, image)| (*place, image.work.as_ref().map(|work| work.stage))).collect()
     }
 
@@ -132,7 +132,7 @@ impl PoolChecks {
         let of = |&pool: &InboxId| {
             state.reader().entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
         };
-        let now: BTreeMap<Place, Option<WorkStatus>> =
+        let now: BTreeMap<InboxPlace, Option<WorkStatus>> =
             self.pools.iter().flat_map(of).map(|place| (place, state.leases().work_at(place))).collect();
         if let (RecordBody::Ready(ready), Some(_)) = (record, outcome.accepted())
             && let Some(input) = ready.input
@@ -187,16 +187,16 @@ impl PoolChecks {
                 Some(_) => {}
             }
         }
-        let was_leased = |place: &Place| {
+        let was_leased = |place: &InboxPlace| {
             self.images
                 .get(place)
                 .and_then(|image| image.work.as_ref())
                 .is_some_and(|work| work.stage == PoolStage::Leased)
         };
-        let is_taken = |(place, work): &(&Place, &Option<WorkStatus>)| {
+        let is_taken = |(place, work): &(&InboxPlace, &Option<WorkStatus>)| {
             !was_leased(place) && work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased)
         };
-        let taken: Vec<Place> = now.iter().filter(is_taken).map(|(place, _)| *place).collect();
+        let taken: Vec<InboxPlace> = now.iter().filter(is_taken).map(|(place, _)| *place).collect();
         self.images.retain(|place, _| now.contains_key(place));
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
@@ -216,7 +216,7 @@ impl PoolChecks {
     }
 
     /// The record has leased the images that are `taken`.
-    fn note_batch(&mut self, record: &RecordBody, taken: &[Place], state: &State) {
+    fn note_batch(&mut self, record: &RecordBody, taken: &[InboxPlace], state: &State) {
         let RecordBody::ChangeInbox(change, _) = record else { return };
         let (InboxAction::Lease { lease, .. } | InboxAction::Renew { lease, .. }) = change.body else { return };
         let mut left = taken.len();
@@ -245,7 +245,7 @@ impl PoolChecks {
         assert_eq!(left, 0, "{record:?} leases {taken:?} under other ids");
     }
 
-    fn note_lease(&mut self, record: &RecordBody, outcome: &ApplyOutcome, taken: &[Place], now_ms: u64) {
+    fn note_lease(&mut self, record: &RecordBody, outcome: &ApplyOutcome, taken: &[InboxPlace], now_ms: u64) {
         let (RecordBody::ChangeInbox(change, worker), ApplyOutcome::Inbox(Ok(changed), _)) = (record, outcome) else {
             return;
         };
@@ -282,7 +282,7 @@ impl PoolChecks {
         image.work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased) && self.leases[&image.lease].1 > now_ms
     }
 
-    fn may_go(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome, state: &State) -> bool {
+    fn may_go(&self, place: InboxPlace, record: &RecordBody, outcome: &ApplyOutcome, state: &State) -> bool {
         let image = &self.images[&place];
         let rules = state.inboxes().rules_of(place.0);
         let now_ms = state.log_time().as_millis();

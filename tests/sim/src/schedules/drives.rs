@@ -68,14 +68,14 @@ impl Run {
         let holder = self.keep_images(8);
         self.fail_all_reads(restarts);
         self.pass(Duration::from_secs(22));
-        let order = |node| ClientRequest::GiveUp { request: RequestId(1), node };
-        assert!(matches!(self.ask_node(holder, order(NodeId(99))), ClientReply::Failure { .. }));
+        let request_for = |node| ClientRequest::GiveUp { request: RequestId(1), node };
+        assert!(matches!(self.ask_node(holder, request_for(NodeId(99))), ClientReply::Failure { .. }));
         if is_back {
             self.world.heal_nodes();
         }
         for node in self.world.nodes() {
             self.node(node).drives.is_given_up = !is_back;
-            assert!(matches!(self.ask_node(node, order(node)), ClientReply::Done { .. }));
+            assert!(matches!(self.ask_node(node, request_for(node)), ClientReply::Done { .. }));
         }
         self.set_receivers_away(false);
         self.eventually("the receiver gets on", |run| run.is_settled());

@@ -82,7 +82,7 @@ pub struct InboxUser {
     pub may_end: bool,
     last: InboxSeq, // the last place of the inbox that was stored
     inbox: Option<InboxId>,
-    orders: BTreeMap<SessionId, Sequence>, // the last image that came of each session
+    last_sequences: BTreeMap<SessionId, Sequence>, // the last image that came of each session
     heads: BTreeMap<InboxSeq, (String, Fingerprint)>,
     asked_at: Option<Timestamp>, // when it wanted to know whether there is more
     remembered: InboxSeq,        // it recognises images up to here when they come again
@@ -523,7 +523,7 @@ impl InboxUser {
             may_end: false,
             last: InboxSeq(0),
             inbox: None,
-            orders: BTreeMap::new(),
+            last_sequences: BTreeMap::new(),
             heads: BTreeMap::new(),
             asked_at: None,
             remembered: InboxSeq(0),
@@ -635,7 +635,7 @@ impl InboxUser {
         assert!(seq > self.came_upto && is_next, "{seq} comes twice or out of order, after {}", self.last);
         assert!(seq > self.confirmed_at_open, "{seq} was confirmed as acknowledged, but comes again");
         if seq > self.last && !self.heads.contains_key(&seq) {
-            let before = self.orders.insert(head.image.session, head.image.sequence).unwrap_or_default();
+            let before = self.last_sequences.insert(head.image.session, head.image.sequence).unwrap_or_default();
             assert!(head.image.sequence > before, "{} comes after {before} of its session", head.image);
         }
         let is_dropped = head.details.is_empty() && head.sender.contains('@'); // The gate may have been closed here.

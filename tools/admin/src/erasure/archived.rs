@@ -13,7 +13,7 @@ use super::counterparts;
 use super::report::ArchiveReport;
 use super::request::ErasureOptions;
 use crate::access::archives;
-use crate::error::{ErasureError, Error, Remainder};
+use crate::error::{ErasureError, Error, RemainingWork};
 use crate::observer::{Notice, Observer, Task};
 use crate::text::numbers::counted;
 use crate::text::utc_time::now_ms;
@@ -170,8 +170,8 @@ fn execute(
     let derived = if request.derived { "--derived " } else { "" };
     let audit = |cluster: &mut Option<&mut ClusterErasure>, plan: &ArchivePlan<'_>, state: &str, images| {
         let Some(ClusterErasure { client, .. }) = cluster else { return Ok(()) };
-        let order = format!("{derived}{} --archive {}", heliograph::describe_query(query)?, plan.archive.name());
-        client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images)
+        let audit_detail = format!("{derived}{} --archive {}", heliograph::describe_query(query)?, plan.archive.name());
+        client.note_erasure(&format!("{state} (selection {:08x}): {audit_detail}", plan.digest()), images)
     };
     for plan in &*plans {
         audit(&mut cluster, plan, &format!("begun for {}", counted(plan.report.images, "image")), 0)?;
@@ -207,7 +207,7 @@ fn check_id(names: &BTreeSet<&ObjectName>, query: &Query) -> Result<(), Error> {
 }
 
 fn unfinished(error: impl Into<Error>) -> Error {
-    error.into().unfinished(Remainder::Erasure)
+    error.into().unfinished(RemainingWork::Erasure)
 }
 
 /// The plan of an erasure in one archive.

@@ -8,7 +8,7 @@ use proto::ids::ImageId;
 
 use super::request::ErasureOptions;
 use crate::access::connect::{self, StallMonitor};
-use crate::error::{Error, Remainder};
+use crate::error::{Error, RemainingWork};
 use crate::inboxes::filters;
 use crate::inboxes::relatives::{RelativeSearch, Separated};
 use crate::observer::{Notice, Observer, Task};
@@ -103,10 +103,10 @@ impl ClusterErasure {
         &mut self,
         mut images: Vec<FoundImage>,
         request: &ErasureOptions<'_>,
-        order: &str,
+        audit_detail: &str,
     ) -> Result<(), Error> {
         images.extend(self.erasure.images().cloned());
-        self.erasure = self.client.plan_erasure_of(&images, order, request.reach())?;
+        self.erasure = self.client.plan_erasure_of(&images, audit_detail, request.reach())?;
         if !self.overturned.is_empty() {
             // An archive has a later stage that fits again.
             let taken = BTreeSet::from_iter(self.erasure.images().map(|image| image.image));
@@ -121,7 +121,7 @@ impl ClusterErasure {
         let mut progress = observer.on_task(Task::EraseImages, all);
         while self.erasure.left() > 0 {
             if let Err(error) = self.client.continue_erasure(&mut self.erasure) {
-                return Err(Error::from(error).unfinished(Remainder::ImagesAtMost(self.erasure.left())));
+                return Err(Error::from(error).unfinished(RemainingWork::ImagesAtMost(self.erasure.left())));
             }
             self.monitor.on_progress();
             progress.on_progress(all.saturating_sub(self.erasure.left()));

@@ -64,7 +64,7 @@ pub enum Error {
     About { subject: String, cause: Box<Error> },
     /// The operation has stopped midway, and can be continued.
     #[error("{cause}{left}", cause = one_line(cause))]
-    Unfinished { cause: Box<Error>, left: Remainder },
+    Unfinished { cause: Box<Error>, left: RemainingWork },
 }
 
 impl Error {
@@ -99,14 +99,14 @@ impl Error {
         Error::About { subject: subject.into(), cause: Box::new(self) }
     }
 
-    pub(crate) fn unfinished(self, left: Remainder) -> Error {
+    pub(crate) fn unfinished(self, left: RemainingWork) -> Error {
         Error::Unfinished { cause: Box::new(self), left }
     }
 }
 
 /// What an operation that has stopped midway has left to do.
 #[derive(Clone, Copy, Debug)]
-pub enum Remainder {
+pub enum RemainingWork {
     Unknown,
     Images(u64),
     ImagesAtMost(u64),
@@ -114,13 +114,13 @@ pub enum Remainder {
     Erasure,
 }
 
-impl fmt::Display for Remainder {
+impl fmt::Display for RemainingWork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Remainder::Unknown => write!(f, "; ")?,
-            Remainder::Images(images) => write!(f, "; {} left: ", counted(images, "image"))?,
-            Remainder::ImagesAtMost(images) => write!(f, "; up to {} left: ", counted(images, "image"))?,
-            Remainder::Erasure => write!(f, ". The erasure is not finished: ")?,
+            RemainingWork::Unknown => write!(f, "; ")?,
+            RemainingWork::Images(images) => write!(f, "; {} left: ", counted(images, "image"))?,
+            RemainingWork::ImagesAtMost(images) => write!(f, "; up to {} left: ", counted(images, "image"))?,
+            RemainingWork::Erasure => write!(f, ". The erasure is not finished: ")?,
         }
         write!(f, "the same command continues")
     }

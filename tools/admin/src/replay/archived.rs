@@ -24,7 +24,7 @@ use super::request::ReplayOptions;
 use super::stages::StageDetector;
 use super::uploader::{ArchiveUploader, UploadOutcome};
 use crate::access::{archives, connect};
-use crate::error::{Error, Remainder, ReplayError};
+use crate::error::{Error, RemainingWork, ReplayError};
 use crate::observer::{Notice, Observer, Task, TaskObserver};
 use crate::text::utc_time::now_ms;
 
@@ -88,7 +88,7 @@ pub fn from_archive(
     let outcome = replay.send(query, &plan, request.latest);
     on_report(&replay.report, archive.name());
     if let Some(error) = outcome.err().or(replay.postponed) {
-        return Err(error.unfinished(Remainder::Unknown));
+        return Err(error.unfinished(RemainingWork::Unknown));
     }
     replay.journal.remove()?;
     match replay.report.skipped {

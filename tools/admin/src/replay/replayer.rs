@@ -21,7 +21,7 @@ use super::report::ReplayReport;
 use super::request::ReplayOptions;
 use super::stages::StageDetector;
 use crate::access::connect::{self, StallMonitor};
-use crate::error::{Error, ErrorKind, Remainder, ReplayError};
+use crate::error::{Error, ErrorKind, RemainingWork, ReplayError};
 use crate::inboxes::filters;
 use crate::observer::{Notice, Observer, Task};
 use crate::routing::routes;
@@ -233,7 +233,7 @@ impl<'a> Replayer<'a> {
             progress.on_progress(images - left as u64);
             let missing = replay.missing().len();
             let outcome = self.client.continue_replay(replay);
-            let unfinished = |error: Error| error.unfinished(Remainder::Images(replay.left().len() as u64));
+            let unfinished = |error: Error| error.unfinished(RemainingWork::Images(replay.left().len() as u64));
             let stall = match outcome {
                 Ok(()) if replay.left().len() < left => {
                     let past =

@@ -215,7 +215,7 @@ impl OldState {
         let low_water = body.u64(5)?;
         let mut receivers = body.numbers(1)?;
         if self.has_gap {
-            self.make_up(session_id, &receivers);
+            self.add_placeholders(session_id, &receivers);
         }
         let is_valid = (1..=self.image_bytes_max.unwrap_or(u64::MAX)).contains(&fingerprint.0)
             && receivers.iter().all(|inbox| self.queues.contains_key(inbox));
@@ -246,7 +246,7 @@ impl OldState {
     }
 
     /// Creates placeholders for a session and inboxes whose records may have been in a gap.
-    fn make_up(&mut self, session: u64, receivers: &[u64]) {
+    fn add_placeholders(&mut self, session: u64, receivers: &[u64]) {
         if !self.sessions.contains_key(&session) {
             self.open_session(session, SENDER_UNKNOWN, 1, self.time_ms);
         }

@@ -88,7 +88,7 @@ pub fn run(catalog: &mut SalvageCatalog, state: &State, log: &SalvagedLog) {
     }
     for (key, open) in &estimate.open {
         let status = catalog.images.get_mut(key).expect("an open image has its standing");
-        status.state = estimate.need_of(key, open, log.fork.unwrap_or(u64::MAX));
+        status.state = estimate.delivery_state_of(key, open, log.fork.unwrap_or(u64::MAX));
         status.upto = last;
     }
 }
@@ -155,7 +155,7 @@ impl Estimate<'_> {
     }
 
     /// Estimates an image's delivery state. Acknowledgements from `fork` on may refer to the images of a divergent log.
-    fn need_of(&self, key: &InboxCopyKey, open: &UnfinishedImage, fork: u64) -> DeliveryState {
+    fn delivery_state_of(&self, key: &InboxCopyKey, open: &UnfinishedImage, fork: u64) -> DeliveryState {
         let nothing = InboxCount::default();
         let count = self.inboxes.get(&key.inbox).unwrap_or(&nothing);
         let since = &count.acked[count.acked.partition_point(|(index, _)| *index < open.index)..];

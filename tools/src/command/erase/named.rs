@@ -28,10 +28,10 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         arguments.image.check_address(client, name)?;
     }
     // The audit trail keeps this request, so it must name no path.
-    let order = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
-    let order = if named.len() > 3 { format!("{order} and more") } else { order };
+    let audit_detail = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
+    let audit_detail = if named.len() > 3 { format!("{audit_detail} and more") } else { audit_detail };
     let plan = |client: &mut Client| {
-        let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach());
+        let erasure = client.plan_erasure_of(&named, &audit_detail, arguments.request().reach());
         erasure
             .map(|erasure| if let ImageReference::Place(name, _) = reference { erasure.within(name) } else { erasure })
     };

@@ -67,7 +67,7 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
         halted_by: None,
     };
     let read = stream.read_all(&stop);
-    stream.give_up_trailer();
+    stream.reject_trailer();
     while stream.wait_for_oldest() {}
     if let Some(cause) = stream.halted_by {
         advise(cause);
@@ -144,7 +144,7 @@ impl FrameStream<'_> {
         }
         splitter.end();
         std::iter::from_fn(|| splitter.take_piece()).try_for_each(|piece| self.on_piece(piece))?;
-        self.give_up_trailer();
+        self.reject_trailer();
         if self.frames == 0 {
             return Err(Failure::new(Cause::File, format!("standard input has no frame; {REMEDY}")));
         }
@@ -178,7 +178,7 @@ impl FrameStream<'_> {
     fn on_piece(&mut self, piece: StreamPiece) -> Result<(), Failure> {
         if !matches!(piece, StreamPiece::Skipped(_)) && self.maybe_trailer.is_some_and(|(_, frame)| frame < self.frames)
         {
-            self.give_up_trailer();
+            self.reject_trailer();
         }
         match piece {
             StreamPiece::Frame(format, bytes) => return self.begin(format, bytes),
@@ -201,7 +201,7 @@ impl FrameStream<'_> {
                 self.on_fault(StreamFault::Skipped(run));
             }
             SkipReason::MaybeTrailer => {
-                self.give_up_trailer();
+                self.reject_trailer();
                 self.maybe_trailer = Some((run, self.frames));
             }
             SkipReason::Trailer => {
@@ -215,7 +215,7 @@ impl FrameStream<'_> {
     }
 
     /// The next frame had no trailer, so these bytes were none either.
-    fn give_up_trailer(&mut self) {
+    fn reject_trailer(&mut self) {
         if let Some((run, _)) = self.maybe_trailer.take() {
             self.on_skipped(SkippedRun { kind: SkipReason::Unknown, ..run });
         }

@@ -23,7 +23,7 @@ type PendingImages = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
 /// The Python process of all cameras. Dropping it ends the process.
 pub struct PythonCameras {
     child: Child,
-    orders: Mutex<ChildStdin>,
+    stdin: Mutex<ChildStdin>,
     waiting: Arc<PendingImages>,
     _image: NamedTempFile,
 }
@@ -44,12 +44,7 @@ impl PythonCameras {
             let waiting = waiting.clone();
             move || pass_on(outcomes, &waiting)
         });
-        Ok(PythonCameras {
-            orders: Mutex::new(child.stdin.take().expect("piped above")),
-            child,
-            waiting,
-            _image: image,
-        })
+        Ok(PythonCameras { stdin: Mutex::new(child.stdin.take().expect("piped above")), child, waiting, _image: image })
     }
 
     pub fn submit(&self, camera: usize, count: u64, to: &str) -> Result<Acceptance<'static>, BenchError> {
@@ -57,8 +52,8 @@ impl PythonCameras {
         if let Some(waiting) = &mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) {
             waiting.insert(format!("{camera}.{count}"), tell);
         }
-        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        orders.write_all(format!("{camera} {count} {to}\n").as_bytes()).map_err(failed("Python"))?;
+        let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
+        stdin.write_all(format!("{camera} {count} {to}\n").as_bytes()).map_err(failed("Python"))?;
         Ok(Box::new(move || match outcome.recv() {
             Ok(error) if error.is_empty() => Ok(()),
             Ok(error) => Err(BenchError::Check(format!("camera-{camera}: {error}"))),

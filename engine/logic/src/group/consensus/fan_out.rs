@@ -129,7 +129,7 @@ impl Upstream {
     }
 
     /// Counts bytes received from the parent. Returns `Some` if it is time to ask for more.
-    pub fn on_passed(&mut self, from: NodeId, bytes: usize) -> Option<bool> {
+    pub fn on_entries_relayed(&mut self, from: NodeId, bytes: usize) -> Option<bool> {
         if self.parent != Some(from) {
             return None;
         }
@@ -225,8 +225,8 @@ mod tests {
     fn observer_asks_for_more_before_its_parent_has_to_stop() {
         let mut upstream = Upstream::default();
         beat(&mut upstream, 2, 9, 0);
-        assert_eq!(upstream.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), None);
-        assert_eq!(upstream.on_passed(NodeId(3), FANOUT_BYTES_MAX), None, "a former parent");
-        assert_eq!(upstream.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), Some(false));
+        assert_eq!(upstream.on_entries_relayed(NodeId(2), FANOUT_BYTES_MAX / 4), None);
+        assert_eq!(upstream.on_entries_relayed(NodeId(3), FANOUT_BYTES_MAX), None, "a former parent");
+        assert_eq!(upstream.on_entries_relayed(NodeId(2), FANOUT_BYTES_MAX / 4), Some(false));
     }
 }

@@ -213,7 +213,7 @@ impl RaftManager {
 
         match self.validate(from, message) {
             Ok(()) => return true,
-            Err(invalid) if invalid.is_ordinary() => {
+            Err(invalid) if invalid.is_benign() => {
                 self.inbound.dropped.stale += 1;
                 tracing::debug!(%node, %from, %invalid, "message dropped");
             }
@@ -744,7 +744,7 @@ impl RaftManager {
     }
 
     /// Appends committed entries that a parent has relayed.
-    pub fn on_passed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
+    pub fn on_entries_relayed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
         if !self.is_participating() {
             return;
         }
@@ -762,7 +762,7 @@ impl RaftManager {
         }
         self.sync_role();
         let own = LogIndex(self.raw.raft.raft_log.committed);
-        if let Some(from_scratch) = self.upstream.on_passed(from, bytes) {
+        if let Some(from_scratch) = self.upstream.on_entries_relayed(from, bytes) {
             effects.push(fan_out::follow_request(from, own, from_scratch));
         }
     }

@@ -140,12 +140,12 @@ impl FanOutOrder {
     /// Assigns each observer a parent that comes earlier in the order, so that there is no cycle. A change of the order
     /// moves few observers.
     fn parents(&self, leader: NodeId) -> SmallMap<NodeId, NodeId> {
-        let feeder = |place: usize| self.relaying_voters.iter().chain(&self.up).nth(place).copied();
-        let parent_of = |place: usize| match place.checked_sub(CHILDREN_OF_LEADER) {
-            Some(place) => feeder(place / CHILDREN_MAX).unwrap_or(leader),
+        let feeder = |position: usize| self.relaying_voters.iter().chain(&self.up).nth(position).copied();
+        let parent_of = |position: usize| match position.checked_sub(CHILDREN_OF_LEADER) {
+            Some(position) => feeder(position / CHILDREN_MAX).unwrap_or(leader),
             None => leader,
         };
-        self.up.iter().chain(&self.down).enumerate().map(|(place, node)| (*node, parent_of(place))).collect()
+        self.up.iter().chain(&self.down).enumerate().map(|(position, node)| (*node, parent_of(position))).collect()
     }
 }
 

@@ -171,7 +171,7 @@ pub enum InvalidMessage {
 
 impl InvalidMessage {
     /// Whether correct peers can cause this error on a network that delays and repeats messages.
-    pub fn is_ordinary(self) -> bool {
+    pub fn is_benign(self) -> bool {
         matches!(self, InvalidMessage::VoteNotAsked { .. })
     }
 }

@@ -228,7 +228,7 @@ fn vote_that_was_not_requested_is_refused() {
     assert_eq!(stage(RaftSituation::Candidate).check(&granted(), PEER), Ok(()));
     assert!(!stage(RaftSituation::Candidate).panics(granted()));
     let refused = stage(RaftSituation::CandidateUnsettled).check(&granted(), PEER).unwrap_err();
-    assert!(matches!(refused, InvalidMessage::VoteNotAsked { .. }) && refused.is_ordinary(), "{refused:?}");
+    assert!(matches!(refused, InvalidMessage::VoteNotAsked { .. }) && refused.is_benign(), "{refused:?}");
     assert!(stage(RaftSituation::CandidateUnsettled).panics(granted()));
 }
 

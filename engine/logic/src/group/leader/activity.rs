@@ -17,7 +17,7 @@ use proto::snapshot::AttemptedItem;
 use proto::time::{LogTime, micros, millis};
 use proto::workers::WorkerInfo;
 
-use super::job_timer::{JobEnd, JobTimer};
+use super::job_timer::{JobTimer, TimedJobEnd};
 use super::sliding_window::{JobCounts, SlidingWindow};
 use crate::group::state::{ApplyOutcome, State};
 use crate::io::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
@@ -110,7 +110,10 @@ impl ActivityTracker {
         let leases = state.leases();
         let over = self.jobs.iter().filter(|(place, job)| leases.get(**place).is_none_or(|out| out.lease != job.lease));
         for place in Vec::from_iter(over.map(|(place, _)| *place)) {
-            self.end_job(place, if leases.is_dispatched(place) { JobEnd::Expired } else { JobEnd::Untouched });
+            self.end_job(
+                place,
+                if leases.is_dispatched(place) { TimedJobEnd::Expired } else { TimedJobEnd::Untouched },
+            );
         }
         self.pools.retain(|inbox, _| state.inboxes().is_pool(*inbox));
         for pool in self.pools.values_mut() {
@@ -175,13 +178,13 @@ impl ActivityTracker {
             }
             InboxAction::GiveBack { lease, how, .. } => {
                 let mut ending = match how {
-                    GiveBackKind::Untouched => JobEnd::Untouched,
-                    GiveBackKind::Retry | GiveBackKind::Reject if batch > 1 => JobEnd::FailedBatch,
-                    GiveBackKind::Retry | GiveBackKind::Reject => JobEnd::Failed,
+                    GiveBackKind::Untouched => TimedJobEnd::Untouched,
+                    GiveBackKind::Retry | GiveBackKind::Reject if batch > 1 => TimedJobEnd::FailedBatch,
+                    GiveBackKind::Retry | GiveBackKind::Reject => TimedJobEnd::Failed,
                 };
                 for lease in lease_ids(lease, batch) {
                     if let Some(&place) = self.places.get(&(inbox, lease)) {
-                        self.end_job((inbox, place), std::mem::replace(&mut ending, JobEnd::Untouched));
+                        self.end_job((inbox, place), std::mem::replace(&mut ending, TimedJobEnd::Untouched));
                     }
                 }
             }
@@ -201,7 +204,7 @@ impl ActivityTracker {
         }
         self.count(inbox, JobCounts { finished: images, ..JobCounts::default() });
         for &place in places.iter().filter(|place| !state.leases().is_dispatched((inbox, **place))) {
-            self.end_job((inbox, place), JobEnd::Done);
+            self.end_job((inbox, place), TimedJobEnd::Done);
         }
     }
 
@@ -212,9 +215,9 @@ impl ActivityTracker {
             return;
         }
         // The image or the lease's id may be used again before the next sweep.
-        self.end_job((inbox, place), JobEnd::Expired);
+        self.end_job((inbox, place), TimedJobEnd::Expired);
         if let Some(&former) = self.places.get(&(inbox, lease)) {
-            self.end_job((inbox, former), JobEnd::Expired);
+            self.end_job((inbox, former), TimedJobEnd::Expired);
         }
         if !out.reviewer.is_empty() || self.jobs.len() >= TIMED_JOBS_MAX {
             return;
@@ -226,13 +229,13 @@ impl ActivityTracker {
         self.places.insert((inbox, lease), place);
     }
 
-    fn end_job(&mut self, place: JobKey, ending: JobEnd) {
-        let Some(job) = self.jobs.remove(&place) else { return };
-        self.places.remove(&(place.0, job.lease));
-        let pool = self.pools.get_mut(&place.0).expect("a pool is forgotten after its jobs");
+    fn end_job(&mut self, job_key: JobKey, ending: TimedJobEnd) {
+        let Some(job) = self.jobs.remove(&job_key) else { return };
+        self.places.remove(&(job_key.0, job.lease));
+        let pool = self.pools.get_mut(&job_key.0).expect("a pool is forgotten after its jobs");
         let timer = pool.workers.get_mut(&job.worker).expect("a worker with images is not forgotten");
         pool.total.add(timer.end(job.request, ending, self.now));
-        if ending == JobEnd::Done && job.is_shared {
+        if ending == TimedJobEnd::Done && job.is_shared {
             timer.rests_until = self.now + Duration::from_millis(BATCH_GRACE_MS);
         }
     }

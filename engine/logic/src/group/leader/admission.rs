@@ -30,7 +30,7 @@ use proto::versions::Version;
 use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
 use crate::group::leader::activity::ActivityTracker;
 use crate::group::leader::answers::{Acceptances, answer, refuse, refuse_all};
-use crate::group::leader::copy_checks::{CopyChecks, text_of_doubted};
+use crate::group::leader::copy_checks::{CopyChecks, text_of_unconfirmed};
 use crate::group::leader::copy_fence::CopyFence;
 use crate::group::leader::expiry::ExpiryScheduler;
 use crate::group::leader::history_trimmer::HistoryTrimmer;
@@ -332,7 +332,7 @@ impl Admitter<'_> {
     }
 
     fn on_copied(&mut self, asker: ReplyTo, mut copied: HolderCopies, as_of: LogIndex) {
-        copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
+        copied.records.retain(|&index| self.state.images().is_incoming(index, &copied.holder));
         if !copied.records.is_empty() && !self.proposer.fence.admits(asker.core, as_of) {
             return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
         }
@@ -402,7 +402,7 @@ impl Admitter<'_> {
         }
         // Check the input first, since a key's rights depend on the name of its pool. Other refusals could reveal any
         // pool.
-        if let Some(fault) = self.fault_of_input(intent) {
+        if let Some(fault) = self.why_input_is_refused(intent) {
             return Err(fault);
         }
         let recipients = self.state.resolve_recipients(intent)?;
@@ -522,7 +522,7 @@ impl Admitter<'_> {
             "node {node} is down and has the only copy of {} images. Start it, and repeat this command; or give \
              these images up with --lose.{} They are {}",
             last.images,
-            text_of_doubted(&last),
+            text_of_unconfirmed(&last),
             self.state.names_of_last_copies(node, &last).join(", ")
         );
         Err(Rejection::new(Refusal::BadRequest, text))
@@ -955,8 +955,8 @@ impl Proposer {
     }
 
     /// Adds the leader's counters to `load`.
-    pub fn load(&self, load: ShardUsage) -> ShardUsage {
-        ShardUsage { proposals: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
+    pub fn add_usage(&self, add_usage: ShardUsage) -> ShardUsage {
+        ShardUsage { proposals: self.proposals() as u64, undecided: self.undecided.count() as u64, ..add_usage }
     }
 
     /// A new incarnation of that node was proposed. Holders of an older one no longer count.

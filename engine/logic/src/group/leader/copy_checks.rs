@@ -96,7 +96,7 @@ impl CopyChecks {
 }
 
 /// A sentence that names the nodes whose copies do not count, if there are any.
-pub(super) fn text_of_doubted(last: &LastCopies) -> String {
+pub(super) fn text_of_unconfirmed(last: &LastCopies) -> String {
     if last.unconfirmed_holders.is_empty() {
         return String::new();
     }

@@ -190,7 +190,7 @@ impl Admitter<'_> {
     }
 
     /// Why a result is refused, if its input is not the image that the worker was given.
-    pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<Rejection> {
+    pub(super) fn why_input_is_refused(&self, intent: &Intent) -> Option<Rejection> {
         let input = intent.input.as_ref()?;
         if self.state.inboxes().name_of(input.inbox) != Some(&input.name) {
             return Some(Rejection::new(

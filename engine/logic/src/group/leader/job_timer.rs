@@ -17,7 +17,7 @@ use super::sliding_window::{JobCounts, MINUTE, SlidingWindow};
 
 /// How a job ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum JobEnd {
+pub(super) enum TimedJobEnd {
     Done,
     Failed,
     /// Its batch has failed as a whole. That took the time of many jobs, so it is not timed.
@@ -30,7 +30,7 @@ pub(super) enum JobEnd {
 
 /// The images that one lease request got.
 #[derive(Debug, Default)]
-struct LeaseRequest {
+struct TimedRequest {
     images: u64,
     has_expired: bool,
 }
@@ -39,7 +39,7 @@ struct LeaseRequest {
 #[derive(Debug)]
 pub(super) struct JobTimer {
     /// The open requests, by their first lease.
-    requests: BTreeMap<u64, LeaseRequest>,
+    requests: BTreeMap<u64, TimedRequest>,
     /// When the current job of each slot began; ascending.
     slots: VecDeque<LogTime>,
     minute: SlidingWindow,
@@ -73,26 +73,26 @@ impl JobTimer {
     }
 
     /// Ends an image that `begin` has added. Returns what that adds to the sums.
-    pub fn end(&mut self, request: u64, ending: JobEnd, now: LogTime) -> JobCounts {
+    pub fn end(&mut self, request: u64, ending: TimedJobEnd, now: LogTime) -> JobCounts {
         let entry = self.requests.get_mut(&request).expect("`begin` has added it");
         let is_failure = match ending {
-            JobEnd::Failed | JobEnd::FailedBatch => true,
-            JobEnd::Expired => !std::mem::replace(&mut entry.has_expired, true),
-            JobEnd::Done | JobEnd::Untouched => false,
+            TimedJobEnd::Failed | TimedJobEnd::FailedBatch => true,
+            TimedJobEnd::Expired => !std::mem::replace(&mut entry.has_expired, true),
+            TimedJobEnd::Done | TimedJobEnd::Untouched => false,
         };
         entry.images -= 1;
         if entry.images == 0 {
             self.requests.remove(&request);
         }
         let mut added = JobCounts {
-            finished: (ending == JobEnd::Done).into(),
+            finished: (ending == TimedJobEnd::Done).into(),
             failures: is_failure.into(),
             ..JobCounts::default()
         };
-        if is_failure || ending == JobEnd::Done {
+        if is_failure || ending == TimedJobEnd::Done {
             let since = self.slots.pop_front().expect("a worker with images has a slot");
             self.slots.push_back(now);
-            if matches!(ending, JobEnd::Done | JobEnd::Failed) {
+            if matches!(ending, TimedJobEnd::Done | TimedJobEnd::Failed) {
                 added.jobs = 1;
                 added.job_time = now - since;
                 self.heard_at = now;

@@ -9,7 +9,7 @@ use proto::record::RecordBody;
 
 use crate::group::consensus::{RaftManager, group_address};
 use crate::group::leader::admission::Proposer;
-use crate::group::leader::copy_checks::text_of_doubted;
+use crate::group::leader::copy_checks::text_of_unconfirmed;
 use crate::group::membership::identity::Membership;
 use crate::group::membership::last_heard::LastHeard;
 use crate::group::membership::version_gate::text_of_outdated;
@@ -155,6 +155,6 @@ fn text_of_refusal(last: &LastCopies) -> String {
          can, start the node with that directory, without --rejoin. Otherwise stop the receivers, add --lose, and run \
          `helio cluster take-back` on what is left of it",
         last.images,
-        text_of_doubted(last)
+        text_of_unconfirmed(last)
     )
 }

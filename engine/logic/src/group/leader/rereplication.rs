@@ -82,7 +82,7 @@ impl Rereplicator {
             return;
         }
         let replacing = proposer.replacements.take_needs(state);
-        self.order_copies(state, proposer, now, &replacing); // Throttled ones are requested again.
+        self.request_copies(state, proposer, now, &replacing); // Throttled ones are requested again.
         let mut seen = BTreeSet::new();
         for (urgency, from) in std::mem::take(&mut self.searches) {
             let (mut needs, next) = if urgency.is_received {
@@ -91,7 +91,7 @@ impl Rereplicator {
                 state.copy_needs_in_inboxes(from, COPY_SCAN_IMAGES_MAX)
             };
             needs.retain(|need| need.urgency.copies == urgency.copies && seen.insert(need.index));
-            let next = self.order_copies(state, proposer, now, &needs).or(next);
+            let next = self.request_copies(state, proposer, now, &needs).or(next);
             if let Some(next) = next {
                 self.searches.insert(urgency, next);
             }
@@ -100,7 +100,7 @@ impl Rereplicator {
 
     /// Gives images new holders: the first node on the ring that has no copy. Returns the cursor of the first image
     /// that the throttle left out.
-    fn order_copies(
+    fn request_copies(
         &mut self,
         state: &State,
         proposer: &mut Proposer,
@@ -109,7 +109,7 @@ impl Rereplicator {
     ) -> Option<[u64; 2]> {
         self.avoided.retain(|_, since| now.mono < *since + COPY_AVOID_TIME);
         let mut late = None;
-        let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
+        let mut requests: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
         let mut coming = if needs.is_empty() { SmallMap::new() } else { state.images().incoming_per_node() };
@@ -150,14 +150,14 @@ impl Rereplicator {
             let mut address = counterpart(member, *core);
             let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);
             address.core.0 = (address.core.0 + failures) % member.cores;
-            orders.entry((Holder { address, incarnation: member.incarnation }, *replaced)).or_default().push(*index);
+            requests.entry((Holder { address, incarnation: member.incarnation }, *replaced)).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();
             *coming += 1;
             if *coming > COMING_MAX {
                 self.throttled_until += Duration::from_micros(length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1)));
             }
         }
-        for ((holder, replaced), records) in orders {
+        for ((holder, replaced), records) in requests {
             for records in records.chunks(LOST_RECORDS_MAX) {
                 let copies = HolderCopies { holder, records: records.to_vec() };
                 let record = match replaced {

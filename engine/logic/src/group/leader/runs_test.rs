@@ -152,7 +152,7 @@ impl TestLeader {
     }
 
     fn undecided(&self) -> u64 {
-        self.proposer.load(ShardUsage::default()).undecided
+        self.proposer.add_usage(ShardUsage::default()).undecided
     }
 }
 

@@ -130,7 +130,7 @@ impl EntryIndex {
             let anchors = run.anchors.iter().map(|anchor| (anchor.index, anchor.offset));
             let segment = run.segment;
             let found = anchors.map(move |(index, offset)| (LogPosition { segment, offset }, index));
-            found.filter(|(place, _)| *place > at).min()
+            found.filter(|(position, _)| *position > at).min()
         };
         // Runs are ordered by position.
         let from = self.runs.partition_point(|run| run.segment < at.segment);

@@ -86,7 +86,7 @@ impl FetchError {
     }
 }
 
-struct FetchRequest {
+struct QueuedFetch {
     low: u64,
     contexts: Vec<GetEntriesContext>,
 }
@@ -94,7 +94,7 @@ struct FetchRequest {
 struct RunningFetch {
     id: FetchId,
     span: EntrySpan,
-    request: FetchRequest,
+    request: QueuedFetch,
 }
 
 /// Entries read from a segment: `first..first + entries.len()`.
@@ -106,7 +106,7 @@ struct FetchedEntries {
 /// Requests, and the entries read for them. Raft only has a shared reference to the log while it asks, hence the cells.
 #[derive(Default)]
 pub(super) struct Fetches {
-    waiting: RefCell<VecDeque<FetchRequest>>,
+    waiting: RefCell<VecDeque<QueuedFetch>>,
     running: RefCell<Vec<RunningFetch>>,
     kept: VecDeque<FetchedEntries>,
     last_id: u64,
@@ -142,7 +142,7 @@ impl Fetches {
         }
         drop(requests);
         if has_capacity {
-            waiting.push_back(FetchRequest { low, contexts: vec![context] });
+            waiting.push_back(QueuedFetch { low, contexts: vec![context] });
         }
     }
 

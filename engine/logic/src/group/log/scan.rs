@@ -144,7 +144,7 @@ impl LogScan {
                     Ok(found)
                         if leaves_space_for_seal(reader, &found)
                             && cursor.skips_damage
-                            && self.is_reached(slot.segment, &found) =>
+                            && self.is_covered_before(slot.segment, &found) =>
                     {
                         self.begin_at(found.header.index.0);
                         self.take(slot.segment, &found);
@@ -178,7 +178,7 @@ impl LogScan {
                 .filter(|found| found.header.kind == EntryKind::Record && is_in_its_round(slot.segment, found));
             if let Some(found) = records.next() {
                 let cursor = ScanCursor { slot: at, offset: found.offset, skips_damage: true };
-                let is_usable = leaves_space_for_seal(reader, &found) && self.is_reached(slot.segment, &found);
+                let is_usable = leaves_space_for_seal(reader, &found) && self.is_covered_before(slot.segment, &found);
                 return if is_usable { Some(cursor) } else { None };
             }
         }
@@ -186,7 +186,7 @@ impl LogScan {
     }
 
     /// Whether the snapshot covers everything before this entry.
-    fn is_reached(&self, segment: SegmentId, found: &DecodedEntry<'_>) -> bool {
+    fn is_covered_before(&self, segment: SegmentId, found: &DecodedEntry<'_>) -> bool {
         let EntryHeader { kind, index, .. } = found.header;
         let is_near = index.0 <= self.snapshot.index.0 + 1 || Mutant::LeapOverCorruption.is_planted();
         kind == EntryKind::Record && index.0 > 0 && is_near && is_in_its_round(segment, found)

@@ -137,9 +137,9 @@ fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
         let mut damaged = disk.clone();
         let bytes = damaged.segments.get_mut(&(1 + random.below(6))).unwrap();
         let length = 8 * (1 + random.below(200)) as usize;
-        let place = |random: &mut ModelRandom| 512 + 8 * random.below((3584 - length as u64) / 8) as usize;
-        let source = place(&mut random);
-        let target = place(&mut random);
+        let draw_offset = |random: &mut ModelRandom| 512 + 8 * random.below((3584 - length as u64) / 8) as usize;
+        let source = draw_offset(&mut random);
+        let target = draw_offset(&mut random);
         if random.below(2) == 0 {
             bytes.copy_within(source..source + length, target);
         } else {

@@ -20,7 +20,7 @@ use crate::io::small_map::SmallMap;
 /// Collects the cores' lags, and reports the worst to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct LagReporter {
-    pub port: PortMonitor,
+    pub network_port: PortMonitor,
     pub flaps: FlapDetector,
     /// The last report of each core.
     of_cores: SmallMap<CoreId, CoreLag>,
@@ -38,8 +38,8 @@ impl LagReporter {
             return;
         }
         let is_marked_slow = cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow);
-        self.port.sample(cx.now, is_near, is_marked_slow);
-        let has_slow_port = self.port.is_slow(cx.now);
+        self.network_port.sample(cx.now, is_near, is_marked_slow);
+        let has_slow_port = self.network_port.is_slow(cx.now);
         let is_flapping = self.flaps.is_flapping(cx.now);
         self.had_slow_port = has_slow_port || self.had_slow_port && is_marked_slow;
         self.has_flapped = is_flapping || self.has_flapped && is_marked_slow;

@@ -163,20 +163,20 @@ mod tests {
 
     /// The peers tell these peaks, in kB a second.
     fn is_slow_beside(peaks: &[u64], is_near: bool, phases: &[Phase]) -> bool {
-        let mut port = PortMonitor::default();
+        let mut network_port = PortMonitor::default();
         let mut now = Now::default();
         let mut is_slow = false;
         for &(seconds, clients, nodes, queued, active) in phases {
             for _ in 0..2 * seconds {
                 let bytes = NetworkBytes { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
                 let peers = |count| (1..=count).map(NodeId).collect();
-                port.add(CoreTraffic { bytes, active: peers(active), queued: peers(queued) });
+                network_port.add(CoreTraffic { bytes, active: peers(active), queued: peers(queued) });
                 for (peer, peak) in (1..).zip(peaks) {
-                    port.on_peaks(NodeId(peer), PeakRates { all: 1000 * peak, from_nodes: 500 * peak });
+                    network_port.on_peaks(NodeId(peer), PeakRates { all: 1000 * peak, from_nodes: 500 * peak });
                 }
                 now.mono += REPORT_INTERVAL;
-                port.sample(now, Some(is_near && queued == 0), false);
-                is_slow |= port.is_slow(now);
+                network_port.sample(now, Some(is_near && queued == 0), false);
+                is_slow |= network_port.is_slow(now);
             }
         }
         is_slow

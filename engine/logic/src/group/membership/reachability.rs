@@ -55,7 +55,7 @@ impl Reachability {
     }
 
     /// Starts pinging a node, because something from or for it is late.
-    pub fn suspect(&mut self, node: NodeId) {
+    pub fn start_pinging(&mut self, node: NodeId) {
         if self.probes.len() < PROBES_MAX || self.probes.contains_key(&node) {
             self.probes.entry(node).or_default().suspect_rounds = SUSPECT_ROUNDS;
         }
@@ -70,16 +70,16 @@ impl Reachability {
         let ring = state.ring();
         if ring.members().len() <= ALL_PAIRS_MAX {
             for member in ring.members() {
-                self.suspect(member.node);
+                self.start_pinging(member.node);
             }
         } else if leads(cx) {
             let expected_back = state.members().down().filter(|(_, down)| !down.is_gone);
             for (node, _) in expected_back.take(PROBES_MAX / 2) {
-                self.suspect(node);
+                self.start_pinging(node);
             }
         } else if !cx.view.has_leader {
             for member in ring.members().iter().filter(|member| member.voter) {
-                self.suspect(member.node);
+                self.start_pinging(member.node);
             }
         }
         self.probes.retain(|node, probe| {
@@ -97,7 +97,7 @@ impl Reachability {
         }
         if leads(cx) && !self.unreached.is_empty() {
             for member in ring.members().iter().filter(|member| member.voter) {
-                self.suspect(member.node);
+                self.start_pinging(member.node);
             }
         }
         let me = cx.me.node;
@@ -116,7 +116,7 @@ impl Reachability {
         peaks: PeakRates,
     ) {
         for &node in &missing {
-            self.suspect(node);
+            self.start_pinging(node);
         }
         // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
         let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));

@@ -19,8 +19,8 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreDetector {
-    /// `ShardConfig::directory`; 0 once the log has settled the question.
-    directory: u64,
+    /// `ShardConfig::copy_id`; 0 once the log has settled the question.
+    copy_id: u64,
     started_at: Option<Timestamp>,
     /// Since when this node has had an applied entry of the current leader's term.
     led_since: Option<Timestamp>,
@@ -28,18 +28,18 @@ pub(crate) struct RestoreDetector {
 }
 
 impl RestoreDetector {
-    pub fn new(directory: u64) -> RestoreDetector {
-        RestoreDetector { directory, ..RestoreDetector::default() }
+    pub fn new(copy_id: u64) -> RestoreDetector {
+        RestoreDetector { copy_id, ..RestoreDetector::default() }
     }
 
     /// For `RecordBody::Timeline`.
-    pub fn directory(&self) -> u64 {
-        self.directory
+    pub fn copy_id(&self) -> u64 {
+        self.copy_id
     }
 
     /// Whether what clients are told about restores may be about to change.
     pub fn is_unsettled(&self) -> bool {
-        self.directory != 0
+        self.copy_id != 0
     }
 
     /// Whether this node accepts clients. Without a leader it does after a while, so that operators get its status.
@@ -77,7 +77,7 @@ impl RestoreDetector {
         let is_over = |since: Timestamp| now.mono >= since + DECISION_TIMEOUT;
         let has_timeline = state.timelines().is_open();
         if self.led_since.is_some_and(|led_since| has_timeline || is_over(led_since)) {
-            self.directory = 0;
+            self.copy_id = 0;
             return true;
         }
         let takes_clients = is_over(*self.started_at.get_or_insert(now.mono));

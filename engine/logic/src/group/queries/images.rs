@@ -54,7 +54,7 @@ impl Queries {
                 })
             }
             ClientRequest::Peek { request, ref name, seq, offset, with_history } => state
-                .read(&fetched, |reader| reader.piece_at(name, seq, offset, with_history))
+                .read(&fetched, |reader| reader.chunk_at(name, seq, offset, with_history))
                 .map(|piece| match piece {
                     Ok(piece) => cx.notify(
                         requester.core,

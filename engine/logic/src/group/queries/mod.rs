@@ -310,8 +310,11 @@ impl Queries {
             }
             ClientRequest::Grants { request, after } => {
                 let page = state.keys().grants_after(after);
-                let restrictions =
-                    page.grants.iter().filter_map(|grant| state.keys().terms().get(&grant.key).copied()).collect();
+                let restrictions = page
+                    .grants
+                    .iter()
+                    .filter_map(|grant| state.keys().restrictions().get(&grant.key).copied())
+                    .collect();
                 requester.reply(cx, ClientReply::Grants { request, page, restrictions });
             }
             ClientRequest::Links { request, .. } => {

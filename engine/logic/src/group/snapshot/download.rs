@@ -49,7 +49,7 @@ pub(super) struct SnapshotDownload {
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_at: Timestamp,
     /// Timeouts since data last arrived.
-    asks: u32,
+    timeouts: u32,
     /// When the last part or page came, even a duplicate.
     last_data_at: Timestamp,
     /// A decaying maximum of the time between two arrivals.
@@ -104,15 +104,15 @@ impl SnapshotDownload {
         let is_waiting = self.lacks_root() || self.unanswered().next().is_some();
         let is_due = cx.now.mono >= self.last_data_at + 2 * self.gap || Mutant::LowBandwidthLooksLossy.is_planted();
         let is_late = is_waiting && is_due;
-        self.asks += u32::from(is_late);
-        if self.asks >= SNAPSHOT_REQUESTS_MAX {
+        self.timeouts += u32::from(is_late);
+        if self.timeouts >= SNAPSHOT_REQUESTS_MAX {
             return Err(failed("it does not arrive"));
         }
-        let repeats = is_late && self.asks.is_power_of_two();
+        let repeats = is_late && self.timeouts.is_power_of_two();
         if repeats || !self.lacks_root() {
             self.ask(cx);
         }
-        if repeats && self.asks > 1 {
+        if repeats && self.timeouts > 1 {
             for page in self.unanswered() {
                 cx.send(self.from, PeerMessage::PageFetch { page });
             }
@@ -126,7 +126,7 @@ impl SnapshotDownload {
             let gap = now.mono - std::mem::replace(&mut self.last_data_at, now.mono);
             let faded = self.gap - Duration::from_micros(micros(self.gap) / 8);
             self.gap = gap.min(SNAPSHOT_GAP_MAX).max(faded);
-            self.asks = 0;
+            self.timeouts = 0;
         }
     }
 

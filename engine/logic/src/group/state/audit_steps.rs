@@ -17,7 +17,7 @@ use proto::record::{Record, RecordBody};
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
 
-use crate::group::state::audit_trail::AuditStep;
+use crate::group::state::audit_trail::AuditDraft;
 use crate::group::state::cluster::ClusterState;
 use crate::group::state::history::RetainedImages;
 use crate::group::state::images::ImageTable;
@@ -38,7 +38,7 @@ pub(super) struct StateBefore<'a> {
 }
 
 /// What a record does if it succeeds; `None` if that is nothing for the trail.
-pub(super) fn audit_step(state: &StateBefore<'_>, record: &Record) -> Option<AuditStep> {
+pub(super) fn audit_draft(state: &StateBefore<'_>, record: &Record) -> Option<AuditDraft> {
     let member = |node: &NodeId, detail: &str| Some(step(AuditAction::Member, &format!("node {}", node.0), detail));
     match &record.body {
         RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
@@ -76,7 +76,7 @@ pub(super) fn audit_step(state: &StateBefore<'_>, record: &Record) -> Option<Aud
         }
         RecordBody::Forward(forward) => {
             let detail = format!("to {}", forward.receivers.join(","));
-            Some(AuditStep {
+            Some(AuditDraft {
                 images: 1,
                 ..step(AuditAction::Replay, state.inboxes.name_of(forward.source.0)?, &detail)
             })
@@ -88,8 +88,9 @@ pub(super) fn audit_step(state: &StateBefore<'_>, record: &Record) -> Option<Aud
     }
 }
 
-fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Option<AuditStep> {
-    let was_restricted = state.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
+fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Option<AuditDraft> {
+    let was_restricted =
+        state.keys.restrictions().get(&grant.key).is_some_and(|restrictions| restrictions.is_restricted);
     if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
         return None;
     }
@@ -115,7 +116,7 @@ fn registration_step(
     is_pool: bool,
     change: Rules,
     seal: &str,
-) -> Option<AuditStep> {
+) -> Option<AuditDraft> {
     let inbox = state.inboxes.id_of(name);
     let keeps_rules = |inbox| {
         let rules = state.inboxes.rules_of(inbox);
@@ -130,7 +131,7 @@ fn registration_step(
     if detail.is_empty() { None } else { Some(step(AuditAction::Inbox, name, &detail)) }
 }
 
-fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Option<AuditStep> {
+fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Option<AuditDraft> {
     let name = state.inboxes.name_of(inbox)?;
     Some(if unregister {
         step(AuditAction::Inbox, name, "unregistered")
@@ -139,7 +140,7 @@ fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Optio
     })
 }
 
-fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<AuditStep> {
+fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<AuditDraft> {
     match body {
         InboxAction::Configure { is_pool, rules, seal } => registration_step(state, name, *is_pool, *rules, seal),
         InboxAction::Retry { .. } => Some(step(AuditAction::Retry, name, "")),
@@ -148,7 +149,7 @@ fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxCha
     }
 }
 
-fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<AuditStep> {
+fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<AuditDraft> {
     match body {
         HistoryAction::Retain { retention } if *retention == state.inboxes.retention_of(*inbox) => None,
         HistoryAction::Retain { retention: None } => Some(step(AuditAction::Inbox, name, "retains by default")),
@@ -167,12 +168,12 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
         // The outcome counts places, not images, so the count is set here.
         HistoryAction::Erase { record, .. } if name.is_empty() => {
             let is_new = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
-            if is_new { Some(AuditStep { images: 1, ..step(AuditAction::Erase, "", "") }) } else { None }
+            if is_new { Some(AuditDraft { images: 1, ..step(AuditAction::Erase, "", "") }) } else { None }
         }
         HistoryAction::Erase { .. } => Some(step(AuditAction::Erase, name, "")),
         HistoryAction::EraseAll { order, .. } => Some(step(AuditAction::Erase, name, order)),
         HistoryAction::NoteErasure { order, images } => {
-            Some(AuditStep { images: *images, is_total: true, ..step(AuditAction::Erase, "", order) })
+            Some(AuditDraft { images: *images, is_running_total: true, ..step(AuditAction::Erase, "", order) })
         }
         // The detail omits the place, so that undos merge into one event and cannot push all others out of the trail.
         HistoryAction::Undo { reviewer, result, .. } => {
@@ -192,7 +193,7 @@ fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &H
     }
 }
 
-fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep> {
+fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditDraft> {
     let new = &*change.route;
     let old = state.routes.rules().get(&new.name);
     if change.revision != state.routes.revision() || change.is_removed && old.is_none() {
@@ -210,9 +211,9 @@ fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep
     if detail.is_empty() { None } else { Some(step(AuditAction::Route, &new.name, &detail)) }
 }
 
-impl AuditStep {
+impl AuditDraft {
     /// Adds the number of images from the outcome. Returns `None` if the record had no effect.
-    pub(crate) fn with_outcome(mut self, outcome: &ApplyOutcome) -> Option<AuditStep> {
+    pub(crate) fn with_outcome(mut self, outcome: &ApplyOutcome) -> Option<AuditDraft> {
         let images = match outcome {
             ApplyOutcome::Ignored
             | ApplyOutcome::Nothing
@@ -225,12 +226,12 @@ impl AuditStep {
         if self.images == 0 {
             self.images = images;
         }
-        if self.images > 0 || self.is_total || !self.action.counts_images() { Some(self) } else { None }
+        if self.images > 0 || self.is_running_total || !self.action.counts_images() { Some(self) } else { None }
     }
 }
 
-fn step(action: AuditAction, subject: &str, detail: &str) -> AuditStep {
-    AuditStep { action, subject: subject.to_owned(), detail: detail.to_owned(), images: 0, is_total: false }
+fn step(action: AuditAction, subject: &str, detail: &str) -> AuditDraft {
+    AuditDraft { action, subject: subject.to_owned(), detail: detail.to_owned(), images: 0, is_running_total: false }
 }
 
 fn named(name: &str, value: Option<impl Display>) -> Option<String> {

@@ -75,7 +75,7 @@ impl EraseSchedule {
     }
 
     /// An unclaimed copy or a spare was dropped. Soon after an erasure, that needs another pass.
-    pub fn on_stray(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
+    pub fn on_surplus_dropped(&mut self, chunks: &mut ChunkStore, now: Timestamp) {
         if now < self.strays_until {
             self.overwritten_upto = self.overwritten_upto.min(LogIndex(self.last_erasure.0 - 1));
             self.schedule_pass(chunks, now);

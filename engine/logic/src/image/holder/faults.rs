@@ -49,7 +49,7 @@ impl HolderStage {
         match read {
             Ok(()) => {
                 self.spares.free(&mut self.chunks, id);
-                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono);
+                return self.erase_schedule.on_surplus_dropped(&mut self.chunks, cx.now.mono);
             }
             Err(ChunkReadError::Refused) => return,
             Err(ChunkReadError::Corrupt) => {

@@ -102,7 +102,7 @@ impl DriveScans {
 
     fn begin(cursor: &ScrubCursor, drives: &Drives) -> DriveScans {
         let scans = drives.stored().map(|(drive, _)| {
-            let noted = cursor.positions.iter().find(|place| drive_of(place.file) == drive);
+            let noted = cursor.positions.iter().find(|position| drive_of(position.file) == drive);
             let next = noted.copied().unwrap_or(BlockPosition { file: first_file(drive), block: 0 });
             DriveScan { next, burst_bytes: 0, reads: Vec::new(), refused: Vec::new(), is_done: false }
         });

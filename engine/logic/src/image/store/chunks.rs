@@ -268,11 +268,11 @@ impl ChunkStore {
     ) -> (Slot, ReadPurpose, Result<Body, ChunkReadError>) {
         let (slot, purpose) = self.reads.remove(&ticket).expect("a completion of what was asked for");
         let read = self.check_read(cx, &slot, purpose, result);
-        let place = (slot.extent.file, slot.extent.block);
-        let pin = self.pins.get_mut(&place).expect("a read pins its extent");
+        let position = (slot.extent.file, slot.extent.block);
+        let pin = self.pins.get_mut(&position).expect("a read pins its extent");
         pin.readers -= 1;
         if pin.readers == 0
-            && let Some(extent) = self.pins.remove(&place).expect("it was there a line above").pending_free
+            && let Some(extent) = self.pins.remove(&position).expect("it was there a line above").pending_free
         {
             self.drives.free(extent);
         }
@@ -348,7 +348,7 @@ impl ChunkStore {
         if self.writing.values().flatten().any(|(id, _)| is_moved(*id)) {
             return Vec::new();
         }
-        let Some(blocks) = self.drives.give_up() else { return Vec::new() };
+        let Some(blocks) = self.drives.fail_pending_allocation() else { return Vec::new() };
         let is_draining = self.drives.draining().is_some();
         let (unplaceable, waiting) =
             std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(|(id, body)| {

@@ -269,7 +269,7 @@ impl Drives {
 
     /// Whether the pass has skipped no file of those drives.
     pub fn was_pass_complete(&self) -> bool {
-        !self.writable().any(|space| space.overwriter.has_refused())
+        !self.writable().any(|space| space.overwriter.has_skipped_files())
     }
 
     /// The free blocks to overwrite now. Ask until there are none. A chunk that finds no space gets its answer first.
@@ -351,11 +351,11 @@ impl Drives {
 
     /// Gives up the pending allocation if no drive can satisfy it. Returns the extent size, in blocks, that fits
     /// nowhere.
-    pub fn give_up(&mut self) -> Option<u32> {
+    pub fn fail_pending_allocation(&mut self) -> Option<u32> {
         if !self.is_exhausted() {
             return None;
         }
-        self.drives.iter_mut().filter_map(|drive| drive.writable()?.give_up()).max()
+        self.drives.iter_mut().filter_map(|drive| drive.writable()?.fail_pending_allocation()).max()
     }
 
     fn available_blocks(&self) -> u64 {
@@ -454,9 +454,12 @@ mod tests {
             drives.has_space_for(3 * u64::from(FILE_BLOCKS)) && !drives.has_space_for(3 * u64::from(FILE_BLOCKS) + 1)
         );
         for chunk in 0..3 * FILE_BLOCKS / 256 {
-            assert!(write(&mut drives).is_some() && drives.give_up().is_none(), "chunk {chunk}");
+            assert!(write(&mut drives).is_some() && drives.fail_pending_allocation().is_none(), "chunk {chunk}");
         }
-        assert_eq!((write(&mut drives), drives.give_up(), drives.available_bytes()), (None, Some(256), 0));
+        assert_eq!(
+            (write(&mut drives), drives.fail_pending_allocation(), drives.available_bytes()),
+            (None, Some(256), 0)
+        );
         drives.free(Extent { file: FileId(1), block: 0, blocks: 256 });
         assert_eq!(write(&mut drives), Some(0));
     }

@@ -69,7 +69,7 @@ impl Overwriter {
     }
 
     /// Whether the pass had to leave out a file.
-    pub fn has_refused(&self) -> bool {
+    pub fn has_skipped_files(&self) -> bool {
         !self.refused.is_empty()
     }
 
@@ -243,8 +243,8 @@ mod tests {
         overwriter.mark_erased(extent(0, 1));
         overwriter.next_batch(&files, Timestamp::from_micros(0), false);
         overwriter.on_batch_done(FILE, false, Timestamp::from_micros(0));
-        assert!(overwriter.is_idle() && overwriter.has_refused());
+        assert!(overwriter.is_idle() && overwriter.has_skipped_files());
         overwriter.begin_pass();
-        assert_eq!((finish(&mut overwriter, &files), overwriter.has_refused()), (vec![0, 1], false));
+        assert_eq!((finish(&mut overwriter, &files), overwriter.has_skipped_files()), (vec![0, 1], false));
     }
 }

@@ -460,7 +460,7 @@ impl DriveSpace {
 
     /// Gives up the pending allocation if nothing can satisfy it now. Returns the extent size, in blocks, that does not
     /// fit.
-    pub fn give_up(&mut self) -> Option<u32> {
+    pub fn fail_pending_allocation(&mut self) -> Option<u32> {
         if self.is_exhausted() { Some(std::mem::take(&mut self.needed_blocks)) } else { None }
     }
 

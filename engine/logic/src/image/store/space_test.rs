@@ -144,7 +144,7 @@ fn full_file_is_closed_when_its_writes_are_done_and_its_table_names_what_is_ther
 fn closed_file_is_opened_again_when_enough_of_it_is_free() {
     let (mut space, used) = full_file();
     assert_eq!((used.len(), space.take_action()), (64, None), "it is full");
-    assert_eq!((space.allocate(1, true), space.take_action(), space.give_up()), (None, None, Some(1)));
+    assert_eq!((space.allocate(1, true), space.take_action(), space.fail_pending_allocation()), (None, None, Some(1)));
     for slot in &used[..8] {
         space.free(slot.extent);
     }
@@ -156,14 +156,18 @@ fn closed_file_is_opened_again_when_enough_of_it_is_free() {
 fn last_space_in_closed_files_is_used_when_a_chunk_needs_it() {
     let (mut space, used) = full_file();
     space.free(used[7].extent);
-    assert_eq!((space.take_action(), space.give_up()), (None, None), "a little is not worth it");
+    assert_eq!((space.take_action(), space.fail_pending_allocation()), (None, None), "a little is not worth it");
     assert_eq!((space.allocate(257, false), space.take_action()), (None, None), "there are only 256");
     assert_eq!(space.allocate(2, true), None);
-    assert_eq!((space.give_up(), space.take_action()), (None, Some(FileAction::Open(FileId(1)))));
+    assert_eq!((space.fail_pending_allocation(), space.take_action()), (None, Some(FileAction::Open(FileId(1)))));
     space.on_file_opened(FileId(1));
     assert!(space.allocate(2, true).is_some());
     assert_eq!((space.allocate(257, false), space.take_action()), (None, None));
-    assert_eq!((space.give_up(), space.give_up()), (Some(257), None), "only the large chunk has no room");
+    assert_eq!(
+        (space.fail_pending_allocation(), space.fail_pending_allocation()),
+        (Some(257), None),
+        "only the large chunk has no room"
+    );
 }
 
 #[test]
@@ -269,7 +273,7 @@ fn file_whose_holes_cannot_be_allocated_is_not_free_until_the_disk_has_more() {
     assert_eq!(space.take_action(), Some(FileAction::Open(FileId(1))));
     space.on_file_unallocated(FileId(1));
     assert_eq!(space.take_action(), None);
-    assert_eq!((space.available_blocks(), space.give_up()), (0, Some(1)));
+    assert_eq!((space.available_blocks(), space.fail_pending_allocation()), (0, Some(1)));
     space.on_free_space(filesystem(FILE_BYTES));
     assert_eq!(space.take_action(), Some(FileAction::Open(FileId(1))));
     space.on_file_opened(FileId(1));

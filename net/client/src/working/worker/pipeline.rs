@@ -118,7 +118,7 @@ impl AsyncWorker {
 
     /// False if the jobs were given back. Those that were leased ahead have no `guard` yet.
     pub(super) async fn admit(&mut self, jobs: &[Job], guard: Option<JobGuard>) -> Result<bool, ClientError> {
-        if jobs[0].is_shared {
+        if jobs[0].expiry_costs_no_attempt {
             self.session.wake_prefetcher()?;
         }
         let mut guard = if let Some(guard) = guard { guard } else { JobGuard::begin(self.runtime).await };

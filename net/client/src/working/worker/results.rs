@@ -35,7 +35,7 @@ impl AsyncWorker {
     /// called again.
     pub async fn finish(&mut self, job: &Job, mut outcome: Outcome) -> Result<Ending, SendError> {
         self.check_own(job)?;
-        if job.unread.is_some() || outcome.is_empty() {
+        if job.read_failure.is_some() || outcome.is_empty() {
             return Ok(self.done(job).await?);
         }
         if !self.needs_copy(job, &outcome) {
@@ -159,10 +159,11 @@ impl AsyncWorker {
 
     async fn upload_of(&mut self, job: &Job, outcome: &Outcome) -> Result<OutcomeUpload, Fault> {
         let receivers = self.results.as_ref().map(|results| results.receivers.clone()).unwrap_or_default();
-        let terms = UploadSettings { pool: self.pool.name.clone(), receivers, reveals_details: self.reveals_details };
+        let settings =
+            UploadSettings { pool: self.pool.name.clone(), receivers, reveals_details: self.reveals_details };
         let job = job.clone();
         let outcome = outcome.clone();
-        self.runtime.offload(!outcome.is_in_memory(), move || OutcomeUpload::new(&job, &outcome, &terms)).await
+        self.runtime.offload(!outcome.is_in_memory(), move || OutcomeUpload::new(&job, &outcome, &settings)).await
     }
 
     async fn offer(&mut self, upload: &mut OutcomeUpload) -> Result<(), SendError> {

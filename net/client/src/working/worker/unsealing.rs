@@ -61,13 +61,13 @@ impl AsyncWorker {
     fn begin_reading(&self, job: &mut Job) -> Result<(), ClientError> {
         self.check_own(job)?;
         self.on_activity(JobActivity::Waiting);
-        job.unread = Some(Ending::Superseded);
+        job.read_failure = Some(Ending::Superseded);
         Ok(())
     }
 
     async fn end_reading(&mut self, job: &mut Job, copied: InnerHead) -> Result<Option<Ending>, ClientError> {
         self.on_activity(JobActivity::Working);
-        job.unread = match copied {
+        job.read_failure = match copied {
             Ok(None) => None,
             Ok(Some(opened)) => {
                 let outer = std::mem::replace(&mut job.head, opened);
@@ -76,7 +76,7 @@ impl AsyncWorker {
             }
             Err(error) => Some(self.on_unread(job, error).await?),
         };
-        Ok(job.unread.clone())
+        Ok(job.read_failure.clone())
     }
 }
 

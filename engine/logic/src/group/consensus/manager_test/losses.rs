@@ -84,9 +84,9 @@ fn log_that_was_put_back_to_an_old_copy_is_repaired_as_soon_as_a_leader_counts_o
             let Effect::Send { to, message: PeerMessage::LogRepairQuery { nonce, last }, .. } = effect else {
                 panic!("{effect:?}")
             };
-            let told = world.node(to.node.0).up().on_repair_query(NodeId(3), nonce, last);
-            let Some(PeerMessage::LogRepairReply { nonce, term, last_term, last, is_leader, voters }) = told else {
-                panic!("{told:?}")
+            let reply = world.node(to.node.0).up().on_repair_query(NodeId(3), nonce, last);
+            let Some(PeerMessage::LogRepairReply { nonce, term, last_term, last, is_leader, voters }) = reply else {
+                panic!("{reply:?}")
             };
             let answer = RepairReply { term, log_end: (last_term, last), leads: is_leader, voters };
             world.node(3).up().on_repair_reply(to.node, nonce, answer);

@@ -379,7 +379,7 @@ impl RaftTestCluster {
                 );
             }
             PeerMessage::FollowLog { after, restarts } => manager.on_follow(sender, after, restarts),
-            PeerMessage::LogEntries { entries } => manager.on_passed(sender, entries, &mut effects),
+            PeerMessage::LogEntries { entries } => manager.on_entries_relayed(sender, entries, &mut effects),
             other => panic!("unexpected {other:?}"),
         }
         for effect in effects {

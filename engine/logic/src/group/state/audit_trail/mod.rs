@@ -16,12 +16,12 @@ const PAUSE_MS_MAX: u64 = 10 * 60_000;
 
 /// What one record has done.
 #[derive(Debug)]
-pub(crate) struct AuditStep {
+pub(crate) struct AuditDraft {
     pub action: AuditAction,
     pub subject: String,
     pub detail: String,
     pub images: u64,
-    pub is_total: bool, // `images` includes those of the earlier steps
+    pub is_running_total: bool, // `images` includes those of the earlier steps
 }
 
 /// A bounded log of audit events.
@@ -72,7 +72,7 @@ impl AuditTrail {
     }
 
     /// Adds the step of a record to the event that it continues or repeats, or else begins one.
-    pub(crate) fn add(&mut self, record: LogIndex, now: WallTime, by: &Author, mut step: AuditStep) {
+    pub(crate) fn add(&mut self, record: LogIndex, now: WallTime, by: &Author, mut step: AuditDraft) {
         let time_ms = now.as_millis();
         step.detail.truncate(step.detail.floor_char_boundary(DETAIL_BYTES_MAX));
         let action = step.action.as_str();
@@ -95,8 +95,11 @@ impl AuditTrail {
         });
         event.last_record = record;
         event.last_ms = time_ms;
-        event.images =
-            if step.is_total { event.images.max(step.images) } else { event.images.saturating_add(step.images) };
+        event.images = if step.is_running_total {
+            event.images.max(step.images)
+        } else {
+            event.images.saturating_add(step.images)
+        };
         self.events.insert(event.record, event);
         while self.events.len() > sized(EVENTS_MAX, 12)
             && let Some(oldest) = self.events.keys().next().copied().and_then(|first| self.events.remove(first))

@@ -129,20 +129,20 @@ impl<'a> CopyPlacement<'a> {
     }
 
     /// The position of a holder on a full node that this member can replace, without the image losing a zone.
-    pub fn full_holder_to_replace(&self, whole: &[Holder], member: &Member) -> Option<usize> {
+    pub fn full_holder_to_replace(&self, complete: &[Holder], member: &Member) -> Option<usize> {
         if member.weight == 0
             || fill_level(self.capacities, member.node) != FillLevel::Low
-            || whole.iter().any(|holder| holder.address.node == member.node)
+            || complete.iter().any(|holder| holder.address.node == member.node)
         {
             return None;
         }
         let is_staying = |holder: &Holder| self.members.is_staying(holder);
         let keeps_zones = |leaving: &Holder| {
             let others: Vec<Holder> =
-                whole.iter().filter(|other| *other != leaving && is_staying(other)).copied().collect();
+                complete.iter().filter(|other| *other != leaving && is_staying(other)).copied().collect();
             self.only_zone(&others) != Some(&member.zone) || self.only_zone(&[*leaving]) == Some(&member.zone)
         };
-        whole.iter().position(|holder| self.is_on_full(holder) && is_staying(holder) && keeps_zones(holder))
+        complete.iter().position(|holder| self.is_on_full(holder) && is_staying(holder) && keeps_zones(holder))
     }
 
     /// Whether this holder has the image, and no new copy is under way.
@@ -160,19 +160,19 @@ impl<'a> CopyPlacement<'a> {
 
     /// Adds `new` as a holder that is fetching the image. `None` if that copy is not needed.
     pub fn begin_copy(&self, holders: &HolderList, new: Holder, replaced: Option<&Holder>) -> Option<HolderChange> {
-        let whole = &holders.complete;
+        let complete = &holders.complete;
         // An incoming holder that is down stays listed: it may have all bytes already.
         let (mut incoming, released): (Vec<Holder>, Vec<Holder>) =
             holders.incoming.iter().partition(|holder| self.members.is_staying(holder));
-        let is_new = whole.iter().chain(&incoming).all(|holder| holder.address.node != new.address.node);
-        let has_free_slot = incoming.len() < HOLDERS_MAX && !whole.is_empty();
-        let is_needed = self.deficit_after_copies(holders).is_some_and(|deficit| self.fixes(deficit, whole, &new))
+        let is_new = complete.iter().chain(&incoming).all(|holder| holder.address.node != new.address.node);
+        let has_free_slot = incoming.len() < HOLDERS_MAX && !complete.is_empty();
+        let is_needed = self.deficit_after_copies(holders).is_some_and(|deficit| self.fixes(deficit, complete, &new))
             || replaced.is_some_and(|replaced| self.needs_replacement(holders, replaced));
         if !(is_new && has_free_slot && is_needed) {
             return None;
         }
         incoming.push(new);
-        Some(HolderChange { holders: HolderList { complete: whole.clone(), incoming }, released })
+        Some(HolderChange { holders: HolderList { complete: complete.clone(), incoming }, released })
     }
 
     /// Makes `new` a complete holder, in place of one that is gone, leaving, replaced, or in a crowded zone. So an
@@ -228,14 +228,14 @@ impl<'a> CopyPlacement<'a> {
     }
 
     /// Whether a copy on this core is what the image lacks.
-    fn fixes(&self, deficit: Deficit<'_>, whole: &[Holder], holder: &Holder) -> bool {
+    fn fixes(&self, deficit: Deficit<'_>, complete: &[Holder], holder: &Holder) -> bool {
         match deficit {
             Deficit::FreeSpace => {
                 self.members.is_up(holder)
                     && self
                         .members
                         .member_of(holder)
-                        .is_some_and(|member| self.full_holder_to_replace(whole, member).is_some())
+                        .is_some_and(|member| self.full_holder_to_replace(complete, member).is_some())
             }
             Deficit::Copy => true,
             Deficit::CopyOutside(zone) => self.members.is_staying(holder) && self.only_zone(&[*holder]) != Some(zone),
@@ -246,21 +246,22 @@ impl<'a> CopyPlacement<'a> {
     /// all the receiver's home.
     fn replaced(
         &self,
-        whole: &[Holder],
+        complete: &[Holder],
         deficit: Deficit<'_>,
         new: &Holder,
         home: impl FnOnce() -> Option<NodeId>,
     ) -> Option<usize> {
         if matches!(deficit, Deficit::FreeSpace) {
-            return self.full_holder_to_replace(whole, self.members.member_of(new)?);
+            return self.full_holder_to_replace(complete, self.members.member_of(new)?);
         }
-        let gone = whole.iter().position(|holder| !self.members.is_living(holder));
-        let unwanted = gone.or_else(|| whole.iter().position(|holder| !self.members.is_staying(holder)));
+        let gone = complete.iter().position(|holder| !self.members.is_living(holder));
+        let unwanted = gone.or_else(|| complete.iter().position(|holder| !self.members.is_staying(holder)));
         if unwanted.is_some() || matches!(deficit, Deficit::Copy) {
             return unwanted;
         }
         let home = home();
-        (0..whole.len()).min_by_key(|&at| (self.members.is_up(&whole[at]), Some(whole[at].address.node) == home))
+        (0..complete.len())
+            .min_by_key(|&at| (self.members.is_up(&complete[at]), Some(complete[at].address.node) == home))
     }
 
     fn is_on_full(&self, holder: &Holder) -> bool {

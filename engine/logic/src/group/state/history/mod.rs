@@ -16,7 +16,7 @@ use proto::snapshot::FinisherItem;
 use proto::time::{LogTime, WallTime};
 
 pub(crate) use self::archives::Archives;
-use super::shared::{Amount, ApplyContext, CowMap, Place};
+use super::shared::{Amount, ApplyContext, CowMap, InboxPlace};
 use crate::io::table::PackedTable;
 
 /// Inbox, place, record, and when it was received: by log time, and in seconds by the leader's wall clock. The order is
@@ -28,7 +28,7 @@ type RetainedRow = [u64; 5];
 #[derive(Clone, Debug, Default)]
 pub struct RetainedImages {
     table: PackedTable<2, 5>,
-    finishers: CowMap<Place, String>, // only reviewers, so other images cost nothing
+    finishers: CowMap<InboxPlace, String>, // only reviewers, so other images cost nothing
     default_retention: Duration,
     archives: Archives,
     by_age: PackedTable<3, 3>, // inbox, log time, place: a pool's images are received in any order
@@ -102,19 +102,19 @@ impl RetainedImages {
         self.inboxes.get(&inbox).copied().unwrap_or_default()
     }
 
-    pub(crate) fn record_at(&self, at: Place) -> Option<LogIndex> {
+    pub(crate) fn record_at(&self, at: InboxPlace) -> Option<LogIndex> {
         let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| LogIndex(row[2]))
     }
 
     /// When a retained image was received, by the leader's wall clock.
-    pub(crate) fn received_wall_time(&self, at: Place) -> Option<WallTime> {
+    pub(crate) fn received_wall_time(&self, at: InboxPlace) -> Option<WallTime> {
         let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| WallTime::from_millis(row[4].saturating_mul(1000)))
     }
 
     /// When a retained image was received, by log time.
-    pub(crate) fn received_at(&self, at: Place) -> Option<LogTime> {
+    pub(crate) fn received_at(&self, at: InboxPlace) -> Option<LogTime> {
         let (inbox, place) = at;
         self.table.get([inbox.0, place.0]).map(|row| LogTime::from_millis(row[3]))
     }
@@ -140,7 +140,7 @@ impl RetainedImages {
     }
 
     /// The reviewer who has finished a retained image.
-    pub fn finisher_of(&self, place: Place) -> Option<&String> {
+    pub fn finisher_of(&self, place: InboxPlace) -> Option<&String> {
         self.finishers.get(&place)
     }
 
@@ -158,14 +158,14 @@ impl RetainedImages {
     }
 
     /// Retains an image. Call `schedule` afterwards, as after `remove`.
-    pub(crate) fn insert(&mut self, at: Place, record: LogIndex, length: u64, now: ApplyContext) {
+    pub(crate) fn insert(&mut self, at: InboxPlace, record: LogIndex, length: u64, context: ApplyContext) {
         let (inbox, place) = at;
-        let row = [inbox.0, place.0, record.0, now.log_time.as_millis(), now.wall_time.as_millis() / 1000];
+        let row = [inbox.0, place.0, record.0, context.log_time.as_millis(), context.wall_time.as_millis() / 1000];
         self.table.insert(row);
         self.index(row, length);
     }
 
-    pub(crate) fn remove(&mut self, at: Place, length: u64) {
+    pub(crate) fn remove(&mut self, at: InboxPlace, length: u64) {
         let (inbox, place) = at;
         let row = self.table.remove([inbox.0, place.0]).expect("the caller found it");
         self.by_age.remove([inbox.0, row[3], place.0]);
@@ -226,7 +226,7 @@ impl RetainedImages {
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],
-        check: impl Fn(Place, LogIndex) -> Option<u64>,
+        check: impl Fn(InboxPlace, LogIndex) -> Option<u64>,
     ) -> Option<(u64, Vec<RetainedRow>)> {
         let (stamp, rows) = self.table.push_page(bytes)?;
         for &row @ [inbox, place, record, ..] in &rows {

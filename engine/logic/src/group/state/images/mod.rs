@@ -108,7 +108,7 @@ impl ImageTable {
     }
 
     /// Whether this core is getting the bytes of this record.
-    pub fn is_coming(&self, index: LogIndex, holder: &Holder) -> bool {
+    pub fn is_incoming(&self, index: LogIndex, holder: &Holder) -> bool {
         self.get(index).is_some_and(|entry| entry.holders.incoming.contains(holder))
     }
 

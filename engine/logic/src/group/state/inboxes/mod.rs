@@ -24,7 +24,7 @@ use proto::time::LogTime;
 
 use self::deleted::RecentDeletions;
 pub(crate) use self::inbox::StoredInbox;
-use super::shared::{CowMap, Place, id_at};
+use super::shared::{CowMap, InboxPlace, id_at};
 use crate::io::mutant::Mutant;
 use crate::io::table::PackedTable;
 
@@ -182,7 +182,7 @@ impl InboxTable {
         rows.map(|[_, place, record]| (InboxSeq(place), LogIndex(record)))
     }
 
-    pub(crate) fn record_at(&self, at: Place) -> Option<LogIndex> {
+    pub(crate) fn record_at(&self, at: InboxPlace) -> Option<LogIndex> {
         let (inbox, place) = at;
         self.places.get([inbox.0, place.0]).map(|[_, _, record]| LogIndex(record))
     }
@@ -246,7 +246,7 @@ impl InboxTable {
     }
 
     /// Puts an image at a place that was given before.
-    pub(crate) fn insert(&mut self, at: Place, record: LogIndex, length: u64) {
+    pub(crate) fn insert(&mut self, at: InboxPlace, record: LogIndex, length: u64) {
         let (id, place) = at;
         let inbox = self.inbox_mut(id);
         inbox.images += 1;
@@ -255,7 +255,7 @@ impl InboxTable {
     }
 
     /// Advances `acked` past the first image of the queue, which keeps its place. Returns its record.
-    pub(crate) fn dequeue(&mut self, place: Place) -> LogIndex {
+    pub(crate) fn dequeue(&mut self, place: InboxPlace) -> LogIndex {
         let record = self.record_at(place).expect("the caller found an image");
         let inbox = self.inbox_mut(place.0);
         inbox.acked = place.1;
@@ -264,7 +264,7 @@ impl InboxTable {
     }
 
     /// Empties a place. `release` gets its record, and returns the image's length.
-    pub(crate) fn remove(&mut self, at: Place, release: impl FnOnce(LogIndex) -> u64) {
+    pub(crate) fn remove(&mut self, at: InboxPlace, release: impl FnOnce(LogIndex) -> u64) {
         let (id, place) = at;
         let [.., record] = self.places.remove([id.0, place.0]).expect("the caller found an image");
         let inbox = self.inbox_mut(id);
@@ -365,7 +365,7 @@ impl InboxTable {
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],
-        is_dispatched: impl Fn(Place) -> bool,
+        is_dispatched: impl Fn(InboxPlace) -> bool,
     ) -> Option<(u64, Vec<[u64; 3]>)> {
         let (stamp, rows) = self.places.push_page(bytes)?;
         for rows in rows.chunk_by(|one, next| one[0] == next[0]) {

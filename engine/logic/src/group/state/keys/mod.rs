@@ -19,13 +19,13 @@ use proto::time::WallTime;
 
 use super::shared::ApplyOutcome;
 use crate::io::mutant::grants_max;
-use crate::io::view::{GrantMap, KeyTerms};
+use crate::io::view::{GrantMap, RestrictionMap};
 
-/// The grants and restrictions of all keys. A key in `terms` is always in `grants`. A clone shares both maps.
+/// The grants and restrictions of all keys. A key in `restrictions` is always in `grants`. A clone shares both maps.
 #[derive(Clone, Debug, Default)]
 pub struct KeyTable {
     grants: Arc<GrantMap>,
-    terms: Arc<KeyTerms>,
+    restrictions: Arc<RestrictionMap>,
 }
 
 impl KeyTable {
@@ -35,8 +35,8 @@ impl KeyTable {
     }
 
     /// Which keys are restricted or derived.
-    pub fn terms(&self) -> &Arc<KeyTerms> {
-        &self.terms
+    pub fn restrictions(&self) -> &Arc<RestrictionMap> {
+        &self.restrictions
     }
 
     /// The grants after that of `after`, in the order of their keys. Revoked tokens are left out.
@@ -72,7 +72,8 @@ impl KeyTable {
         if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
             return Some(format!("{}, which cannot be undone: make a new one with `helio keys`", Reason::KeyRevoked));
         }
-        if grant.administer && self.terms.get(&grant.key).is_some_and(|terms| terms.is_restricted) {
+        if grant.administer && self.restrictions.get(&grant.key).is_some_and(|restrictions| restrictions.is_restricted)
+        {
             return Some(
                 "a restricted key cannot become an administrator's: make a new one with `helio keys`".to_owned(),
             );
@@ -101,19 +102,19 @@ impl KeyTable {
     pub(crate) fn restrict(&mut self, grant: &Grant, now: WallTime) -> ApplyOutcome {
         let key = grant.key;
         let outcome = self.grant(grant, now);
-        let former = self.terms.get(&key).copied().unwrap_or_default();
+        let former = self.restrictions.get(&key).copied().unwrap_or_default();
         if outcome == ApplyOutcome::Changed && !former.is_restricted {
-            Arc::make_mut(&mut self.terms).insert(key, KeyRestrictions { key, is_restricted: true, ..former });
+            Arc::make_mut(&mut self.restrictions).insert(key, KeyRestrictions { key, is_restricted: true, ..former });
             self.revoke_derived(key, now);
         }
         outcome
     }
 
     /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
-    pub(crate) fn revoke(&mut self, key: KeyId, now: WallTime) -> ApplyOutcome {
+    pub(crate) fn forget_grant(&mut self, key: KeyId, now: WallTime) -> ApplyOutcome {
         if self.grants.contains_key(&key) {
             Arc::make_mut(&mut self.grants).remove(&key);
-            Arc::make_mut(&mut self.terms).remove(&key);
+            Arc::make_mut(&mut self.restrictions).remove(&key);
             self.revoke_derived(key, now);
         }
         ApplyOutcome::Changed
@@ -130,23 +131,28 @@ impl KeyTable {
     }
 
     /// Adds a key's restrictions from a snapshot. `None` unless the key has a grant, and no restrictions yet.
-    pub(crate) fn restore_terms(&mut self, terms: KeyRestrictions) -> Option<()> {
-        let is_new = self.grants.contains_key(&terms.key) && !self.terms.contains_key(&terms.key);
+    pub(crate) fn restore_restrictions(&mut self, restrictions: KeyRestrictions) -> Option<()> {
+        let is_new = self.grants.contains_key(&restrictions.key) && !self.restrictions.contains_key(&restrictions.key);
         if !is_new {
             return None;
         }
-        Arc::make_mut(&mut self.terms).insert(terms.key, terms);
+        Arc::make_mut(&mut self.restrictions).insert(restrictions.key, restrictions);
         Some(())
     }
 
     /// Revokes the keys that are derived from this one.
     fn revoke_derived(&mut self, parent: KeyId, now: WallTime) {
-        self.revoke_matching(now, |terms| terms.parent == Some(parent));
+        self.revoke_matching(now, |restrictions| restrictions.parent == Some(parent));
     }
 
     /// Revokes the keys whose restrictions match. Returns how many match, including those revoked before.
     fn revoke_matching(&mut self, now: WallTime, matches: impl Fn(&KeyRestrictions) -> bool) -> usize {
-        let keys: Vec<KeyId> = self.terms.values().filter(|terms| matches(terms)).map(|terms| terms.key).collect();
+        let keys: Vec<KeyId> = self
+            .restrictions
+            .values()
+            .filter(|restrictions| matches(restrictions))
+            .map(|restrictions| restrictions.key)
+            .collect();
         for &key in &keys {
             if !self.grants[&key].is_revoked() {
                 let revoked = self.revocation(key, now);

@@ -30,7 +30,7 @@ impl KeyTable {
 
     fn derive(&mut self, record: &SignIn, link: Option<KeyId>, now: WallTime) -> ApplyOutcome {
         let &SignIn { key, by, is_by_certificate, .. } = record;
-        let inherited = self.terms.get(&by).copied().unwrap_or_default();
+        let inherited = self.restrictions.get(&by).copied().unwrap_or_default();
         if inherited.parent.is_some() {
             return ApplyOutcome::Denied(
                 Refusal::NotPermitted,
@@ -44,64 +44,73 @@ impl KeyTable {
         };
         let latest_ms = if parent.until_ms == 0 { u64::MAX } else { parent.until_ms };
         let until_ms = (now + Duration::from_millis(SIGN_IN_MS)).as_millis().min(latest_ms);
-        let terms = KeyRestrictions { key, parent: Some(by), link, ..inherited };
-        self.add_derived(Grant { key, until_ms, ..parent }, terms, now)
+        let restrictions = KeyRestrictions { key, parent: Some(by), link, ..inherited };
+        self.add_derived(Grant { key, until_ms, ..parent }, restrictions, now)
     }
 
     fn redeem(&mut self, link: KeyId, key: KeyId, now: WallTime) -> ApplyOutcome {
-        let Some(&link_terms) = self.terms.get(&link).filter(|terms| terms.is_link() && key != link) else {
+        let Some(&link_restrictions) =
+            self.restrictions.get(&link).filter(|restrictions| restrictions.is_link() && key != link)
+        else {
             return ApplyOutcome::Denied(Refusal::NotPermitted, "this is no sign-in link: `helio console` prints one");
         };
-        let terms = KeyRestrictions { key, ..link_terms };
+        let restrictions = KeyRestrictions { key, ..link_restrictions };
         let grant = Grant { key, ..Grant::clone(&self.grants[&link]) };
-        let is_repeated = self.terms.get(&key) == Some(&terms);
+        let is_repeated = self.restrictions.get(&key) == Some(&restrictions);
         if !is_repeated && !is_valid(&grant, now) {
             return ENDED;
         }
-        let outcome = self.add_derived(grant, terms, now);
+        let outcome = self.add_derived(grant, restrictions, now);
         if outcome == ApplyOutcome::Changed {
-            self.revoke_matching(now, |terms| terms.key == link);
+            self.revoke_matching(now, |restrictions| restrictions.key == link);
         }
         outcome
     }
 
     fn sign_out(&mut self, by: KeyId, key: KeyId, now: WallTime) -> ApplyOutcome {
-        let is_named = |terms: &KeyRestrictions| terms.key == key || terms.link == Some(key);
-        let is_own = |terms: &KeyRestrictions| terms.parent.is_some_and(|parent| by == parent || by == terms.key);
-        match self.revoke_matching(now, |terms| is_named(terms) && is_own(terms)) {
+        let is_named = |restrictions: &KeyRestrictions| restrictions.key == key || restrictions.link == Some(key);
+        let is_own = |restrictions: &KeyRestrictions| {
+            restrictions.parent.is_some_and(|parent| by == parent || by == restrictions.key)
+        };
+        match self.revoke_matching(now, |restrictions| is_named(restrictions) && is_own(restrictions)) {
             0 => ApplyOutcome::Denied(Refusal::BadRequest, "this key has no such sign-in"),
             _ => ApplyOutcome::Changed,
         }
     }
 
-    fn add_derived(&mut self, grant: Grant, terms: KeyRestrictions, now: WallTime) -> ApplyOutcome {
+    fn add_derived(&mut self, grant: Grant, restrictions: KeyRestrictions, now: WallTime) -> ApplyOutcome {
         // A repeated record must not revive a key that has ended since.
-        if self.terms.get(&grant.key) == Some(&terms) {
+        if self.restrictions.get(&grant.key) == Some(&restrictions) {
             return ApplyOutcome::Nothing;
         }
         if self.grants.contains_key(&grant.key) {
             return ApplyOutcome::Denied(Refusal::BadRequest, "this token is taken: draw another one");
         }
-        if let Some(key) = self.key_to_evict(&terms) {
-            self.revoke(key, now);
+        if let Some(key) = self.key_to_evict(&restrictions) {
+            self.forget_grant(key, now);
         }
         if self.is_full_for(grant.key) {
             let text = "the cluster knows too many keys: revoke some with `helio keys revoke`";
             return ApplyOutcome::Denied(Refusal::BadRequest, text);
         }
-        Arc::make_mut(&mut self.terms).insert(grant.key, terms);
+        Arc::make_mut(&mut self.restrictions).insert(grant.key, restrictions);
         Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant));
         // Lists leave out revoked tokens, and a full table forgets them.
         let grants = Arc::clone(&self.grants);
-        self.revoke_matching(now, |terms| {
-            terms.parent.is_some() && (1..=now.as_millis()).contains(&grants[&terms.key].until_ms)
+        self.revoke_matching(now, |restrictions| {
+            restrictions.parent.is_some() && (1..=now.as_millis()).contains(&grants[&restrictions.key].until_ms)
         });
         ApplyOutcome::Changed
     }
 
     /// The key that is forgotten to make space for a new one, if any must be.
     fn key_to_evict(&self, new: &KeyRestrictions) -> Option<KeyId> {
-        let siblings = || self.terms.values().filter(|terms| terms.parent == new.parent).map(|terms| terms.key);
+        let siblings = || {
+            self.restrictions
+                .values()
+                .filter(|restrictions| restrictions.parent == new.parent)
+                .map(|restrictions| restrictions.key)
+        };
         if siblings().count() >= DERIVED_MAX {
             return siblings().min_by_key(|key| (!self.grants[key].is_revoked(), self.grants[key].until_ms));
         }

@@ -108,7 +108,7 @@ impl StateBuilder {
             self.state.routes.insert(route);
         }
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
-        piece.restrictions.into_iter().try_for_each(|terms| self.add_terms(terms))?;
+        piece.restrictions.into_iter().try_for_each(|restrictions| self.add_restrictions(restrictions))?;
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
         piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
@@ -219,9 +219,9 @@ impl StateBuilder {
         self.state.keys.restore_grant(grant).ok_or(BadSnapshot::Order { list: "grant", found })
     }
 
-    fn add_terms(&mut self, terms: KeyRestrictions) -> Result<(), BadSnapshot> {
-        let found = self.state.keys.terms().len() as u64;
-        self.state.keys.restore_terms(terms).ok_or(BadSnapshot::Order { list: "terms", found })
+    fn add_restrictions(&mut self, restrictions: KeyRestrictions) -> Result<(), BadSnapshot> {
+        let found = self.state.keys.restrictions().len() as u64;
+        self.state.keys.restore_restrictions(restrictions).ok_or(BadSnapshot::Order { list: "terms", found })
     }
 
     fn add_inbox(&mut self, mut item: InboxItem) -> Result<(), BadSnapshot> {

@@ -10,7 +10,7 @@ use crate::group::state::State;
 use crate::group::state::images::Descriptions;
 use crate::group::state::images::row::{LENGTH, RECORD, RETAINED_COUNT, WAITING_COUNT};
 use crate::group::state::inboxes::StoredInbox;
-use crate::group::state::shared::{HolderList, Place};
+use crate::group::state::shared::{HolderList, InboxPlace};
 
 /// Rebuilds the paged tables. Each method returns `None` if its input is invalid.
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ impl PagedBuilder {
     }
 
     fn add_retained(&mut self, state: &mut State, bytes: &[u8]) -> Option<u64> {
-        let check = |(inbox, place): Place, record: LogIndex| {
+        let check = |(inbox, place): InboxPlace, record: LogIndex| {
             // The inbox may have been unregistered.
             let last = state.inboxes.last_of(inbox).map_or(self.upto.0, |last| last.0);
             require((1..=last).contains(&place.0) && !state.inboxes.is_waiting(inbox, place))?;

@@ -16,7 +16,7 @@ use proto::workers::{RetryPolicy, WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 use super::{LeaseKey, LeaseTable};
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyContext, Place};
+use crate::group::state::shared::{ApplyContext, InboxPlace};
 use crate::io::mutant::Mutant;
 
 /// A lease that a worker asks for.
@@ -49,7 +49,7 @@ impl LeaseTable {
     /// Leases an image that is dispatched, alone or as the first of a batch.
     pub(crate) fn grant(
         &mut self,
-        place: Place,
+        place: InboxPlace,
         lease: LeaseRequest<'_>,
         is_shared: bool,
         rules: &Rules,
@@ -96,7 +96,7 @@ impl LeaseTable {
     }
 
     /// Marks an image that is not leased as failed. Without a `reason` it keeps its last one.
-    pub(crate) fn fail(&mut self, place: Place, reason: Option<&str>) {
+    pub(crate) fn fail(&mut self, place: InboxPlace, reason: Option<&str>) {
         let mut out = self.at(place).clone();
         out.work.stage = PoolStage::Failed;
         out.until_ms = 0;
@@ -107,7 +107,7 @@ impl LeaseTable {
     }
 
     /// Gives a failed image all its attempts again. Returns whether it had failed.
-    pub(crate) fn revive(&mut self, place: Place) -> bool {
+    pub(crate) fn revive(&mut self, place: InboxPlace) -> bool {
         let Some(mut out) = self.get(place).filter(|out| out.work.stage == PoolStage::Failed).cloned() else {
             return false;
         };
@@ -122,11 +122,11 @@ impl LeaseTable {
     /// Ends the lease that has this image.
     pub(crate) fn give_back(
         &mut self,
-        place: Place,
+        place: InboxPlace,
         how: GiveBackKind,
         reason: &str,
         rules: &Rules,
-        now: ApplyContext,
+        context: ApplyContext,
     ) {
         let mut out = self.at(place).clone();
         let reviewer = std::mem::take(&mut out.reviewer);
@@ -139,7 +139,7 @@ impl LeaseTable {
             _ if out.was_failed => (PoolStage::Failed, 0),
             GiveBackKind::Untouched => (PoolStage::Waiting, 0),
             GiveBackKind::Retry if !is_last => {
-                let retry_at = now.log_time + Duration::from_millis(rules.delay_ms(out.work.attempts));
+                let retry_at = context.log_time + Duration::from_millis(rules.delay_ms(out.work.attempts));
                 (PoolStage::Waiting, retry_at.as_millis())
             }
             GiveBackKind::Retry | GiveBackKind::Reject => (PoolStage::Failed, 0),
@@ -153,30 +153,31 @@ impl LeaseTable {
                 out.lapsed = 0;
             }
         }
-        let since_ms = if ApplyRule::ReturnTimes.applies_in(now.enabled) { now.log_time.as_millis() } else { 0 };
+        let since_ms =
+            if ApplyRule::ReturnTimes.applies_in(context.enabled) { context.log_time.as_millis() } else { 0 };
         self.set(AttemptedItem { lease: 0, since_ms, was_failed: false, is_shared: false, ..out });
     }
 
     /// As `give_back`, for an image that a worker gives back with its batch.
     pub(crate) fn give_back_from_batch(
         &mut self,
-        place: Place,
+        place: InboxPlace,
         how: GiveBackKind,
         reason: &str,
         rules: &Rules,
-        now: ApplyContext,
+        context: ApplyContext,
     ) {
         if self.at(place).is_shared && how != GiveBackKind::Untouched {
-            self.release_from_failed_batch(place, rules, now);
+            self.release_from_failed_batch(place, rules, context);
         } else {
-            self.give_back(place, how, reason, rules, now);
+            self.give_back(place, how, reason, rules, context);
         }
     }
 
     /// Ends the expired leases of all pools, which count as failed attempts. A renewal earlier in the log prevents
     /// that.
-    pub(crate) fn end_overdue(&mut self, rules_of: impl Fn(InboxId) -> Rules, now: ApplyContext) {
-        let mut cutoff = now.log_time;
+    pub(crate) fn end_overdue(&mut self, rules_of: impl Fn(InboxId) -> Rules, context: ApplyContext) {
+        let mut cutoff = context.log_time;
         if Mutant::EndOvertakesRenewal.is_planted() {
             cutoff += Duration::from_secs(1);
         }
@@ -185,16 +186,16 @@ impl LeaseTable {
             let rules = rules_of(place.0);
             let out = self.at(place);
             if out.is_shared {
-                self.release_from_failed_batch(place, &rules, now);
+                self.release_from_failed_batch(place, &rules, context);
                 continue;
             }
             if !out.reviewer.is_empty() {
-                self.give_back(place, GiveBackKind::Untouched, "", &rules, now);
+                self.give_back(place, GiveBackKind::Untouched, "", &rules, context);
                 continue;
             }
             let lapsed = if out.worker.is_empty() || out.was_failed { 0 } else { out.lease };
             self.set(AttemptedItem { lapsed, ..out.clone() });
-            self.give_back(place, GiveBackKind::Retry, REASON_LEASE_EXPIRED, &rules, now);
+            self.give_back(place, GiveBackKind::Retry, REASON_LEASE_EXPIRED, &rules, context);
         }
     }
 
@@ -224,8 +225,8 @@ impl LeaseTable {
     }
 
     /// Ends the lease of an image whose batch has failed.
-    fn release_from_failed_batch(&mut self, place: Place, rules: &Rules, now: ApplyContext) {
-        self.give_back(place, GiveBackKind::Untouched, "", rules, now);
+    fn release_from_failed_batch(&mut self, place: InboxPlace, rules: &Rules, context: ApplyContext) {
+        self.give_back(place, GiveBackKind::Untouched, "", rules, context);
         let mut out = self.at(place).clone();
         REASON_BATCH_FAILED.clone_into(&mut out.work.reason);
         self.set(out);

@@ -31,7 +31,7 @@ use proto::snapshot::{AttemptedItem, SpentLeaseItem};
 use proto::time::LogTime;
 
 pub(crate) use self::attempts::LeaseRequest;
-use super::shared::{CowMap, Place};
+use super::shared::{CowMap, InboxPlace};
 use crate::io::mutant::Mutant;
 
 /// A pool, and the id of one of its leases.
@@ -41,14 +41,14 @@ pub(crate) type LeaseKey = (InboxId, u64);
 /// `set_spent`, which keep the indexes.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTable {
-    dispatched: CowMap<Place, AttemptedItem>,
+    dispatched: CowMap<InboxPlace, AttemptedItem>,
     spent: CowMap<LeaseKey, SpentLeaseItem>,
-    contents: CowMap<(Place, u32), u64>, // of accepted outputs, by input and number
+    contents: CowMap<(InboxPlace, u32), u64>, // of accepted outputs, by input and number
     // Indexes.
     pools: BTreeMap<InboxId, PoolIndex>, // only pools with dispatched images
     held: BTreeMap<LeaseKey, InboxSeq>,
     lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
-    deadlines: BTreeSet<(LogTime, Place)>, // of the leased ones
+    deadlines: BTreeSet<(LogTime, InboxPlace)>, // of the leased ones
     spent_times: BTreeSet<(LogTime, LeaseKey)>,
 }
 
@@ -71,17 +71,17 @@ impl PoolIndex {
 
 impl LeaseTable {
     /// Whether an image of a pool has been leased, and is not gone.
-    pub fn is_dispatched(&self, place: Place) -> bool {
+    pub fn is_dispatched(&self, place: InboxPlace) -> bool {
         self.dispatched.contains_key(&place)
     }
 
     /// Whether a reviewer holds the image, under a lease that asked for this place.
-    pub fn is_reviewed(&self, place: Place) -> bool {
+    pub fn is_reviewed(&self, place: InboxPlace) -> bool {
         self.get(place).is_some_and(|out| !out.reviewer.is_empty())
     }
 
     /// The stage and attempts of a dispatched image.
-    pub fn work_at(&self, place: Place) -> Option<WorkStatus> {
+    pub fn work_at(&self, place: InboxPlace) -> Option<WorkStatus> {
         self.get(place).map(|out| out.work.clone())
     }
 
@@ -132,20 +132,20 @@ impl LeaseTable {
     }
 
     /// The images that are dispatched, of all pools.
-    pub(crate) fn all(&self) -> &BTreeMap<Place, AttemptedItem> {
+    pub(crate) fn all(&self) -> &BTreeMap<InboxPlace, AttemptedItem> {
         &self.dispatched
     }
 
-    pub(crate) fn get(&self, place: Place) -> Option<&AttemptedItem> {
+    pub(crate) fn get(&self, place: InboxPlace) -> Option<&AttemptedItem> {
         self.dispatched.get(&place)
     }
 
     /// The item of a dispatched image. Panics if there is none.
-    pub(crate) fn at(&self, place: Place) -> &AttemptedItem {
+    pub(crate) fn at(&self, place: InboxPlace) -> &AttemptedItem {
         &self.dispatched[&place]
     }
 
-    pub(crate) fn stage_at(&self, place: Place) -> Option<PoolStage> {
+    pub(crate) fn stage_at(&self, place: InboxPlace) -> Option<PoolStage> {
         self.get(place).map(|out| out.work.stage)
     }
 
@@ -173,7 +173,7 @@ impl LeaseTable {
     }
 
     /// Dispatches a fresh image of a pool, without counting an attempt.
-    pub(crate) fn add(&mut self, at: Place, record: LogIndex) {
+    pub(crate) fn add(&mut self, at: InboxPlace, record: LogIndex) {
         let (inbox, place) = at;
         self.set(AttemptedItem {
             inbox,
@@ -194,7 +194,7 @@ impl LeaseTable {
     }
 
     /// Forgets an image that leaves its pool. Returns its record, if it was dispatched.
-    pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
+    pub(crate) fn remove(&mut self, place: InboxPlace) -> Option<LogIndex> {
         let old = self.unindex(place, 0)?;
         self.forget_outputs(place);
         if self.counts(place.0).attempted() == 0 {
@@ -266,7 +266,7 @@ impl LeaseTable {
         [self.pools.len(), self.held.len(), self.deadlines.len(), self.spent.len(), self.spent_times.len()]
     }
 
-    fn lapsed_place(&self, lease: LeaseKey) -> Option<Place> {
+    fn lapsed_place(&self, lease: LeaseKey) -> Option<InboxPlace> {
         let mut found = self.lapsed.range((lease, InboxSeq(0))..=(lease, InboxSeq(u64::MAX)));
         found.next().map(|&(_, place)| (lease.0, place))
     }
@@ -293,7 +293,7 @@ impl LeaseTable {
     }
 
     /// Removes an item. Its lease is spent, unless that is `next_lease`.
-    fn unindex(&mut self, place: Place, next_lease: u64) -> Option<AttemptedItem> {
+    fn unindex(&mut self, place: InboxPlace, next_lease: u64) -> Option<AttemptedItem> {
         let old = self.dispatched.remove(place)?;
         let AttemptedItem { inbox, lease, until_ms, .. } = old;
         let until = LogTime::from_millis(until_ms);

@@ -7,7 +7,7 @@ use proto::record::OutputRef;
 use proto::snapshot::{AttemptedItem, OutputItem};
 
 use super::LeaseTable;
-use crate::group::state::shared::Place;
+use crate::group::state::shared::InboxPlace;
 
 /// How many content checksums all pools together remember. An output that is not remembered can arrive twice, but is
 /// never lost.
@@ -51,7 +51,7 @@ impl LeaseTable {
         Some(())
     }
 
-    pub(super) fn forget_outputs(&mut self, input: Place) {
+    pub(super) fn forget_outputs(&mut self, input: InboxPlace) {
         while let Some((&key, _)) = self.contents.range((input, 0)..=(input, u32::MAX)).next() {
             self.contents.remove(key);
         }

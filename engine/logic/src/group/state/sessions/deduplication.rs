@@ -16,7 +16,7 @@ use proto::snapshot::DedupItem;
 use proto::time::{LogTime, WallTime};
 
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyContext, CowMap, Place};
+use crate::group::state::shared::{ApplyContext, CowMap, InboxPlace};
 use crate::io::mutant::Mutant;
 
 /// How long a record is kept.
@@ -25,7 +25,7 @@ const RETENTION: Duration = Duration::from_millis(DEDUP_RETENTION_MS);
 const WINDOW: Duration = Duration::from_millis(DEDUP_WINDOW_MS);
 /// Old dedup records that one record removes at most.
 const SWEEP_MAX: usize = 256;
-/// The `content` of a dedup record whose image left without being received.
+/// The `content_checksum` of a dedup record whose image left without being received.
 const WITHDRAWN: u64 = 0;
 
 /// The dedup records, by their keys, their age and their place.
@@ -40,24 +40,24 @@ pub(crate) struct Deduplication {
 pub(crate) struct EtagUpload<'a> {
     pub sender: Arc<str>,
     /// The id of the first name that it is sent to.
-    pub named: InboxId,
+    pub addressed: InboxId,
     /// The inbox of the dedup record's place.
     pub inbox: InboxId,
     pub description: &'a Description,
-    pub content: u64,
+    pub content_checksum: u64,
     pub record: DedupRecord,
 }
 
 impl EtagUpload<'_> {
     fn key(&self) -> u128 {
-        key_of(&self.sender, self.named, self.description.shown())
+        key_of(&self.sender, self.addressed, self.description.shown())
     }
 
     /// The key under which a replaced dedup record of these bytes is kept. `None` without a modification time, since
     /// only that distinguishes a retry from a camera that sees the same scene again.
     fn earlier_key(&self, bytes: Fingerprint) -> Option<u128> {
         self.description.details().modified_ns()?;
-        Some(key_of(&self.sender, self.named, &earlier_under(self.description.shown(), bytes)))
+        Some(key_of(&self.sender, self.addressed, &earlier_under(self.description.shown(), bytes)))
     }
 }
 
@@ -67,57 +67,58 @@ impl Deduplication {
     }
 
     /// The dedup record of the last image from `sender` to the name with this id, under that path.
-    pub fn last(&self, sender: &str, named: InboxId, path: &str, now: ApplyContext) -> Option<DedupRecord> {
-        let item = self.younger_than(key_of(sender, named, path), RETENTION, now)?;
+    pub fn last(&self, sender: &str, addressed: InboxId, path: &str, context: ApplyContext) -> Option<DedupRecord> {
+        let item = self.younger_than(key_of(sender, addressed, path), RETENTION, context)?;
         // A route may have put the image into an inbox of another name.
-        let place = if item.inbox.0 == 0 || item.inbox == named { item.dedup_record.place } else { InboxSeq(0) };
+        let place = if item.inbox.0 == 0 || item.inbox == addressed { item.dedup_record.place } else { InboxSeq(0) };
         Some(DedupRecord { place, ..item.dedup_record.clone() })
     }
 
     /// The dedup record of this very image, if it was accepted a short while ago.
-    pub fn first_attempt(&self, new: &EtagUpload<'_>, now: ApplyContext) -> Option<&DedupItem> {
+    pub fn first_attempt(&self, new: &EtagUpload<'_>, context: ApplyContext) -> Option<&DedupItem> {
         let is_same = |old: &&DedupItem| {
-            old.content == new.content
+            old.content == new.content_checksum
                 && old.dedup_record.fingerprint == new.record.fingerprint
                 && old.dedup_record.etag == new.record.etag
         };
-        let find = |key| self.younger_than(key, WINDOW, now).filter(is_same);
+        let find = |key| self.younger_than(key, WINDOW, context).filter(is_same);
         find(new.key()).or_else(|| find(new.earlier_key(new.record.fingerprint)?))
     }
 
     /// Makes the image its sender's last one under its path. A repetition keeps the place and time of its first
     /// attempt.
-    pub fn record_upload(&mut self, new: &EtagUpload<'_>, now: ApplyContext) {
+    pub fn record_upload(&mut self, new: &EtagUpload<'_>, context: ApplyContext) {
         let key = new.key();
-        let item = match self.first_attempt(new, now) {
+        let item = match self.first_attempt(new, context) {
             Some(first) => DedupItem { key, ..first.clone() },
             None => {
-                let inbox = if ApplyRule::DedupInboxes.applies_in(now.enabled) { new.inbox } else { InboxId(0) };
+                let inbox = if ApplyRule::DedupInboxes.applies_in(context.enabled) { new.inbox } else { InboxId(0) };
                 DedupItem {
                     key,
-                    content: new.content,
-                    log_ms: now.log_time.as_millis(),
+                    content: new.content_checksum,
+                    log_ms: context.log_time.as_millis(),
                     dedup_record: new.record.clone(),
                     inbox,
                 }
             }
         };
-        let is_kept =
-            |old: &&DedupItem| ApplyRule::ReplacedDedupRecordsStay.applies_in(now.enabled) && old.content != WITHDRAWN;
-        if let Some(old) = self.younger_than(key, RETENTION, now).filter(is_kept).cloned() {
+        let is_kept = |old: &&DedupItem| {
+            ApplyRule::ReplacedDedupRecordsStay.applies_in(context.enabled) && old.content != WITHDRAWN
+        };
+        if let Some(old) = self.younger_than(key, RETENTION, context).filter(is_kept).cloned() {
             if old.dedup_record.etag != item.dedup_record.etag
                 && let Some(key) = new.earlier_key(old.dedup_record.fingerprint)
             {
                 self.insert(DedupItem { key, ..old.clone() });
             }
-            let key = key_of(&new.sender, new.named, &replaced_under(new.description.shown()));
-            self.insert(DedupItem { key, log_ms: now.log_time.as_millis(), ..old });
+            let key = key_of(&new.sender, new.addressed, &replaced_under(new.description.shown()));
+            self.insert(DedupItem { key, log_ms: context.log_time.as_millis(), ..old });
         }
         self.insert(item);
     }
 
     /// An image is about to leave without being received. Its dedup records stay, but no upload equals them any more.
-    pub fn withdraw(&mut self, at: Place, fingerprint: Fingerprint) {
+    pub fn withdraw(&mut self, at: InboxPlace, fingerprint: Fingerprint) {
         let (inbox, place) = at;
         // A dedup record of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at
         // most.
@@ -168,21 +169,21 @@ impl Deduplication {
         }
     }
 
-    fn younger_than(&self, key: u128, age: Duration, now: ApplyContext) -> Option<&DedupItem> {
-        self.items.get(&key).filter(|item| age_of(item, now) < age)
+    fn younger_than(&self, key: u128, age: Duration, context: ApplyContext) -> Option<&DedupItem> {
+        self.items.get(&key).filter(|item| age_of(item, context) < age)
     }
 }
 
 /// The age of a dedup record. Log time stands still while the cluster does, and wall clocks may be wrong, so the
 /// greater age counts. A dedup record that ends early costs a duplicate, while one that ends late takes a new image for
 /// a repetition.
-fn age_of(item: &DedupItem, now: ApplyContext) -> Duration {
-    let has_clock = ApplyRule::DedupAgesByClock.applies_in(now.enabled) && !Mutant::DedupByLogTime.is_planted();
-    let log_age = now.log_time - LogTime::from_millis(item.log_ms);
+fn age_of(item: &DedupItem, context: ApplyContext) -> Duration {
+    let has_clock = ApplyRule::DedupAgesByClock.applies_in(context.enabled) && !Mutant::DedupByLogTime.is_planted();
+    let log_age = context.log_time - LogTime::from_millis(item.log_ms);
     if !has_clock {
         return log_age;
     }
-    log_age.max(now.wall_time - WallTime::from_millis(item.dedup_record.accepted_ms))
+    log_age.max(context.wall_time - WallTime::from_millis(item.dedup_record.accepted_ms))
 }
 
 fn earlier_under(path: &str, bytes: Fingerprint) -> String {

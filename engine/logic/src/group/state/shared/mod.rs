@@ -27,7 +27,7 @@ use crate::io::mutant::Mutant;
 use crate::io::table::PackedTable;
 
 /// Where an image is in an inbox.
-pub(crate) type Place = (InboxId, InboxSeq);
+pub(crate) type InboxPlace = (InboxId, InboxSeq);
 
 /// The clocks and the enabled version under which a record is applied.
 #[derive(Clone, Copy, Debug)]

@@ -20,7 +20,7 @@ use crate::group::state::images::{ImageEntry, ReceiverInboxes};
 use crate::group::state::routing::sender_of;
 use crate::group::state::sessions::{EtagUpload, content_checksum, with_input};
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, HolderList, Place};
+use crate::group::state::shared::{ApplyOutcome, HolderList, InboxPlace};
 use crate::io::mutant::Mutant;
 
 /// Whether an image is accepted, refused or still undecided.
@@ -86,7 +86,7 @@ impl State {
             }
             return ApplyOutcome::Ignored;
         }
-        let now = self.apply_context();
+        let context = self.apply_context();
         let input = self.input_of(record);
         let content = content_checksum(&record.description, self.names_given(record), record.origin.as_ref());
         let content = with_input(content, record.input);
@@ -97,7 +97,7 @@ impl State {
         if matches!(refusal, None | Some(Refusal::Repeated))
             && let Some(upload) = upload
         {
-            self.deduplication.record_upload(&upload, now);
+            self.deduplication.record_upload(&upload, context);
         }
         if refusal.is_some() {
             return ApplyOutcome::Refused;
@@ -162,8 +162,9 @@ impl State {
     /// The record of the image that this result may finish.
     fn input_of(&self, record: &Ready) -> Option<LogIndex> {
         // Nothing is lost if an image is passed on that no worker has seen.
-        let may_finish =
-            |input: &Place| self.leases.is_dispatched(*input) || record.reuses_input() && self.inboxes.is_pool(input.0);
+        let may_finish = |input: &InboxPlace| {
+            self.leases.is_dispatched(*input) || record.reuses_input() && self.inboxes.is_pool(input.0)
+        };
         self.inboxes.record_at(record.input.filter(may_finish)?)
     }
 
@@ -195,13 +196,13 @@ impl State {
 
     /// Gives a decided image its row and its places. Returns the inboxes in which it waits.
     fn accept(&mut self, index: LogIndex, record: &Ready, sender: &Arc<str>, input: Option<LogIndex>) -> Vec<InboxId> {
-        let now = self.apply_context();
+        let context = self.apply_context();
         let queues = record.receivers.iter().copied().filter(|&inbox| self.inboxes.at(inbox).is_queue());
         let queues: Vec<InboxId> = queues.collect();
         let complete =
             record.holders.iter().filter(|holder| self.members().member_of(holder).is_some()).copied().collect();
-        let has_inputs = ApplyRule::ResultInputs.applies_in(now.enabled);
-        let has_families = ApplyRule::Families.applies_in(now.enabled);
+        let has_inputs = ApplyRule::ResultInputs.applies_in(context.enabled);
+        let has_families = ApplyRule::Families.applies_in(context.enabled);
         let parent = match (input, &record.output) {
             (Some(input), _) if has_inputs => Some(input),
             (_, Some(output)) if has_families => self.inboxes.record_at(output.input),
@@ -223,8 +224,8 @@ impl State {
             holders: Arc::new(HolderList { complete, incoming: Vec::new() }),
             receivers: ReceiverInboxes::new(&record.receivers),
             waiting_count: queues.len() as u32,
-            accepted_s: now.wall_s(),
-            accepted_at: now.acceptance_time(),
+            accepted_s: context.wall_s(),
+            accepted_at: context.acceptance_time(),
             retained_count: 0,
             owner,
             input: parent,
@@ -237,7 +238,7 @@ impl State {
             self.leases.record_output(output, content);
         }
         if let Some(routed) = &record.routed {
-            self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_time);
+            self.routes.count(routed, &self.links.shown_sender(&image.sender), context.wall_time);
         }
         self.images.insert(index, image, &record.description);
         for &inbox in &queues {
@@ -253,16 +254,16 @@ impl State {
             return None;
         }
         let etag = record.description.details().etag()?.to_owned();
-        let named = self.id_for_senders(self.names_given(record).next()?)?;
-        let id = if record.receivers.contains(&named) { named } else { *record.receivers.first()? };
+        let addressed = self.id_for_senders(self.names_given(record).next()?)?;
+        let id = if record.receivers.contains(&addressed) { addressed } else { *record.receivers.first()? };
         let inbox = self.inboxes.at(id);
         let place = InboxSeq(if inbox.is_queue() { inbox.last.0 + 1 } else { 0 });
         Some(EtagUpload {
             sender: self.sessions.get(record.image.session)?.sender,
-            named,
+            addressed,
             inbox: id,
             description: &record.description,
-            content: self.stable_content(record).unwrap_or(content),
+            content_checksum: self.stable_content(record).unwrap_or(content),
             record: DedupRecord {
                 place,
                 fingerprint: record.fingerprint,

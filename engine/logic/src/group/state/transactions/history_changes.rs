@@ -18,7 +18,7 @@ use super::undo;
 use crate::group::state::State;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, Freed, Place};
+use crate::group::state::shared::{ApplyOutcome, Freed, InboxPlace};
 use crate::io::limits::TRIM_IMAGES_MAX;
 use crate::io::mutant::{Mutant, sized};
 use crate::io::replies::Rejection;
@@ -138,7 +138,13 @@ impl HistoryTransaction<'_> {
         Ok(())
     }
 
-    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, receipt: u64) -> Result<(), Rejection> {
+    fn undo(
+        &mut self,
+        place: InboxPlace,
+        reviewer: &str,
+        result: Option<ImageId>,
+        receipt: u64,
+    ) -> Result<(), Rejection> {
         let input = undo::decided_by(self.state, place, reviewer, receipt)?;
         let result = undo::untouched_result(self.state, place, input, result, reviewer)?;
         // Put the image back first, so that its bytes stay referenced throughout.
@@ -225,7 +231,7 @@ impl HistoryTransaction<'_> {
     }
 
     /// Removes a waiting or retained image. Returns false if that would leave a gap.
-    fn remove(&mut self, place: Place) -> bool {
+    fn remove(&mut self, place: InboxPlace) -> bool {
         let (inbox, seq) = place;
         if self.state.history.is_retained(inbox, seq) {
             self.state.delete_retained(place, &mut self.freed);

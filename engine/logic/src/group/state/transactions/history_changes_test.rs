@@ -308,8 +308,8 @@ fn received_image_keeps_its_copies_for_a_day_of_log_time_and_its_sender_does_not
     cluster.time_ms += 2 * DEFAULT_RETAIN_MS;
     let acked = cluster.apply(RecordBody::Acked { upto: vec![(cluster.id("a"), InboxSeq(1))] });
     assert_eq!((acked.freed().len(), cluster.state.missing_receipts(&[record]), cluster.state.counts().2), (1, 0, 0));
-    assert!(cluster.state.reader().piece_at("a", InboxSeq(1), 0, false).is_err());
-    assert!(cluster.state.reader().piece_at("a", InboxSeq(1), 0, true).is_ok());
+    assert!(cluster.state.reader().chunk_at("a", InboxSeq(1), 0, false).is_err());
+    assert!(cluster.state.reader().chunk_at("a", InboxSeq(1), 0, true).is_ok());
     cluster.lose(record, 2);
     assert_eq!(cluster.state.copy_needs(LogIndex(0), 9).0.len(), 1);
     cluster.ahead_ms = DEFAULT_RETAIN_MS;
@@ -405,7 +405,10 @@ fn forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone() {
     cluster.lose(record, 2);
     assert_eq!(cluster.state.copy_needs(LogIndex(0), 9).0[0].index, record);
     let entry = cluster.state.reader().entries_after(cluster.id("a"), InboxSeq(0), 9).remove(0);
-    assert_eq!((entry.seq.0, entry.owner, entry.holders, cluster.stored.len()), (2, record, vec![holder(1)], 1));
+    assert_eq!(
+        (entry.seq.0, entry.original_record, entry.holders, cluster.stored.len()),
+        (2, record, vec![holder(1)], 1)
+    );
     assert_eq!(
         (&*entry.sender, entry.description.shown(), entry.description.details().origin()),
         ("bert", "Day/2.png", Some("cam"))

@@ -18,7 +18,7 @@ use super::configuration::not_a_pool_text;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::pools::LeaseRequest;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, Freed, Place};
+use crate::group::state::shared::{ApplyOutcome, Freed, InboxPlace};
 use crate::group::state::{State, mutants};
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
@@ -115,12 +115,12 @@ impl State {
     }
 
     /// Removes an image unless it is fresh. Returns whether it did.
-    pub(crate) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+    pub(crate) fn finish(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) -> bool {
         self.finish_by(place, None, freed)
     }
 
     /// As `finish`. If a reviewer held the image, the history records `decider`, who may be somebody else.
-    pub(super) fn finish_by(&mut self, place: Place, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
+    pub(super) fn finish_by(&mut self, place: InboxPlace, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
         let is_reviewed = self.leases.is_reviewed(place);
         if self.leases.remove(place).is_none() {
             return false;
@@ -159,7 +159,7 @@ impl State {
 
     /// Finishes an image, but only if a worker has seen it. A dispatched one may be unseen: without
     /// `ApplyRule::OnlyNamedImagesLeave`, naming a later image took it out of the queue, too.
-    fn finish_worked(&mut self, place: Place, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
+    fn finish_worked(&mut self, place: InboxPlace, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
         if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_dispatched(place) && place.1.0 > 0 {
             return mutants::finish_next_fresh(self, place.0, freed);
         }
@@ -214,7 +214,7 @@ impl State {
     }
 
     /// Adds further untried images to the batch that the image at `first` has just begun.
-    fn fill_batch(&mut self, first: Place, batch: u32, near: &mut NearPlaces) {
+    fn fill_batch(&mut self, first: InboxPlace, batch: u32, near: &mut NearPlaces) {
         let first = self.leases.at(first).clone();
         let inbox = first.inbox;
         let mut bytes = self.images.length_of(first.record);
@@ -320,18 +320,18 @@ impl State {
         worker: Option<&WorkerInfo>,
     ) -> u64 {
         let rules = self.inboxes.rules_of(inbox);
-        let now = self.apply_context();
+        let context = self.apply_context();
         if let Some(worker) = worker.filter(|worker| worker.batch > 0) {
             let held: Vec<InboxSeq> = self.leases.held_by(inbox, lease, worker.batch).map(|out| out.place).collect();
             for &place in &held {
-                self.leases.give_back_from_batch((inbox, place), how, reason, &rules, now);
+                self.leases.give_back_from_batch((inbox, place), how, reason, &rules, context);
             }
             return held.len() as u64;
         }
         let stale = || if Mutant::StaleLease.is_planted() { mutants::any_leased(self, inbox) } else { None };
         let place = self.leases.leased_by((inbox, lease)).map(|out| out.place).or_else(stale);
         if let Some(place) = place {
-            self.leases.give_back((inbox, place), how, reason, &rules, now);
+            self.leases.give_back((inbox, place), how, reason, &rules, context);
         } else if let Some(worker) = worker {
             self.leases.correct_lapsed((inbox, lease), how, reason, worker);
         }

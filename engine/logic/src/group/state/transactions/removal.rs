@@ -11,7 +11,7 @@ use super::history_changes;
 use crate::group::state::State;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{ApplyOutcome, Freed, Place};
+use crate::group::state::shared::{ApplyOutcome, Freed, InboxPlace};
 use crate::io::mutant::Mutant;
 
 impl State {
@@ -71,7 +71,7 @@ impl State {
             } else {
                 break;
             };
-            let (place, _) = self.oldest_free(inbox).expect("both need one");
+            let (place, _) = self.oldest_unleased(inbox).expect("both need one");
             self.delete((inbox, place), why, freed);
             count += 1;
         }
@@ -80,7 +80,7 @@ impl State {
 
     /// Removes a received image from its inbox, and retains it if the inbox has a history. The image must have left the
     /// queue, and must not be dispatched.
-    pub(crate) fn receive(&mut self, place: Place, freed: &mut Vec<Freed>) {
+    pub(crate) fn receive(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
         if self.images.is_damaged(record) {
             // Its receiver got only a notice that it was lost or erased.
@@ -94,7 +94,7 @@ impl State {
     }
 
     /// Deletes the first image of the queue, or one of a pool that is dispatched.
-    pub(super) fn delete(&mut self, place: Place, why: DeletionReason, freed: &mut Vec<Freed>) {
+    pub(super) fn delete(&mut self, place: InboxPlace, why: DeletionReason, freed: &mut Vec<Freed>) {
         let record = self.leases.remove(place).unwrap_or_else(|| self.inboxes.dequeue(place));
         if ApplyRule::DeletionEndsDedup.applies_in(self.enabled()) {
             self.withdraw(place, record);
@@ -104,12 +104,12 @@ impl State {
     }
 
     /// The image of `record` is about to leave without being received. So no upload is a repetition of it any more.
-    pub(super) fn withdraw(&mut self, place: Place, record: LogIndex) {
+    pub(super) fn withdraw(&mut self, place: InboxPlace, record: LogIndex) {
         self.deduplication.withdraw(place, self.images.at(record).fingerprint);
     }
 
     /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
-    pub(super) fn leave_inbox(&mut self, place: Place, freed: &mut Vec<Freed>) {
+    pub(super) fn leave_inbox(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
         let inbox = self.inboxes.at(place.0);
         if inbox.load().images < inbox.images
             && let Some(image) = self.inboxes.record_at(place).and_then(|record| self.images.get(record))
@@ -121,7 +121,7 @@ impl State {
     }
 
     /// Moves an image of a pool out of the queue, if it is fresh.
-    pub(super) fn dispatch_fresh(&mut self, place: Place) {
+    pub(super) fn dispatch_fresh(&mut self, place: InboxPlace) {
         let (inbox, seq) = place;
         let Some(record) = self.inboxes.record_at(place) else { return };
         if self.leases.is_dispatched(place) {
@@ -135,7 +135,7 @@ impl State {
     }
 
     /// Deletes a retained image.
-    pub(super) fn delete_retained(&mut self, place: Place, freed: &mut Vec<Freed>) {
+    pub(super) fn delete_retained(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
         let record = self.history.record_at(place).expect("the caller found it");
         let length = self.images.end_retention(record, freed);
         self.history.remove(place, length);

@@ -546,7 +546,7 @@ fn passed_image_follows_its_new_labels_and_keeps_its_bytes() {
     let owner = cluster.send(&["pool"]);
     assert_eq!([cluster.pass_to("line"), cluster.pass_to("line")], ["b", "NotWaiting"]);
     let entry = cluster.state.reader().entries_after(cluster.id("b"), InboxSeq(0), 1).remove(0);
-    assert_eq!((entry.owner, entry.holders.len(), cluster.stored.len()), (owner, 2, 1));
+    assert_eq!((entry.original_record, entry.holders.len(), cluster.stored.len()), (owner, 2, 1));
     cluster.receive("b", 1);
     assert!(cluster.stored.is_empty());
 }

@@ -12,7 +12,7 @@ use proto::workers::WORKER_NAME_BYTES_MAX;
 
 use crate::group::state::State;
 use crate::group::state::images::{ImageEntry, ReceiverInboxes};
-use crate::group::state::shared::Place;
+use crate::group::state::shared::InboxPlace;
 use crate::io::replies::Rejection;
 
 /// How many of a pool's newest images are searched to recognise a repeated undo.
@@ -25,7 +25,7 @@ pub fn returned_image_id(undo: LogIndex, former_place: InboxSeq) -> ImageId {
 }
 
 /// Whether the image of this place is known to have returned. It may have been decided again since.
-pub(super) fn has_returned(state: &State, at: Place) -> bool {
+pub(super) fn has_returned(state: &State, at: InboxPlace) -> bool {
     let (pool, place) = at;
     if state.history.is_retained(pool, place) {
         return false;
@@ -37,7 +37,7 @@ pub(super) fn has_returned(state: &State, at: Place) -> bool {
 }
 
 /// The record of an image that this reviewer has finished, if it can return.
-pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u64) -> Result<LogIndex, Rejection> {
+pub(super) fn decided_by(state: &State, place: InboxPlace, reviewer: &str, proof: u64) -> Result<LogIndex, Rejection> {
     let refused = |text: &str| Err(Rejection::new(Refusal::NotWaiting, text.to_owned()));
     if state.inboxes.is_waiting(place.0, place.1) {
         return refused("the image is not finished; a rejected one is retried instead");
@@ -46,7 +46,7 @@ pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u
         return refused("the pool's history does not have the image: it is deleted, not retained, or undone already");
     };
     let image = state.images.at(record);
-    if receipt != 0 && receipt != image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
+    if proof != 0 && proof != image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
         return refused("the cluster was restored from an older copy, and has another image at that place");
     }
     let kept_name = &reviewer[..reviewer.floor_char_boundary(WORKER_NAME_BYTES_MAX)];
@@ -61,7 +61,7 @@ pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u
 /// withdrawn. `None` if none is named, and the cluster has none.
 pub(super) fn untouched_result(
     state: &State,
-    place: Place,
+    place: InboxPlace,
     input: LogIndex,
     named: Option<ImageId>,
     reviewer: &str,
@@ -93,7 +93,7 @@ pub(super) fn untouched_result(
 }
 
 /// Appends the image of `record` to the pool again, as the record that is being applied.
-pub(super) fn put_back(state: &mut State, at: Place, record: LogIndex) {
+pub(super) fn put_back(state: &mut State, at: InboxPlace, record: LogIndex) {
     let (pool, place) = at;
     let index = state.applied;
     let image = ImageEntry {

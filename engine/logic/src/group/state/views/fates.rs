@@ -13,7 +13,7 @@ use proto::time::{LogTime, WallTime};
 
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
-use crate::group::state::shared::Place;
+use crate::group::state::shared::InboxPlace;
 
 /// Whether a key may neither send as the image's sender nor read it.
 pub(super) fn is_hidden(state: &State, grant: &Grant, entry: &ImageEntry) -> bool {
@@ -49,7 +49,7 @@ pub(super) fn shown_description(
     Description::new(stored.name(), details).expect("its path is the same")
 }
 
-pub(super) fn fate_at(state: &State, place: Place) -> Fate {
+pub(super) fn fate_at(state: &State, place: InboxPlace) -> Fate {
     match state.leases.stage_at(place) {
         Some(PoolStage::Leased) => Fate::Leased,
         Some(PoolStage::Failed) => Fate::Failed,
@@ -64,7 +64,7 @@ pub(super) fn fate_at(state: &State, place: Place) -> Fate {
 pub(super) fn found_image(
     state: &State,
     record: LogIndex,
-    place: Option<Place>,
+    place: Option<InboxPlace>,
     stored: &Description,
     grant: Option<&Grant>,
 ) -> Option<FoundImage> {
@@ -114,7 +114,7 @@ fn locate(state: &State, inbox: InboxId, record: LogIndex, entry: &ImageEntry) -
     Some(at)
 }
 
-fn whereabouts(state: &State, place: Place, entry: &ImageEntry) -> Option<Whereabouts> {
+fn whereabouts(state: &State, place: InboxPlace, entry: &ImageEntry) -> Option<Whereabouts> {
     let mut at = Whereabouts::default();
     state.inboxes.name_of(place.0)?.clone_into(&mut at.name);
     (at.inbox, at.place) = place;

@@ -20,7 +20,7 @@ use crate::group::state::State;
 use crate::group::state::cluster::{ItemCounts, retained_images_max};
 use crate::group::state::history::TrimSchedule;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{Amount, Place};
+use crate::group::state::shared::{Amount, InboxPlace};
 use crate::io::limits::SEARCH_IMAGES_MAX;
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
@@ -37,11 +37,11 @@ impl State {
 
     /// Whether there is memory for another image or inbox. Pools must be able to drain: so a result has a reserve, and
     /// needs none if it takes the place of its `input`.
-    pub fn check_memory(&self, input: Option<Place>) -> Result<(), Rejection> {
+    pub fn check_memory(&self, input: Option<InboxPlace>) -> Result<(), Rejection> {
         // The default history is being trimmed by now.
         let percent_max = if self.history.has_default() { 110 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.image_percent() >= percent_max) else { return Ok(()) };
-        let is_last = |input: Place| {
+        let is_last = |input: InboxPlace| {
             self.inboxes.retention_of(input.0).is_none_or(|retention| retention.is_off())
                 && self.inboxes.record_at(input).is_none_or(|record| self.images.at(record).waiting_count == 1)
         };
@@ -103,7 +103,7 @@ impl State {
     /// When the oldest image that is not leased expires, by log time.
     pub fn expiry_of(&self, inbox: InboxId) -> Option<LogTime> {
         let keep_ms = self.inboxes.rules_of(inbox).keep_ms?;
-        let (_, record) = self.oldest_free(inbox)?;
+        let (_, record) = self.oldest_unleased(inbox)?;
         Some(self.waiting_since(inbox, record) + Duration::from_millis(keep_ms))
     }
 
@@ -123,11 +123,11 @@ impl State {
             |(place, _)| place < self.inboxes.at(inbox).last || !ApplyRule::NewestImageStays.applies_in(self.enabled());
         self.inboxes.rules_of(inbox).is_dropping()
             && self.exceeded_limit(inbox, 0, 0).is_some()
-            && self.oldest_free(inbox).is_some_and(may_go)
+            && self.oldest_unleased(inbox).is_some_and(may_go)
     }
 
     /// Why an inbox is too full for an image; `None` if it has space. `input` leaves with that image.
-    pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Option<Rejection> {
+    pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<InboxPlace>) -> Option<Rejection> {
         let own = input.filter(|input| input.0 == inbox).and_then(|input| self.leases.get(input));
         let (flag, limit) = match own {
             Some(input) => self.exceeded_limit(inbox, 0, length.saturating_sub(self.images.length_of(input.record))),
@@ -206,7 +206,7 @@ impl State {
     }
 
     /// The oldest image that is not leased, and its record.
-    pub(crate) fn oldest_free(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
+    pub(crate) fn oldest_unleased(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
         let is_free = |place| self.leases.stage_at((inbox, place)) != Some(PoolStage::Leased);
         self.inboxes.places_after(inbox, InboxSeq(0)).find(|(place, _)| is_free(*place))
     }
@@ -269,7 +269,7 @@ impl State {
     }
 
     /// The retained image to delete next, given these limits for the default history.
-    pub(crate) fn next_to_trim(&self, now: LogTime, limits: Amount) -> Option<Place> {
+    pub(crate) fn next_to_trim(&self, now: LogTime, limits: Amount) -> Option<InboxPlace> {
         if let Some((_, inbox)) = self.history.first_due().filter(|(due, _)| *due <= now) {
             return Some((inbox, self.next_due(inbox)?.1));
         }

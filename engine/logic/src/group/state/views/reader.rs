@@ -62,7 +62,7 @@ impl StateReader<'_> {
     }
 
     /// A chunk of the image that waits at a place of an inbox, or with `with_history` is retained there.
-    pub fn piece_at(
+    pub fn chunk_at(
         &mut self,
         name: &str,
         seq: InboxSeq,
@@ -134,7 +134,7 @@ impl StateReader<'_> {
             holders: owner.holders.complete.clone(),
             index,
             original: owner.id,
-            owner: entry.owner,
+            original_record: entry.owner,
         }
     }
 

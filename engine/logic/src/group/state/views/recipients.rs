@@ -20,7 +20,7 @@ use proto::seals::digest;
 use super::missed;
 use crate::group::state::routing::{sender_of, unknown_receiver_text};
 use crate::group::state::sessions::content_checksum;
-use crate::group::state::shared::{ApplyRule, Place};
+use crate::group::state::shared::{ApplyRule, InboxPlace};
 use crate::group::state::{State, mutants};
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
@@ -275,7 +275,7 @@ impl State {
         session: SessionId,
         receivers: &[String],
         length: u64,
-        input: Option<Place>,
+        input: Option<InboxPlace>,
         seals: u64,
     ) -> Result<Vec<InboxId>, Rejection> {
         self.check_memory(input)?;
@@ -322,7 +322,7 @@ impl State {
         Ok(outbox)
     }
 
-    fn check_capacity(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), Rejection> {
+    fn check_capacity(&self, inbox: InboxId, length: u64, input: Option<InboxPlace>) -> Result<(), Rejection> {
         match self.why_full(inbox, length, input) {
             Some(rejection) if !self.drops_oldest(inbox) => Err(rejection),
             _ => Ok(()),

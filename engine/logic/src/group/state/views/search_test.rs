@@ -14,12 +14,12 @@ fn all() -> InboxSearch {
 /// The places that a search finds when it is continued to its end, and the queries that it takes.
 fn run(feed: &PoolFixture, mut search: InboxSearch) -> (Vec<u64>, usize) {
     let mut places = Vec::new();
-    for questions in 1.. {
+    for queries in 1.. {
         let found = feed.state.reader().search(&search).unwrap();
         assert!(found.images.len() <= search.limit as usize);
         places.extend(found.images.iter().map(|image| image.seq.0));
         if found.next.0 == 0 {
-            return (places, questions);
+            return (places, queries);
         }
         search.past = found.next;
     }

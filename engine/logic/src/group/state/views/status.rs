@@ -23,7 +23,7 @@ use super::reader::{FetchedDescriptions, StateReader};
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
 use crate::group::state::persist::frozen::StoredImage;
-use crate::group::state::shared::{Amount, Place, bisect};
+use crate::group::state::shared::{Amount, InboxPlace, bisect};
 use crate::io::limits::LIST_SCAN_NAMES_MAX;
 
 /// What is left of an image's records in the state.
@@ -240,7 +240,7 @@ impl State {
     }
 
     /// The record of an image that can be forwarded.
-    pub fn source_at(&self, place: Place) -> Option<LogIndex> {
+    pub fn source_at(&self, place: InboxPlace) -> Option<LogIndex> {
         let record = self.inboxes.record_at(place).or_else(|| self.history.record_at(place))?;
         if self.inboxes.get(place.0).is_some() && !self.images.is_damaged(record) { Some(record) } else { None }
     }
@@ -287,7 +287,7 @@ impl State {
         waiting.into_iter().chain(bisect(self.history.table(), inbox, record)).min()
     }
 
-    pub(crate) fn waiting_image(&self, at: Place, entry: &ImageEntry, description: &Description) -> WaitingImage {
+    pub(crate) fn waiting_image(&self, at: InboxPlace, entry: &ImageEntry, description: &Description) -> WaitingImage {
         let (inbox, seq) = at;
         WaitingImage {
             seq,

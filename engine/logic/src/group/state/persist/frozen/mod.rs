@@ -54,7 +54,7 @@ impl FrozenState {
         let following = self.keys.grants().range((after.map_or(Unbounded, Excluded), Unbounded));
         piece.grants = following.take(PIECE_ITEMS_MAX).map(|(_, grant)| Arc::clone(grant)).collect();
         piece.restrictions =
-            piece.grants.iter().filter_map(|grant| self.keys.terms().get(&grant.key).copied()).collect();
+            piece.grants.iter().filter_map(|grant| self.keys.restrictions().get(&grant.key).copied()).collect();
         self.cursor =
             piece.grants.last().map_or(SnapshotCursor::Inboxes, |last| SnapshotCursor::Grants(Some(last.key)));
     }
