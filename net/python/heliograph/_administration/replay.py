@@ -48,7 +48,9 @@ class Order(NamedTuple):
 
     sender: str
     to: str | Iterable[str]
+    #: The idempotency key. The same one continues an earlier replay.
     key: str | None
+    #: Replay only what this route's rules now send to the receiver, and it has not got.
     before_route: str | None
     dry_run: bool
     wanted: Filter
@@ -57,17 +59,17 @@ class Order(NamedTuple):
 class Replayer:
     """One call of `replay`."""
 
-    def __init__(self, transport: Transport, source: str | Iterable[BaseImage], order: Order, resume: Replay | None) -> None:
-        if not order.key and not order.dry_run:
+    def __init__(self, transport: Transport, source: str | Iterable[BaseImage], options: Order, resume: Replay | None) -> None:
+        if not options.key and not options.dry_run:
             raise TypeError("a replay needs a `key`: a new one, or an earlier one to continue that replay")
         self._transport = transport
-        self._is_dry = order.dry_run
-        self._headers = {"Idempotency-Key": order.key} if order.key else {}
+        self._is_dry = options.dry_run
+        self._headers = {"Idempotency-Key": options.key} if options.key else {}
         self._places: list[int] | None = None
         self._progress = resume or Replay()
-        pairs = [("from", order.sender), ("to", names_of(order.to)), ("dry_run", "true" if order.dry_run else "false")]
-        if order.before_route is not None:
-            pairs.append(("before_route", order.before_route))
+        pairs = [("from", options.sender), ("to", names_of(options.to)), ("dry_run", "true" if options.dry_run else "false")]
+        if options.before_route is not None:
+            pairs.append(("before_route", options.before_route))
         if not isinstance(source, str):
             images = list(source)
             if not images:
@@ -78,7 +80,7 @@ class Replayer:
             self._places = [image.place for image in images]
             pairs.append(("inbox", images[0].inbox))
             source = images[0].receiver
-        self._path = f"{inbox_path(source)}/replay?{urlencode(pairs + filter_pairs(order.wanted))}"
+        self._path = f"{inbox_path(source)}/replay?{urlencode(pairs + filter_pairs(options.wanted))}"
 
     async def step(self) -> Replay | None:
         """The progress after one more request; none after the last."""
