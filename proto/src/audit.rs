@@ -63,7 +63,7 @@ pub struct AuditEvent {
     /// The inbox, route, link, key or node; empty for the whole cluster.
     #[wire(with = sparse)]
     pub subject: String,
-    /// For people: the new values, or the order of an erasure.
+    /// For people: the new values, or what an erasure was asked to erase.
     #[wire(with = sparse)]
     pub detail: String,
     /// How many images it concerned.

@@ -42,7 +42,8 @@ impl LeaveMode {
     pub const ALL: [LeaveMode; 3] = [LeaveMode::No, LeaveMode::Safely, LeaveMode::Anyway];
 }
 
-/// What decides which clients a member serves, and which copies it stores; `None` leaves it as it is.
+/// A change of a member's weight or zone, which decide which clients it serves and which copies it stores. The weight
+/// is its number of *seats*: virtual nodes on the hash ring, not votes. `None` leaves a value as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Seat)]
 pub struct SeatChange {

@@ -210,7 +210,7 @@ pub enum HistoryAction {
     },
     /// For the whole cluster: enters an erasure in an archive into the audit trail, and changes nothing else.
     NoteErasure {
-        /// As in `EraseAll`. Notes with one order are one event.
+        /// As in `EraseAll`. Notes with the same text are one audit event.
         order: String,
         /// All that the order has erased so far, so that a repetition adds nothing.
         images: u64,
@@ -279,7 +279,9 @@ pub struct Forwarded {
     pub images: u64,
 }
 
-/// The record of one forward. It is validated when it is applied, and ignored if that fails.
+/// The log record of one *forward*: a new image, with its own id and receivers, that shares the bytes of a stored one.
+/// A replay makes a forward of each image that it selects. The record is validated when it is applied, and ignored if
+/// that fails.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Forward)]
 pub struct ForwardRecord {

@@ -4,7 +4,8 @@ use wire_derive::Wire;
 
 use crate::ids::{NodeId, RingEpoch};
 
-/// Which nodes are responsible for a name.
+/// Which nodes are responsible for a name. A receiver's *home* is the node that serves it now: the first one on the
+/// hash ring that is up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Guide)]
 pub struct HomeInfo {

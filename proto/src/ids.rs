@@ -49,8 +49,8 @@ identity!(
     /// Counts the images of one session. The first is 1.
     Sequence(u64), "");
 identity!(
-    /// The place of an image in an inbox. The first is 1, and there are no gaps; an acknowledgement up to 0
-    /// acknowledges nothing.
+    /// The *place* of an image: its position in an inbox, like an offset in Kafka. Fields call it `place` or `seq`. The
+    /// first is 1, and there are no gaps; an acknowledgement up to 0 acknowledges nothing.
     InboxSeq(u64), "");
 identity!(
     /// The version of the ring: the index of the record that last changed it. 0 means that there is no ring yet.

@@ -123,7 +123,7 @@ pub struct InboxPage {
     pub more: bool,
 }
 
-/// An image that waits in an inbox.
+/// An image that waits in an inbox. It also describes one that the history retains.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::WaitingImage)]
 pub struct WaitingImage {

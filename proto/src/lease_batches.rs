@@ -27,7 +27,7 @@ pub struct BatchLeases {
     pub images: Vec<LeasedImage>,
     /// How long the leases last from now.
     pub lease_ms: u64,
-    /// Its first lease has no image any more, and it never gets another.
+    /// The batch's first lease has ended. Its id is used up, so asking with it again leases nothing.
     pub is_over: bool,
 }
 

@@ -151,7 +151,7 @@ pub struct InboxChanged {
     pub leased: Option<Box<WaitingImage>>,
     /// To `Lease` and `Renew`: how long it lasts from now.
     pub lease_ms: u64,
-    /// To `Lease` and `Renew`: the lease has no image any more, and never gets another.
+    /// To `Lease` and `Renew`: the lease has ended. Its id is used up, so asking with it again leases nothing.
     pub is_over: bool,
     /// Too many fresh images lay before a place: ask again.
     pub is_unfinished: bool,

@@ -11,7 +11,8 @@ pub const ATTEMPTS_MAX: u32 = 1000;
 /// The longest time for which an inbox can be told to keep images: a hundred years.
 pub const KEEP_MS_MAX: u64 = 36_525 * 86_400_000;
 
-/// The rules of an inbox, or a change of them. In a change, `None` leaves a rule as it is, and 0 or `false` removes it.
+/// The settings of an inbox, such as its limits, or a change of them. For routing, see `RouteRule`. In a change, `None`
+/// leaves a rule as it is, and 0 or `false` removes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Rules)]
 pub struct Rules {

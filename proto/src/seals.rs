@@ -22,7 +22,8 @@ pub fn digest<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {
     if is_sealed { crc64(&text).max(1) } else { 0 }
 }
 
-/// Whether `seal` may be the seal of a receiver: letters and digits, as `age` writes its recipients. Empty means none.
+/// Whether `seal` is a valid value for a receiver's public key: letters and digits, as `age` writes its recipients. The
+/// empty text is valid, and means that the receiver has no seal.
 pub fn is_seal(seal: &str) -> bool {
     seal.len() <= SEAL_BYTES_MAX && seal.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }

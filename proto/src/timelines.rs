@@ -8,7 +8,8 @@ use crate::inboxes::WaitingImage;
 /// Timelines that a cluster remembers.
 pub const TIMELINES_MAX: usize = 4096;
 
-/// The log entries that one leader wrote in one term.
+/// The log entries that one leader wrote in one term. A restored cluster uses terms and indexes again, but not the
+/// random id, so the id tells the two pasts apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeline {
     /// Random, and never 0.
@@ -69,7 +70,8 @@ impl Timelines {
     }
 }
 
-/// Which image a client saw at a place. A request that names one does nothing to another image there.
+/// Identifies the image that a client saw at a place. After a restore the place may hold another image, which a request
+/// with this proof leaves alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageProof {
     /// The place.

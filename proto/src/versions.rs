@@ -13,7 +13,8 @@ pub struct Version(pub u16);
 impl Version {
     /// Release 0.1.0. Every log begins under its rules, and a field that is left out names it.
     pub const FIRST: Version = Version(7);
-    /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves.
+    /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves. A member that
+    /// was down then may still be recorded with an older version.
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
     /// Routes ignore the letter case of labels.
     pub const CASELESS_ROUTES: Version = Version(14);

@@ -42,7 +42,7 @@ use crate::io::start::{
 use crate::io::traffic::CoreTraffic;
 use crate::io::usage::ShardUsage;
 
-/// One core's logic.
+/// A *shard*: the state and logic of one CPU core. A node has one for each core that it uses.
 pub struct Shard {
     me: CoreAddress,
     view: Arc<View>,

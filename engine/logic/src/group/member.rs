@@ -282,14 +282,16 @@ impl GroupMember {
             }
             CoreNote::ClaimsReady => self.claims.on_core_ready(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_sending_all_claims() => {}
-            // A member that may come back may still have the lost descriptions.
+            // Images' descriptions lie in pages on disk, which can become unreadable. A member that may come back may
+            // still have the lost ones.
             CoreNote::GiveUp if self.is_missing_a_member() => {}
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
             query => self.queries.on_note(cx, &self.state, from, query),
         }
     }
 
-    /// Whether the leader is near, or for the leader, whether most voters are. `None` without a leader.
+    /// Whether the leader is near, or for the leader, whether most voters are. A node is near if its round trips are so
+    /// short that timeouts need no extension (`RaftManager::slack`). `None` without a leader.
     fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
         if !cx.view.has_leader {
             return None;
@@ -405,6 +407,7 @@ impl GroupMember {
                 }
             }
         }
+        // A node that asks to be marked up may be reachable in one direction only, so ping it.
         if let LeaderRequest::MarkUp { node, .. } = request.body
             && self.manager.is_serving()
         {
@@ -535,7 +538,8 @@ impl GroupMember {
     }
 
     fn propose(&mut self, cx: &mut Context<'_>) {
-        // Only for a mutant: shows receivers records that are proposed and perhaps never committed.
+        // The list is empty unless the simulator has planted the bug `Mutant::DeliverBeforeReady`. The loop then shows
+        // receivers records that are proposed and perhaps never committed.
         let mut foreseen = None;
         for record in self.duties.propose(cx, &self.state, &mut self.manager) {
             let state = foreseen.get_or_insert_with(|| self.state.clone());
@@ -681,6 +685,7 @@ impl GroupMember {
             client_address,
             peer_address,
             applied: self.state.applied(),
+            // A node that cannot reach the leader gets no log entries, so it must not count as up either.
             is_catching_up: is_deaf
                 || self.manager.status().is_repairing && !self.manager.voters().contains(&cx.me.node),
         };
@@ -768,7 +773,7 @@ impl GroupMember {
         if own < enabled { Some(text_of_outdated(own, enabled)) } else { None }
     }
 
-    /// Why this node must stop, if another directory has replaced its own.
+    /// Why this node must stop, if its data directory is an older copy, or another has replaced it.
     fn why_directory_is_outdated(&self, node: NodeId) -> Option<ShardStartError> {
         let known = self.state.members().incarnation_of(node);
         let own = self.membership.incarnation;

@@ -1,5 +1,8 @@
 //! The data path on every core: from the sender's connection to the store, and from there to the receiver.
 //!
+//! An image is *decided* once a committed log record has accepted or refused it for good. A receiver's *home* is the
+//! node that serves it now.
+//!
 //! | file | decides |
 //! |---|---|
 //! | `clients` | handshake of clients; passes their requests to the leader |

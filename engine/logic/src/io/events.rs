@@ -7,7 +7,8 @@
 //!    lane, and frames to one connection, leave in the order of their effects. If B may happen only once A is durable,
 //!    logic holds B back until the completion of A arrives.
 //! 3. Image bytes never enter logic. It knows a buffer only by its `BufId`.
-//! 4. Each effect that can fail or finishes later has a completion input.
+//! 4. Each effect that can fail or finishes later has a completion input, except saving the scrub's progress and sizing
+//!    the ballast.
 //!
 //! Buffers. A `BufId` in an input gives logic one hold (a counted reference) on that buffer; `Effect::Release` gives it
 //! back. An effect that names a buffer has a hold of its own while the operation runs, so logic may release right after
@@ -153,17 +154,19 @@ impl Extent {
     }
 }
 
-/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or the use of a
-/// further drive (promise P6).
+/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or retires the
+/// drive if that is not the data directory. So nothing is confirmed on a disk after a failure (promise P6 in
+/// ARCHITECTURE.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
     /// No space on the filesystem.
     NoSpace,
     /// The device could not read. It may do so later.
     Unreadable,
-    /// The system refused to open or to read, for lack of permission, memory or descriptors. The data may be intact.
+    /// The system refused to open or to read, for lack of permission, memory or descriptors (such as `EACCES`,
+    /// `ENOMEM`, `EMFILE`). The data may be intact.
     Refused,
-    /// The owner or mode of a chunk file forbids reading it, until an operator changes that.
+    /// The owner or mode of a chunk file forbids reading it (`EACCES`, `EPERM`), until an operator changes that.
     Forbidden,
 }
 
@@ -179,7 +182,8 @@ pub struct FilesystemSpace {
 pub struct ChunkFileIndex {
     /// Which file.
     pub file: FileId,
-    /// The signature of its slots.
+    /// The random number that each slot (chunk header) of this file repeats, so that image bytes cannot pass for a
+    /// slot.
     pub signature: u64,
     /// The file's slots: a whole table, or a list. The file is closed.
     pub table: Vec<u8>,
@@ -285,7 +289,7 @@ pub enum Input {
         /// Bytes, for the messages that have them.
         body: Option<Body>,
     },
-    /// Bytes that another core sends here for storing have a backlog that is moving.
+    /// A keep-alive: bytes that another core sends here for storing are queued, but still arriving.
     StoreBacklogMoving {
         /// That core.
         from: CoreAddress,
@@ -373,8 +377,8 @@ pub enum Input {
         /// Which file.
         file: FileId,
     },
-    /// A write or sync on a further drive has failed, or hangs. Its writes under way need no completions any more.
-    /// Every core hears it.
+    /// A write or sync has failed, or hangs, on a drive other than the data directory. Its writes under way need no
+    /// completions any more. Every core hears it.
     DriveFailed {
         /// Never the data directory.
         drive: DriveId,
@@ -555,7 +559,7 @@ pub enum Effect {
         /// The buffers and their slots.
         chunks: Vec<(BufId, [u8; SLOT_BYTES])>,
     },
-    /// Makes free blocks zeros, durably. Their file may be closed. One at a time for each drive.
+    /// Overwrites free blocks with zeros, durably. Their file may be closed. One at a time for each drive.
     Overwrite {
         /// At least one, ascending, and all in one file.
         extents: Vec<Extent>,
@@ -578,7 +582,8 @@ pub enum Effect {
         /// What must stay free on its filesystem, also if other cores create files at the same time.
         reserve_bytes: u64,
     },
-    /// Notes durably that a chunk file gets new chunks: a start must read all of it.
+    /// Marks a chunk file on disk as open for new chunks, so that a start scans all of it. This is a durable state, not
+    /// the system call.
     FileOpen {
         /// Which file.
         file: FileId,
@@ -587,7 +592,8 @@ pub enum Effect {
         /// Allocating its holes must leave this much free.
         reserve_bytes: u64,
     },
-    /// Writes the slot table of a chunk file, and then notes that it gets no new chunks: a start reads only the table.
+    /// Writes the slot table of a chunk file, and then marks the file on disk as closed to new chunks, so that a start
+    /// reads only the table.
     FileClose {
         /// Which file.
         file: FileId,
@@ -607,10 +613,10 @@ pub enum Effect {
     DriveScan {
         /// Which drive.
         drive: DriveId,
-        /// Unreadable blocks count as empty, and the rest of their file is used. Only on an operator's order.
+        /// Unreadable blocks count as empty, and the rest of their file is used. Only at an operator's request.
         skips_errors: bool,
     },
-    /// Replaces this core's `bookmark`. It need not become durable, and has no completion.
+    /// Saves how far this core's scrub has got: see `bookmark`. It need not become durable, and has no completion.
     BookmarkWrite(Vec<u8>),
     /// Writes to the log and makes it durable. Only one flush runs at a time.
     LogFlush {
@@ -770,7 +776,8 @@ pub struct LogWrite {
 pub enum LogFile {
     /// A segment.
     Segment(SegmentId),
-    /// The ring of round identifiers.
+    /// The file with a marker for each recent flush, by which recovery tells a torn write from corruption: see
+    /// `group::log::rounds`.
     Rounds,
 }
 
@@ -1005,7 +1012,8 @@ pub enum ClaimChange {
     Lost(ImageId, LogIndex),
     /// The same as `Freed`, because the image was erased.
     Erased(ImageId, LogIndex),
-    /// Something was erased, at the latest by this record. The core has heard of all claims that have ended until then.
+    /// An image was erased by this log record or an earlier one. Every core is told, since its free blocks may still
+    /// hold the bytes. It has already been told of every image that was freed up to this record.
     Erasure(LogIndex),
     /// The core has now heard what all records up to this one mean for it.
     AppliedUpto(LogIndex),
@@ -1125,7 +1133,7 @@ pub struct InboxEntry {
     pub index: LogIndex,
     /// The image whose bytes it has: itself, unless it is a forward.
     pub original: ImageId,
-    /// The record of `original`.
+    /// The index of the log record that accepted `original`.
     pub original_record: LogIndex,
 }
 

@@ -29,7 +29,7 @@ impl AsyncClient {
         }
     }
 
-    /// The route of this name, with every change that was confirmed before.
+    /// The route of this name, by a linearizable read: it reflects every change that was confirmed before the call.
     pub async fn route(&mut self, name: &str) -> Result<Option<RouteStatus>, ClientError> {
         Ok(self.route_and_revision(name).await?.0)
     }

@@ -64,7 +64,7 @@ pub enum Rpc {
     Waiting(String, InboxSeq, bool),
     /// A piece of the image at this place of the receiver's inbox, from that byte on.
     Peek(String, InboxSeq, u64),
-    /// What keys allow: those after this one, with their terms.
+    /// What keys allow: those after this one, with their restrictions.
     Keys(Option<KeyId>),
     /// Grants a restricted key.
     GrantRestricted(Grant),

@@ -30,6 +30,7 @@ pub struct Job {
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,
+    /// Identifies the image, in case a restore has put another at its place.
     pub(crate) proof: ImageProof,
     /// See `LeaseGrant::expiry_costs_no_attempt`.
     pub(crate) expiry_costs_no_attempt: bool,
@@ -72,8 +73,8 @@ impl<E: std::error::Error> From<E> for Fault {
 pub enum Ending {
     /// The image is done, and its result is accepted if it has one.
     Done,
-    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop
-    /// or an outage.
+    /// The job ended with neither a result nor a fault: another attempt has finished or taken over the image, the image
+    /// was deleted, or it was given back untouched because of a stop or an outage.
     Superseded,
     /// The image was given back for this fault.
     Fault(Fault),
@@ -87,7 +88,7 @@ pub struct LeaseGrant {
     pub images: Vec<LeasedImage>,
     /// How long the leases last from now.
     pub lease_ms: u64,
-    /// The first lease has no image any more, and never gets another.
+    /// The request's first lease has ended. Its id is used up, so asking with it again leases nothing.
     pub is_over: bool,
     /// If the leases run out, that costs no attempt. Only such images should wait behind others.
     pub expiry_costs_no_attempt: bool,
@@ -138,7 +139,8 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_
     }
 }
 
-/// The `WorkerInfo::batch` that covers these jobs.
+/// The `WorkerInfo::batch` that covers these jobs: the number of lease ids from the first to the last. A single job is
+/// no batch, and gives 0.
 pub(super) fn span_of(jobs: &[Job]) -> u32 {
     match jobs {
         [first, .., last] => (last.lease - first.lease) as u32 + 1,

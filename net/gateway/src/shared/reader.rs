@@ -51,7 +51,7 @@ pub struct ImageReader {
     checksum: Option<u64>,
 }
 
-/// The image was received or lost while it was read.
+/// Reading failed midway, for example because the image was acknowledged or lost meanwhile.
 #[derive(Debug, thiserror::Error)]
 #[error("the image cannot be read any more")]
 pub struct ReadAborted;

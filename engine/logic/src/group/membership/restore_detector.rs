@@ -37,7 +37,8 @@ impl RestoreDetector {
         self.copy_id
     }
 
-    /// Whether what clients are told about restores may be about to change.
+    /// Whether this node runs on a copied data directory, and the log has not yet shown whether the cluster was
+    /// restored.
     pub fn is_unsettled(&self) -> bool {
         self.copy_id != 0
     }

@@ -1,5 +1,5 @@
-//! Derives the audit trail's entry for a record. This runs before the record is applied, so that it can compare the old
-//! values with the new ones.
+//! Derives the audit trail's entry for a log record. This runs before the record is applied, so that it can compare the
+//! old values with the new ones.
 //!
 //! Nothing here reads a description: the audit trail must reveal nothing about the images.
 
@@ -37,7 +37,7 @@ pub(super) struct StateBefore<'a> {
     pub(super) routes: &'a RouteTable,
 }
 
-/// What a record does if it succeeds; `None` if that is nothing for the trail.
+/// What a log record does if it succeeds; `None` if that is not audited.
 pub(super) fn audit_draft(state: &StateBefore<'_>, record: &Record) -> Option<AuditDraft> {
     let member = |node: &NodeId, detail: &str| Some(step(AuditAction::Member, &format!("node {}", node.0), detail));
     match &record.body {

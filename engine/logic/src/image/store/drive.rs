@@ -70,7 +70,7 @@ pub(super) struct Rescan {
     pub complete_since: Option<Timestamp>,
 }
 
-/// How far an operator's order to give up these files is carried out.
+/// How far an operator's request to give up these files is carried out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum GiveUpState {
     #[default]

@@ -21,7 +21,7 @@ use crate::io::limits::POSITION_MAX;
 
 const MAGIC: [u8; 4] = *b"SLT2";
 
-/// A chunk in its extent.
+/// A *slot*: the header on disk that says which chunk an extent holds, with its length and checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
     /// The object that the chunk belongs to.

@@ -14,14 +14,14 @@ const OPEN_EVENTS: usize = 32;
 /// A step after a longer pause begins another event.
 const PAUSE_MS_MAX: u64 = 10 * 60_000;
 
-/// What one record has done.
+/// What one log record has done, before it becomes an audit event or is merged into one.
 #[derive(Debug)]
 pub(crate) struct AuditDraft {
     pub action: AuditAction,
     pub subject: String,
     pub detail: String,
     pub images: u64,
-    pub is_running_total: bool, // `images` includes those of the earlier steps
+    pub is_running_total: bool, // `images` includes those of the event's earlier drafts
 }
 
 /// A bounded log of audit events.

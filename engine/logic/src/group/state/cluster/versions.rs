@@ -35,7 +35,8 @@ impl Versions {
         self.reports.iter().map(|(&node, &reported)| (node, reported)).collect()
     }
 
-    /// The version that a member last ran, if it is down and `Version::BASE` was enabled without it.
+    /// The version that a member last ran, if that is older than `Version::BASE`. This happens when the cluster was
+    /// upgraded while the member was down.
     pub fn outdated(&self, member: &Member) -> Option<Version> {
         let runs = self.reports.get(&member.node)?.versions.running;
         if !member.up && runs < Version::BASE && self.enabled >= Version::BASE { Some(runs) } else { None }

@@ -1,8 +1,9 @@
 //! Deduplicates uploads that have an ETag, as S3 clients send them: see `proto::dedup`. Only log records change this
 //! table, so it is the same on all nodes.
 //!
-//! Several devices may send under one name and path. So a dedup record that another upload replaces is kept under
-//! derived paths: `replaced_under` shows that this happened, and `earlier_under` recognises its file after other bytes.
+//! Several devices may send under one name and path: camera A uploads `1.jpg`, camera B uploads other bytes as `1.jpg`,
+//! and then A retries. So a dedup record that another upload replaces is kept under derived paths: `replaced_under`
+//! shows that this happened, and `earlier_under` recognises the retry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +20,13 @@ use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyContext, CowMap, InboxPlace};
 use crate::io::mutant::Mutant;
 
-/// How long a record is kept.
+/// How long a dedup record is kept.
 const RETENTION: Duration = Duration::from_millis(DEDUP_RETENTION_MS);
 /// How long an equal upload counts as a repetition.
 const WINDOW: Duration = Duration::from_millis(DEDUP_WINDOW_MS);
-/// Old dedup records that one record removes at most.
+/// The most dedup records that are swept while one log record is applied.
 const SWEEP_MAX: usize = 256;
-/// The `content_checksum` of a dedup record whose image left without being received.
+/// The `content_checksum` of a dedup record whose image was deleted before a receiver acknowledged it.
 const WITHDRAWN: u64 = 0;
 
 /// The dedup records, by their keys, their age and their place.
@@ -44,6 +45,7 @@ pub(crate) struct EtagUpload<'a> {
     /// The inbox of the dedup record's place.
     pub inbox: InboxId,
     pub description: &'a Description,
+    /// Covers the metadata, not the bytes: see `content::content_checksum`.
     pub content_checksum: u64,
     pub record: DedupRecord,
 }
@@ -69,7 +71,8 @@ impl Deduplication {
     /// The dedup record of the last image from `sender` to the name with this id, under that path.
     pub fn last(&self, sender: &str, addressed: InboxId, path: &str, context: ApplyContext) -> Option<DedupRecord> {
         let item = self.younger_than(key_of(sender, addressed, path), RETENTION, context)?;
-        // A route may have put the image into an inbox of another name.
+        // A route may have put the image into an inbox of another name: then the place is 0, for none. Inbox 0 means
+        // that an earlier version made the dedup record, and did not note the inbox.
         let place = if item.inbox.0 == 0 || item.inbox == addressed { item.dedup_record.place } else { InboxSeq(0) };
         Some(DedupRecord { place, ..item.dedup_record.clone() })
     }
@@ -117,7 +120,7 @@ impl Deduplication {
         self.insert(item);
     }
 
-    /// An image is about to leave without being received. Its dedup records stay, but no upload equals them any more.
+    /// An image is about to leave its inbox unacknowledged. Its dedup records stay, but no upload equals them any more.
     pub fn withdraw(&mut self, at: InboxPlace, fingerprint: Fingerprint) {
         let (inbox, place) = at;
         // A dedup record of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at

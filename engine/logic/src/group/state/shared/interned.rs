@@ -14,7 +14,8 @@ pub(crate) struct Interned<T> {
 }
 
 impl<T: Ord + Clone> Interned<T> {
-    /// Adds a reference to a value, and returns its number. A new value gets `number_min` or more.
+    /// Adds a reference to a value, and returns its number. A new value gets a number above all that are in use, and at
+    /// least `number_min`. With 0, the highest numbers are used again once they are released.
     pub fn hold(&mut self, value: &T, number_min: u64) -> u64 {
         let number = self.numbers.get(value).copied().unwrap_or_else(|| {
             let number = self.values.last_key_value().map_or(0, |(last, _)| last + 1).max(number_min);
@@ -54,7 +55,8 @@ impl<T: Ord + Clone> Interned<T> {
         self.values.values().filter(|(_, rows)| *rows > 0).map(|(value, rows)| (&**value, *rows))
     }
 
-    /// Adds a value of a snapshot, whose rows follow. `None` if it or its number is known.
+    /// Adds a value of a snapshot, whose rows follow. `None` if the snapshot is damaged: the value or its number is
+    /// known, or the number is so large that later ones could overflow.
     pub fn restore(&mut self, number: u64, value: T) -> Option<()> {
         let is_new = number <= POSITION_MAX && !self.values.contains_key(&number) && !self.numbers.contains_key(&value);
         if !is_new {

@@ -26,7 +26,7 @@ pub use self::outcome::{ApplyOutcome, Freed};
 use crate::io::mutant::Mutant;
 use crate::io::table::PackedTable;
 
-/// Where an image is in an inbox.
+/// An inbox, and an image's place in it.
 pub(crate) type InboxPlace = (InboxId, InboxSeq);
 
 /// The clocks and the enabled version under which a record is applied.
