@@ -98,7 +98,7 @@ impl Welcome {
                 credit,
                 enabled,
                 restored: _,
-            } => Ok(Welcome { version, cluster, node, core, home_info: home_info, image_bytes_max, credit, enabled }),
+            } => Ok(Welcome { version, cluster, node, core, home_info, image_bytes_max, credit, enabled }),
             other => Err(Box::new(other)),
         }
     }

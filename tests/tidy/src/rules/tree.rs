@@ -43,7 +43,7 @@ const FILES_OF_A_TYPE_MAX: usize = 4;
 const SPREAD_TYPES: &[(&str, &str, usize)] =
     &[("engine/logic", "State", 10), ("net/client", "AsyncClient", 8), ("net/client", "AsyncWorker", 6)];
 /// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
-const LONG_LINES_MAX: usize = 1723;
+const LONG_LINES_MAX: usize = 693;
 
 fn all() -> Vec<&'static Source> {
     let found = sources("");
