@@ -1,22 +1,27 @@
 //! The sans-I/O session of a relay: it empties an outbox of its own cluster into another one.
 //!
 //! ```text
-//! own node ("home")                 relay                          the other cluster
+//! own node                          relay                          the other cluster
 //! Head, Chunk* --------------------> Begin, Chunk* ---------------> stores them like images of any sender
 //! InboxCredit <---------------------------------------------------- Credit
 //! Ack <------------------------------------------------------------ Accepted
 //! Acked (committed) ---------------> low-water mark of each `Begin`
 //! ```
-//! The image at place n of the outbox has sequence n in a session that the other cluster finds by the link's key. So it
-//! does not matter which node sends, how often, or whether two do at the same time: an image has one id. The mark is
-//! what the own cluster has committed, never more: everything below it is decided for the other cluster, too.
+//! Image number n of the outbox has sequence n in a session that the other cluster finds by the link's session key. So
+//! it does not matter which node sends, how often, or whether two do at the same time: an image has one id. The mark is
+//! what the own cluster has committed, never more: no image below it is ever sent again.
+//!
+//! `Home` in `RelayInput` means the own node. `Routing::Home` means the node of the other cluster that serves the
+//! receiver.
 //!
 //! There is only one answer to an error: close both connections and start over, after a while. Only `Accepted` counts.
 //! A refusal means "not yet", and the image stays in the outbox. The first image of each attempt asks how much of it is
-//! there already; the bytes that are not needed are thrown away here. Only a plain image for a sealed receiver is
-//! refused for good: see `set_aside`.
+//! there already; the bytes that are not needed are thrown away here. Only a plain (unencrypted) image for a
+//! receiver that takes only sealed (end-to-end encrypted) ones is refused for good. It is set aside: moved to a
+//! dead-letter inbox of the own cluster. See `set_aside`.
 //!
-//! Invariants: `images` are consecutive places after the last acknowledgement that was sent; `spent <= credit`.
+//! Invariants: `images` have consecutive sequence numbers after the last acknowledgement that was sent;
+//! `spent <= credit`.
 
 mod set_aside;
 
@@ -84,7 +89,7 @@ pub enum RelayEvent {
 
 /// The connection to the own node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HomeConnection {
+enum OwnNodeConnection {
     Closed { open_at: Timestamp },
     Opening,
     Open(InboxId),
@@ -129,13 +134,13 @@ type Actions = Vec<SessionAction<RelayEvent>>;
 pub struct RelaySession {
     relay: RelayTask,
     connector: NodeConnector,
-    home: HomeConnection,
+    own_node: OwnNodeConnection,
     phase: RemotePhase,
     requests: u64,
     /// Committed acknowledgements.
     acked_upto: InboxSeq,
-    /// A damaged image: later ones wait until `acked_upto` has passed it.
-    skips: Option<InboxSeq>,
+    /// The sequence number of a damaged image that is skipped. Later ones wait until `acked_upto` has reached it.
+    skipped_seq: Option<InboxSeq>,
     /// Announced by the own node and not acknowledged.
     images: VecDeque<RelayedImage>,
     /// The last image of `images`, until all its chunks have come.
@@ -155,7 +160,7 @@ pub struct RelaySession {
     /// Refusals in a row without an acceptance.
     failures: u32,
     /// Connections in a row that the own node closed.
-    home_failures: u32,
+    own_node_failures: u32,
     /// When something last moved.
     last_activity: Timestamp,
     /// Since when the other cluster cannot be reached although images wait.
@@ -182,11 +187,11 @@ impl RelaySession {
         RelaySession {
             relay,
             connector: NodeConnector::new(&options, false).with_first_given().for_images(),
-            home: HomeConnection::Closed { open_at: Timestamp::ZERO },
+            own_node: OwnNodeConnection::Closed { open_at: Timestamp::ZERO },
             phase: RemotePhase::Closed,
             requests: 0,
             acked_upto: InboxSeq(0),
-            skips: None,
+            skipped_seq: None,
             images: VecDeque::new(),
             incoming: None,
             is_streaming: false,
@@ -196,7 +201,7 @@ impl RelaySession {
             spent: 0,
             window: SendWindow::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX),
             failures: 0,
-            home_failures: 0,
+            own_node_failures: 0,
             last_activity: Timestamp::ZERO,
             unreached_at: None,
             is_overtaken: false,
@@ -209,10 +214,11 @@ impl RelaySession {
     pub fn step(&mut self, now: Timestamp, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
         match input {
             RelayInput::Tick => {}
-            RelayInput::HomeReply(reply) => self.on_home(now, reply, actions),
+            RelayInput::HomeReply(reply) => self.on_own_node_reply(now, reply, actions),
             RelayInput::HomeClosed => {
-                self.home_failures = self.home_failures.saturating_add(1);
-                self.home = HomeConnection::Closed { open_at: now + self.connector.delay(self.home_failures) };
+                self.own_node_failures = self.own_node_failures.saturating_add(1);
+                self.own_node =
+                    OwnNodeConnection::Closed { open_at: now + self.connector.delay(self.own_node_failures) };
                 self.start_over(now, "", actions);
             }
             RelayInput::Connection(input) => {
@@ -220,10 +226,10 @@ impl RelaySession {
                 self.on_connector_event(now, event, actions);
             }
         }
-        if let HomeConnection::Closed { open_at } = self.home
+        if let OwnNodeConnection::Closed { open_at } = self.own_node
             && open_at <= now
         {
-            self.home = HomeConnection::Opening;
+            self.own_node = OwnNodeConnection::Opening;
             actions.push(SessionAction::Event(RelayEvent::Open));
         }
         if self.awaits_reply() && now >= self.connector.due_at(self.last_activity, REQUEST_RETRY) {
@@ -237,12 +243,12 @@ impl RelaySession {
 
     /// When `RelayInput::Tick` is due; `Timestamp::MAX` for never.
     pub fn wake_at(&self) -> Timestamp {
-        let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { Timestamp::MAX };
+        let own_node = if let OwnNodeConnection::Closed { open_at } = self.own_node { open_at } else { Timestamp::MAX };
         let is_idle = self.images.is_empty() && self.connector.up().is_none();
         let connector = if is_idle { Timestamp::MAX } else { self.connector.wake_at() };
         let answer =
             if self.awaits_reply() { self.connector.due_at(self.last_activity, REQUEST_RETRY) } else { Timestamp::MAX };
-        home.min(connector).min(answer)
+        own_node.min(connector).min(answer)
     }
 
     /// Whether the other cluster owes an answer. Otherwise the own node owes bytes.
@@ -271,7 +277,7 @@ impl RelaySession {
         RelayStatus { up: text.is_empty(), text, ..self.status.clone() }
     }
 
-    fn on_home(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
+    fn on_own_node_reply(&mut self, now: Timestamp, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::Welcome { .. } => {
                 let name = self.relay.outbox.clone();
@@ -279,17 +285,17 @@ impl RelaySession {
                 actions.push(SessionAction::Event(RelayEvent::Ask(open)));
             }
             ClientReply::InboxOpened { inbox, acked_upto } => {
-                self.home = HomeConnection::Open(inbox);
-                self.home_failures = 0;
+                self.own_node = OwnNodeConnection::Open(inbox);
+                self.own_node_failures = 0;
                 self.is_overtaken |= acked_upto > self.acked_upto;
                 self.acked_upto = acked_upto;
             }
-            ClientReply::Head(head) if self.skips.is_none() => self.on_head(now, head, actions),
+            ClientReply::Head(head) if self.skipped_seq.is_none() => self.on_head(now, head, actions),
             ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now, seq, offset, crc32, actions),
             ClientReply::Acked { upto, .. } => {
                 self.acked_upto = self.acked_upto.max(upto);
-                if self.skips.is_some_and(|skipped| skipped <= self.acked_upto) {
-                    self.close_home(now, actions);
+                if self.skipped_seq.is_some_and(|skipped| skipped <= self.acked_upto) {
+                    self.close_own_node(now, actions);
                     self.start_over(now, "", actions);
                 }
             }
@@ -335,14 +341,14 @@ impl RelaySession {
         }
         if head.is_damaged {
             self.incoming = None;
-            self.skips = Some(seq);
+            self.skipped_seq = Some(seq);
         } else {
             self.incoming = Some(IncomingChunks { seq, length, end: 0, from: 0 });
-            self.skips = None;
+            self.skipped_seq = None;
         }
         let is_done = head.is_damaged;
         self.images.push_back(RelayedImage { head: Box::new(head), sent: 0, sent_at: now, is_done, is_plain: false });
-        if self.skips.is_some() {
+        if self.skipped_seq.is_some() {
             self.acknowledge(actions);
         } else if let RemotePhase::Open(session) = self.phase
             && (self.is_streaming || self.images.len() == 1)
@@ -420,7 +426,7 @@ impl RelaySession {
                 self.phase = RemotePhase::Open(session);
                 self.last_activity = now;
                 self.connector.on_success();
-                if self.skips.is_none() {
+                if self.skipped_seq.is_none() {
                     self.begin(session, true, actions);
                 }
             }
@@ -529,7 +535,7 @@ impl RelaySession {
     /// The plain images to set aside. `None` until the acknowledgements of all earlier images are committed.
     fn refused(&self) -> Option<RefusedImages> {
         let first = self.images.front().filter(|first| first.is_plain && first.head.seq.0 == self.acked_upto.0 + 1)?;
-        let HomeConnection::Open(outbox) = self.home else { return None };
+        let OwnNodeConnection::Open(outbox) = self.own_node else { return None };
         let receivers = first.head.receivers.clone();
         let alike = self.images.iter().take_while(|next| next.is_plain && next.head.receivers == receivers);
         Some(RefusedImages { outbox, places: alike.take(PLACES_MAX).map(|next| next.head.seq).collect(), receivers })
@@ -545,7 +551,8 @@ impl RelaySession {
         }
     }
 
-    /// Later images wait for these in the other cluster, so they are sent again with a new low-water mark.
+    /// Takes the next step of moving refused plain images to their dead-letter inboxes (`set_aside_inbox`). Then the
+    /// relay starts over: later images wait for these in the other cluster, and need a new low-water mark.
     fn set_aside(&mut self, now: Timestamp, answer: ClientReply, actions: &mut Actions) {
         self.last_activity = now;
         let step = self.refused().zip(self.aside.as_mut());
@@ -567,7 +574,7 @@ impl RelaySession {
         while self.images.front().is_some_and(|relayed| relayed.is_done) {
             upto = self.images.pop_front().map(|relayed| relayed.head.seq);
         }
-        if let (Some(upto), HomeConnection::Open(inbox)) = (upto, self.home) {
+        if let (Some(upto), OwnNodeConnection::Open(inbox)) = (upto, self.own_node) {
             actions.push(SessionAction::Event(RelayEvent::Ask(ClientRequest::Ack { inbox, upto })));
         }
     }
@@ -617,7 +624,7 @@ impl RelaySession {
 
     /// Permits the own node as many bytes as the other cluster takes, and those that are thrown away.
     fn grant_credit(&mut self, actions: &mut Actions) {
-        if !self.is_streaming || self.skips.is_some() || !matches!(self.home, HomeConnection::Open(_)) {
+        if !self.is_streaming || self.skipped_seq.is_some() || !matches!(self.own_node, OwnNodeConnection::Open(_)) {
             return;
         }
         let rest = self.incoming.map_or(0, |incoming| incoming.length - incoming.end);
@@ -635,21 +642,21 @@ impl RelaySession {
         }
     }
 
-    fn close_home(&mut self, now: Timestamp, actions: &mut Actions) {
-        if !matches!(self.home, HomeConnection::Closed { .. }) {
-            self.home = HomeConnection::Closed { open_at: now };
+    fn close_own_node(&mut self, now: Timestamp, actions: &mut Actions) {
+        if !matches!(self.own_node, OwnNodeConnection::Closed { .. }) {
+            self.own_node = OwnNodeConnection::Closed { open_at: now };
             actions.push(SessionAction::Event(RelayEvent::Close));
         }
     }
 
     /// Closes both connections. The next attempt begins after the last acknowledgement that is committed.
     fn start_over(&mut self, now: Timestamp, why: &str, actions: &mut Actions) {
-        self.close_home(now, actions);
+        self.close_own_node(now, actions);
         if !why.is_empty() {
             self.failures = self.failures.saturating_add(1);
             why.clone_into(&mut self.status.text);
         }
-        if let HomeConnection::Closed { open_at } = &mut self.home
+        if let OwnNodeConnection::Closed { open_at } = &mut self.own_node
             && self.failures > 0
         {
             // An attempt costs both clusters more than a usual retry, so the waits grow further.
@@ -667,7 +674,7 @@ impl RelaySession {
         self.images.clear();
         self.aside = None;
         self.incoming = None;
-        self.skips = None;
+        self.skipped_seq = None;
         self.is_streaming = false;
         self.received = 0;
         self.credit_granted = 0;

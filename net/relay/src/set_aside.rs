@@ -1,13 +1,14 @@
 //! How a relay sets aside plain images that the other cluster refuses, because a receiver there takes only sealed ones.
 //!
 //! ```text
-//! own node ("home")         relay         the other cluster
+//! own node                  relay         the other cluster
 //!                           Seals ------> the receivers' public keys
 //! Seals, Register* <-------               new images are sealed from now on; an inbox for each receiver
 //! Forward <----------------               the images wait there, too
 //! Drop <-------------------               only then they leave the outbox
 //! ```
-//! Each step may be repeated, also by another relay.
+//! "Sealed" means end-to-end encrypted. The images end up in dead-letter inboxes of the own cluster, one for each
+//! receiver (`set_aside_inbox`). Each step may be repeated, also by another relay.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,6 +1,9 @@
-// Works on shared images: leases and bytes come ahead of the function, and results commit behind it.
+// Prefetches leases and bytes for the user's handler ("the function"), and commits its results in the background.
+// The images come from a pool, an inbox that several workers share. Suspected poison images run alone, not here.
 //
-// A pipeline lasts while images flow. At anything else it gives back what waits, commits what is finished, and leaves the rest to the worker.
+// A pipeline ends when it gets no more images, the worker stops or must pause, an error is fatal, too many calls hang,
+// its guard is released, or a suspected poison image needs the process to itself. It then gives back the images that
+// wait, commits what is finished, and returns to the worker's loop.
 
 import type { Calls, Verdict } from "./calls.js";
 import type { Commits } from "./commits.js";
@@ -30,7 +33,7 @@ export class Pipeline {
   readonly #guard: JobGuard;
   /** Leased, and not yet given to the function. */
   readonly #waiting: Input[] = [];
-  /** Of a batch that threw. They come first, one at a time. */
+  /** The images of a batch whose call threw. They are retried first, one at a time. */
   readonly #retries: Input[] = [];
   /** Requests in the background. They never reject. */
   readonly #tasks = new Set<Promise<unknown>>();
@@ -159,7 +162,7 @@ export class Pipeline {
     const giveBack = (inputs: Input[], how: "untouched" | "failed"): void =>
       void this.#spawn(() => (this.#fatal || commits.isBroken ? leasing.abandon(inputs) : leasing.giveBack(inputs, how)));
     giveBack(this.#waiting.splice(0), "untouched");
-    // Untouched, they would fail another batch.
+    // Given back as "untouched", these would join another batch and fail it too.
     giveBack(this.#retries.splice(0), "failed");
   }
 

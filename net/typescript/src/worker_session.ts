@@ -58,12 +58,12 @@ export class WorkerSession {
     return images > 1 ? images : 0;
   }
 
-  /** How many to lease with none in hand. 0 asks for one that is leased alone. */
+  /** How many images to lease when the worker holds none. 0 asks for one that is leased alone. */
   get ask(): number {
     return Math.max(this.ahead, this.batch ?? 0);
   }
 
-  /** The time until the next lease. */
+  /** The milliseconds that remain of the worker's pause. It leases nothing until then. */
   pause(now: number): number {
     return Math.max(this.#pausedUntil - now, 0);
   }

@@ -332,7 +332,7 @@ impl RequestSession {
             let next =
                 if open.asked.is_some() { self.connector.due_at(open.ask_at, REQUEST_RETRY) } else { open.ask_at };
             // While the connection is down nothing is sent: only the deadline counts.
-            (open.since.max(self.connector.moved_at()) + deadline).min(if up { next } else { Timestamp::MAX })
+            (open.since.max(self.connector.last_bytes_at()) + deadline).min(if up { next } else { Timestamp::MAX })
         };
         Some(self.open.values().map(due).min().unwrap_or(Timestamp::MAX).min(self.connector.wake_at()))
     }
@@ -542,7 +542,7 @@ impl RequestSession {
 
     fn fail_overdue(&mut self, now: Timestamp, actions: &mut Actions) {
         let Some(deadline) = self.deadline else { return };
-        let late = |open: &OpenRequest| now - open.since.max(self.connector.moved_at()) >= deadline;
+        let late = |open: &OpenRequest| now - open.since.max(self.connector.last_bytes_at()) >= deadline;
         let requests: Vec<RequestId> =
             self.open.iter().filter(|(_, open)| late(open)).map(|(request, _)| *request).collect();
         for request in requests {

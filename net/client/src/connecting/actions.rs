@@ -56,8 +56,8 @@ pub struct SessionOptions {
     pub seed: u64,
     /// Identifies the cluster's session of a sender. The same key finds it again.
     pub session_key: u128,
-    /// The key may have been used before, for the one image that is sent now: its first answer counts, unless it was
-    /// refused.
+    /// An earlier run may have used `session_key` for the one image that is sent now. If the image was accepted then,
+    /// that answer is repeated. If it was refused, it is sent anew.
     pub is_repeated: bool,
     /// The time without progress after which an image or a request is given up. `None`: never.
     pub deadline: Option<Duration>,

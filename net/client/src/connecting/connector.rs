@@ -7,10 +7,13 @@
 //!    +--------------------------+----------------+   failed, closed, silent, given up
 //! ```
 //!
+//! The *home* of an inbox is the node and core that serve it. A *pool* is an inbox whose images several workers share.
+//! A *given* address is one that the user supplied, as opposed to one that the cluster advertises.
+//!
 //! Invariants: at most one connection is open; its number is larger than all before; once a node of one cluster has
 //! answered, no other cluster is accepted, except after `move_to`.
 //!
-//! A node that refuses the cluster or the key is skipped. `refusals` decides when that ends the session.
+//! A node that refuses the cluster id or the access key is skipped. `refusals` decides when that ends the session.
 //!
 //! The addresses that the cluster advertises may be unreachable from this client: see `reachability`. A client that
 //! needs no particular node returns to its first address (`failback`), and stays if that node's status says that it is
@@ -116,7 +119,7 @@ pub struct NodeConnector {
     reachability: AddressReachability,
     failback: Failback,
     routing: Routing,
-    /// Only the home serves this session.
+    /// Only the home of its inbox can serve this session. Any node serves a sender.
     needs_home: bool,
     sends_images: bool,
     cluster: ClusterId,
@@ -139,12 +142,12 @@ pub struct NodeConnector {
     cursor: Option<String>,
     backoff: Backoff,
     timeouts: Timeouts,
-    /// The last keepalive or progress.
-    moved_at: Timestamp,
+    /// When the last keepalive or `ConnectionInput::Progress` arrived.
+    last_bytes_at: Timestamp,
     /// Whether a keepalive has ever arrived.
     was_slow: bool,
-    /// Where a slow upload was cut off.
-    cut_at: Option<(String, CoreId)>,
+    /// The address and core at which a slow upload was cut off. That core keeps the partly received chunk.
+    interrupted_upload: Option<(String, CoreId)>,
     /// Where the next attempt goes.
     next_attempt: Option<(String, CoreSelector, ReadinessCheck)>,
     last_errors: AddressErrors,
@@ -172,9 +175,9 @@ impl NodeConnector {
             cursor: None,
             backoff: Backoff::new(options.seed),
             timeouts: Timeouts::new(),
-            moved_at: Timestamp::ZERO,
+            last_bytes_at: Timestamp::ZERO,
             was_slow: false,
-            cut_at: None,
+            interrupted_upload: None,
             next_attempt: None,
             last_errors: AddressErrors::default(),
         }
@@ -186,13 +189,13 @@ impl NodeConnector {
         NodeConnector { sends_images: true, ..self }
     }
 
-    /// Only the first address came from a user. The cluster named the others.
+    /// Treats only the first address as user-supplied, and the others as advertised by the cluster.
     pub fn with_first_given(self) -> NodeConnector {
         NodeConnector { reachability: AddressReachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
     }
 
     /// The present node does not hand the connection over to the home, so the home's own address is worth another try.
-    pub(crate) fn on_not_passed(&mut self) {
+    pub(crate) fn on_not_handed_over(&mut self) {
         self.reachability.release();
     }
 
@@ -225,12 +228,12 @@ impl NodeConnector {
     /// When an answer is overdue that was asked for at `since` and takes up to `base` on a local network. It may be
     /// queued behind other bytes, so the time counts from when those last moved.
     pub fn due_at(&self, since: Timestamp, base: Duration) -> Timestamp {
-        since.max(self.moved_at) + self.timeouts.timeout(base)
+        since.max(self.last_bytes_at) + self.timeouts.timeout(base)
     }
 
     /// When bytes last moved without completing a message.
-    pub(crate) fn moved_at(&self) -> Timestamp {
-        self.moved_at
+    pub(crate) fn last_bytes_at(&self) -> Timestamp {
+        self.last_bytes_at
     }
 
     /// Whether a node ever received slowly.
@@ -262,18 +265,18 @@ impl NodeConnector {
         }
     }
 
-    /// Whether the home of `client` is known. If not, the node is asked for it, once.
-    pub(crate) fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
-        if self.home_info.name == client {
+    /// Whether the home of `inbox_name` is known. If not, the node is asked for it, once.
+    pub(crate) fn look_up_home<E>(&mut self, inbox_name: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
+        if self.home_info.name == inbox_name {
             return true;
         }
         if let ConnectorState::Established(up) = &mut self.state
-            && up.home_lookup != client
+            && up.home_lookup != inbox_name
         {
-            client.clone_into(&mut up.home_lookup);
+            inbox_name.clone_into(&mut up.home_lookup);
             actions.push(SessionAction::Send {
                 connection: up.connection,
-                request: ClientRequest::Locate { name: client.to_owned() },
+                request: ClientRequest::Locate { name: inbox_name.to_owned() },
             });
         }
         false
@@ -328,7 +331,7 @@ impl NodeConnector {
                     } else if let ClientReply::Credit { credit } = reply {
                         if credit <= up.credit {
                             up.keepalive_at = Some(now);
-                            self.moved_at = now;
+                            self.last_bytes_at = now;
                             self.was_slow = true;
                         }
                         up.credit = up.credit.max(credit);
@@ -401,19 +404,19 @@ impl NodeConnector {
         self.state = ConnectorState::Down { retry_at: Timestamp::MAX };
     }
 
-    /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
-    /// and gives up a silent one. In that last case it returns `Down`.
+    /// Does what is due: connects (to the home of `inbox_name`, if there is one and it seems reachable), pings a quiet
+    /// node, and gives up a silent one. In that last case it returns `Down`.
     pub fn advance<E>(
         &mut self,
         now: Timestamp,
-        client: Option<&str>,
+        inbox_name: Option<&str>,
         actions: &mut Vec<SessionAction<E>>,
     ) -> ConnectorEvent {
         self.reachability.advance(now);
         match &mut self.state {
             ConnectorState::Down { retry_at } if *retry_at > now => ConnectorEvent::Nothing,
             ConnectorState::Down { .. } => {
-                self.dial(now, client, actions);
+                self.dial(now, inbox_name, actions);
                 ConnectorEvent::Nothing
             }
             ConnectorState::Dialing { until, .. } if now < *until => ConnectorEvent::Nothing,
@@ -461,16 +464,16 @@ impl NodeConnector {
         self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now, &other))
     }
 
-    /// Whether the connection is up, but not to the home node and core of `client`, although that home seems reachable.
-    pub(crate) fn is_away_from_home(&self, now: Timestamp, client: &str) -> bool {
-        let (Some(up), Some(home)) = (self.up(), self.home(now, client)) else { return false };
+    /// Whether the connection is up, but not to the home of `inbox_name`, although that home seems reachable.
+    pub(crate) fn is_away_from_home(&self, now: Timestamp, inbox_name: &str) -> bool {
+        let (Some(up), Some(home)) = (self.up(), self.home(now, inbox_name)) else { return false };
         if up.node != home.node {
             // The address may lead to another node than advertised: do not try the same again.
             // A receiver that has just missed its home asks this node to hand it over.
             return up.address != home.address && !(self.needs_home && up.missed.contains(&home.address));
         }
-        // A node that was asked for this client's core and chose another one knows better.
-        up.core != serving_core(client, home.cores) && up.target != CoreSelector::Client(client.to_owned())
+        // A node that was asked for this inbox's core and chose another one knows better.
+        up.core != serving_core(inbox_name, home.cores) && up.target != CoreSelector::Client(inbox_name.to_owned())
     }
 
     /// Whether the connection is up to another node than the first, and it is time to try that again.
@@ -478,15 +481,15 @@ impl NodeConnector {
         self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now, &self.home_info)
     }
 
-    /// Whether a node has said that senders to `client` may use any node.
-    pub(crate) fn is_unpinned(&self, client: &str) -> bool {
-        self.unpinned_receiver.as_deref() == Some(client)
+    /// Whether a node has said that senders to `inbox_name` may use any node.
+    pub(crate) fn is_unpinned(&self, inbox_name: &str) -> bool {
+        self.unpinned_receiver.as_deref() == Some(inbox_name)
     }
 
-    /// Whether the connection is up to the node and core that are the home of `client` by the newest `HomeInfo`.
-    pub(crate) fn is_at_home(&self, client: &str) -> bool {
-        let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
-        (up.node, up.core) == (home.node, serving_core(client, home.cores))
+    /// Whether the connection is up to the home of `inbox_name`, according to the newest `HomeInfo`.
+    pub(crate) fn is_at_home(&self, inbox_name: &str) -> bool {
+        let (Some(up), Some(home)) = (self.up(), self.known_home(inbox_name)) else { return false };
+        (up.node, up.core) == (home.node, serving_core(inbox_name, home.cores))
     }
 
     fn on_progress(&mut self, now: Timestamp, on: ConnectionId) {
@@ -498,7 +501,7 @@ impl NodeConnector {
             ConnectorState::Established(up) if up.connection == on => {
                 up.heard_at = now;
                 up.pinged_at = None;
-                self.moved_at = now;
+                self.last_bytes_at = now;
             }
             // Progress of an older connection.
             ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {}
@@ -532,7 +535,7 @@ impl NodeConnector {
         if self.cluster != ClusterId::UNKNOWN && welcome.cluster != self.cluster {
             let text = format!("belongs to cluster {}, expected {}", welcome.cluster, self.cluster);
             self.close(actions);
-            return self.on_wrong_node(now, address, Refusal::WrongCluster, text);
+            return self.on_handshake_refused(now, address, Refusal::WrongCluster, text);
         }
         if self.sends_images && welcome.enabled < Version::BASE {
             let text = format!(
@@ -542,10 +545,10 @@ impl NodeConnector {
                 Version::BASE
             );
             self.close(actions);
-            return self.on_wrong_node(now, address, Refusal::NotReady, text);
+            return self.on_handshake_refused(now, address, Refusal::NotReady, text);
         }
         self.timeouts.on_connected(now);
-        if let Some((there, core)) = self.cut_at.take().filter(|(there, _)| *there != address) {
+        if let Some((there, core)) = self.interrupted_upload.take().filter(|(there, _)| *there != address) {
             self.close(actions);
             self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::None));
             self.state = ConnectorState::Down { retry_at: now };
@@ -627,13 +630,19 @@ impl NodeConnector {
                 self.refusals.forget(&address);
                 self.on_failed(address)
             }
-            ConnectFailure::Refused { refusal, text } => self.on_wrong_node(now, address, refusal, text),
+            ConnectFailure::Refused { refusal, text } => self.on_handshake_refused(now, address, refusal, text),
         }
     }
 
-    /// A node refused the handshake. A wrong version ends the session only if no node has ever answered, and no other
-    /// is left to try: one member may have missed an upgrade.
-    fn on_wrong_node(&mut self, now: Timestamp, address: String, refusal: Refusal, text: String) -> ConnectorEvent {
+    /// The handshake was refused, by the node or by this client. A wrong version ends the session only if no node has
+    /// ever answered, and no other is left to try: one member may have missed an upgrade.
+    fn on_handshake_refused(
+        &mut self,
+        now: Timestamp,
+        address: String,
+        refusal: Refusal,
+        text: String,
+    ) -> ConnectorEvent {
         self.last_errors.note(AddressError { address: address.clone(), refusal: Some(refusal), text: text.clone() });
         self.mark_failed(now);
         match refusal {
@@ -691,9 +700,9 @@ impl NodeConnector {
         }
     }
 
-    fn dial<E>(&mut self, now: Timestamp, client: Option<&str>, actions: &mut Vec<SessionAction<E>>) {
+    fn dial<E>(&mut self, now: Timestamp, inbox_name: Option<&str>, actions: &mut Vec<SessionAction<E>>) {
         let next_attempt = self.next_attempt.take().map(Ok);
-        let choose = || self.choose(now, client).map(|(address, target)| (address, target, ReadinessCheck::None));
+        let choose = || self.choose(now, inbox_name).map(|(address, target)| (address, target, ReadinessCheck::None));
         let (address, target, check) = match next_attempt.unwrap_or_else(choose) {
             Ok(chosen) => chosen,
             Err(retry_at) => {
@@ -722,11 +731,11 @@ impl NodeConnector {
     }
 
     /// The next address, or when to look again.
-    fn choose(&self, now: Timestamp, client: Option<&str>) -> Result<(String, CoreSelector), Timestamp> {
+    fn choose(&self, now: Timestamp, inbox_name: Option<&str>) -> Result<(String, CoreSelector), Timestamp> {
         // The welcome for a pool would name its home on the ring, and attract all its senders there.
-        let named = client.filter(|client| !self.is_unpinned(client));
-        let target = named.map_or(CoreSelector::Any, |client| CoreSelector::Client(client.to_owned()));
-        if let Some(home) = client.and_then(|client| self.home(now, client)) {
+        let named = inbox_name.filter(|inbox_name| !self.is_unpinned(inbox_name));
+        let target = named.map_or(CoreSelector::Any, |inbox_name| CoreSelector::Client(inbox_name.to_owned()));
+        if let Some(home) = inbox_name.and_then(|inbox_name| self.home(now, inbox_name)) {
             return Ok((home.address.clone(), target));
         }
         let all = self.candidates();
@@ -759,9 +768,9 @@ impl NodeConnector {
         found
     }
 
-    /// The home of `client`, if it seems reachable.
-    fn home(&self, now: Timestamp, client: &str) -> Option<&NodeContact> {
-        let home = self.known_home(client).filter(|home| home.cores > 0 && !home.address.is_empty())?;
+    /// The home of `inbox_name`, if it seems reachable.
+    fn home(&self, now: Timestamp, inbox_name: &str) -> Option<&NodeContact> {
+        let home = self.known_home(inbox_name).filter(|home| home.cores > 0 && !home.address.is_empty())?;
         if self.reachability.excludes(&home.address) {
             return None;
         }
@@ -773,8 +782,8 @@ impl NodeConnector {
         if is_hopeless || self.is_avoided(now, &home.address) { None } else { Some(home) }
     }
 
-    fn known_home(&self, client: &str) -> Option<&NodeContact> {
-        if self.home_info.name == client { self.home_info.home() } else { None }
+    fn known_home(&self, inbox_name: &str) -> Option<&NodeContact> {
+        if self.home_info.name == inbox_name { self.home_info.home() } else { None }
     }
 
     fn is_avoided(&self, now: Timestamp, address: &str) -> bool {
@@ -813,7 +822,7 @@ impl NodeConnector {
             let address = up.address.clone();
             let core = up.core;
             self.next_attempt = Some((address.clone(), CoreSelector::Core(core), ReadinessCheck::None));
-            self.cut_at = Some((address, core));
+            self.interrupted_upload = Some((address, core));
         }
         if let Some(address) = self.address() {
             let failures = self.backoffs.get(&address).map_or(0, |backoff| backoff.failures).saturating_add(1);

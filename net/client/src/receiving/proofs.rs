@@ -3,9 +3,10 @@
 //! ```text
 //! .heliograph-partial-RUN-nN   a draft: an image that has no name yet; RUN is random, and N counts
 //! ```
-//! The rename that shows an image atomically leaves a whiteout under the draft's name. So a draft was delivered if the
-//! record has it and a whiteout has its name, which is never used twice. Whoever deletes one of these files only takes
-//! proof away. docs/design/receiving.md has the reasons and the limits.
+//! A draft gets its final name by `renameat2` with `RENAME_WHITEOUT`, which atomically leaves a whiteout (a character
+//! device 0:0) under the draft's name. So a draft was delivered if the receiver's journal file (`ReceiveRecord`, "the
+//! record") lists it and a whiteout has its name, which is never used twice. Whoever deletes one of these files only
+//! takes proof away. docs/design/receiving.md has the reasons and the limits.
 
 use std::collections::VecDeque;
 use std::io;
@@ -30,7 +31,8 @@ pub(super) struct DeliveryProofs {
     run: u64,
     /// The number of the next draft.
     number: u64,
-    /// None without a record, or where a whiteout proves nothing.
+    /// A hash of the record file's identity and, where renames may not survive a power cut, of the boot and mount. Only
+    /// drafts with this hash count. None without a record, or where a whiteout proves nothing.
     stamp: Option<u64>,
     /// Oldest first; at most INBOX_RECORD_PLACES.
     whiteouts: VecDeque<(InboxSeq, DraftId)>,
@@ -46,19 +48,19 @@ impl DeliveryProofs {
         format!("{PARTIAL}-{:016x}-0", self.run)
     }
 
-    /// From now on, proofs hold only for this very file of the record. A backup may have a whiteout and miss its image,
-    /// by reading one too late and the other too early.
+    /// From now on, proofs hold only for this very record file, not for a restored copy. A backup may look for the
+    /// image before the rename and for the whiteout after it, and so contain the proof without the image.
     pub(crate) fn bind(&mut self, record: &ReceiveRecord) {
-        let period = match &self.renames {
+        let boot_and_mount = match &self.renames {
             AtomicRenames::Always => "",
-            AtomicRenames::While(period) => period,
+            AtomicRenames::While(boot_and_mount) => boot_and_mount,
             AtomicRenames::Never => return,
         };
-        self.stamp = record.identity().ok().map(|identity| crc64(format!("{identity} {period}").as_bytes()));
+        self.stamp = record.identity().ok().map(|identity| crc64(format!("{identity} {boot_and_mount}").as_bytes()));
     }
 
-    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of
-    /// these.
+    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the highest
+    /// sequence number among these.
     pub(crate) fn inherit(
         &mut self,
         directory: &LockedDirectory,
@@ -102,7 +104,7 @@ impl DeliveryProofs {
         self.stamp == Some(draft.stamp) && directory.has_whiteout(&name_of(draft))
     }
 
-    /// Removes the whiteouts up to a place. One that stays is removed after the next start.
+    /// Removes the whiteouts up to a sequence number. One that stays is removed after the next start.
     pub(crate) fn release(&mut self, directory: &LockedDirectory, upto: InboxSeq) {
         while let Some((_, draft)) = self.whiteouts.pop_front_if(|(seq, _)| *seq <= upto) {
             let _ = directory.remove(&name_of(&draft));

@@ -552,7 +552,7 @@ impl InboxSession {
                     // It is not this node's fault that the home does not answer.
                     self.not_home_replies = self.not_home_replies.saturating_add(1);
                     if self.not_home_replies > 1 {
-                        self.connector.on_not_passed();
+                        self.connector.on_not_handed_over();
                     }
                     let wait = self.connector.delay(self.not_home_replies).min(HOME_POLL_MAX);
                     self.connector.pause(now, wait, actions);

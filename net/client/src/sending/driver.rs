@@ -211,7 +211,7 @@ impl SenderDriver {
 
     fn flush(&mut self) {
         self.io.flush();
-        self.shared.moved_at.store(self.session.moved_at().as_micros(), Ordering::Relaxed);
+        self.shared.last_bytes_at.store(self.session.last_bytes_at().as_micros(), Ordering::Relaxed);
         if self.session.session().is_none() {
             self.shared.lock().last_errors = self.session.last_errors();
         }

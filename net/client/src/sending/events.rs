@@ -22,7 +22,7 @@ pub struct ImageJob {
     pub fingerprint: Fingerprint,
     /// File name for the receiver.
     pub name: String,
-    /// For which public keys the bytes are sealed: see `proto::seals::digest`.
+    /// A digest of the public keys for which the bytes are sealed (encrypted): see `proto::seals::digest`.
     pub seals: u64,
 }
 
@@ -35,7 +35,8 @@ pub struct PoolInput {
     pub is_passed: bool,
     /// See `Begin::output`.
     pub output: u32,
-    /// See `Begin::proof`.
+    /// The digest that identifies the input image, or 0. The cluster refuses the result if another image has the
+    /// input's sequence number. See `Begin::proof`.
     pub proof: u64,
 }
 
@@ -46,7 +47,8 @@ pub struct KeyedId {
     pub image: ImageId,
     /// The secret with which that session was opened.
     pub secret: u128,
-    /// The id is the one before `next`. The cluster is only asked whether this image was accepted under it.
+    /// The id is the last one that was used with this idempotency key, perhaps by a run that crashed before the answer.
+    /// No bytes are sent: the cluster is only asked whether this image was accepted under that id.
     pub is_recall: bool,
 }
 

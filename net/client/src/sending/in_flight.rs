@@ -3,8 +3,8 @@
 //! ```text
 //!   (new) --Begin, bytes follow at once--> Sending <------+
 //!                                           |  ^          | BeginReply: from `resume_from`
-//!  connection lost: Parked <----------------+  |          |
-//!          |   transient refusal: Pausing <----+          |
+//!  connection lost: AwaitingConnection <----------------+  |          |
+//!          |   transient refusal: BackingOff <----+          |
 //!          |                         | time is up         |
 //!          +- connected, Begin ------+----------------> Asking
 //! ```
@@ -22,10 +22,10 @@ const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
 /// What an image waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendStage {
-    /// For a connection, to begin again.
-    Parked,
-    /// For a moment, to begin again.
-    Pausing {
+    /// The connection was lost. The image begins again on the next one.
+    AwaitingConnection,
+    /// The image begins again after a pause.
+    BackingOff {
         /// The end of the pause.
         until: Timestamp,
     },
@@ -37,13 +37,13 @@ pub(crate) enum SendStage {
 
 impl SendStage {
     fn may_become(self, next: SendStage) -> bool {
-        use SendStage::{Asking, Parked, Pausing, Sending};
+        use SendStage::{Asking, AwaitingConnection, BackingOff, Sending};
         matches!(
             (self, next),
-            (Parked, Asking)
-                | (Pausing { .. }, Asking | Parked)
-                | (Asking, Asking | Sending | Pausing { .. } | Parked)
-                | (Sending, Asking | Pausing { .. } | Parked)
+            (AwaitingConnection, Asking)
+                | (BackingOff { .. }, Asking | AwaitingConnection)
+                | (Asking, Asking | Sending | BackingOff { .. } | AwaitingConnection)
+                | (Sending, Asking | BackingOff { .. } | AwaitingConnection)
         )
     }
 }
@@ -55,8 +55,8 @@ pub(crate) struct InFlight {
     pub(crate) image: ImageId,
     pub(crate) keyed: Option<KeyedId>,
     pub(crate) input: Option<PoolInput>,
-    /// The image was decided before it was begun here, so it gets its answer without its bytes.
-    pub(crate) is_decided: bool,
+    /// An earlier attempt under this id was accepted or refused, so the cluster answers without the image's bytes.
+    pub(crate) has_prior_outcome: bool,
     stage: SendStage,
     /// `sent_end <= length`; end of the bytes sent on this connection.
     sent_end: u64,
@@ -91,7 +91,7 @@ impl InFlight {
             image,
             keyed: None,
             input: None,
-            is_decided: false,
+            has_prior_outcome: false,
             stage: SendStage::Sending,
             sent_end: 0,
             durable_end: 0,
@@ -108,8 +108,8 @@ impl InFlight {
         self.job.fingerprint.length
     }
 
-    /// Whether the cluster has its bytes already.
-    pub(crate) fn passes(&self) -> bool {
+    /// Whether the image is a worker's unchanged input, whose bytes the cluster has already.
+    pub(crate) fn reuses_input(&self) -> bool {
         self.input.as_ref().is_some_and(|input| input.is_passed)
     }
 
@@ -124,7 +124,7 @@ impl InFlight {
 
     /// The next piece to send: offset and length.
     pub(crate) fn next_chunk(&self) -> Option<(u64, u64)> {
-        if self.stage != SendStage::Sending || self.sent_end == self.length() || self.passes() {
+        if self.stage != SendStage::Sending || self.sent_end == self.length() || self.reuses_input() {
             return None;
         }
         Some((self.sent_end, (self.length() - self.sent_end).min(CHUNK)))
@@ -151,7 +151,7 @@ impl InFlight {
         let resume_from = if resume_from == self.length() { resume_from } else { resume_from - resume_from % CHUNK };
         match self.stage {
             // It answers a `Begin` from before the last refusal or lost connection.
-            SendStage::Parked | SendStage::Pausing { .. } => return ProgressChange::Nothing,
+            SendStage::AwaitingConnection | SendStage::BackingOff { .. } => return ProgressChange::Nothing,
             SendStage::Asking => {
                 self.become_stage(SendStage::Sending, now);
                 self.sent_end = resume_from;

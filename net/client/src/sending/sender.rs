@@ -239,8 +239,8 @@ impl AsyncSender {
         let shared = self.shared.clone();
         let mut known = 0;
         move || {
-            let moved_at = shared.moved_at.load(Ordering::Relaxed);
-            std::mem::replace(&mut known, moved_at) != moved_at
+            let last_bytes_at = shared.last_bytes_at.load(Ordering::Relaxed);
+            std::mem::replace(&mut known, last_bytes_at) != last_bytes_at
         }
     }
 

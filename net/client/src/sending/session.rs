@@ -8,8 +8,8 @@
 //! - A new image's `Begin` and bytes are sent together. A repeated `Begin` waits for the answer, which says where to
 //!   resume. Body bytes obey the credit of the connection, and new images wait while earlier ones queue (`window`).
 //! - After a transient refusal or a lost connection the image is tried again, after a wait and if need be at another
-//!   node. A permanent refusal, or the deadline, ends it. If the cluster no longer knows the session, that ends with an
-//!   error: an image never gets a second id.
+//!   node. A permanent refusal, or `stall_timeout`, ends it. If the cluster no longer knows the session, the session
+//!   fails: an image never gets a second id.
 //! - On a slow network a window of bytes takes minutes, and every later message waits behind it. So bytes that have
 //!   become useless are dropped with their connection, and none are sent while an earlier image still has to be begun
 //!   again.
@@ -53,12 +53,15 @@ pub struct SenderSession {
     receiver_last: String,
     receiver_since: Timestamp,
     sender: String,
-    key: u128,
-    /// The key may have been used before.
+    /// `SessionOptions::session_key`, by which the cluster finds this session. It is unrelated to a `RequestKey`, the
+    /// caller's handle for one submitted image.
+    session_secret: u128,
+    /// An earlier sender may have used the same secret, as when a command is run again with the same idempotency key.
     is_repeated: bool,
-    /// The sequence that an earlier use of the key has decided.
-    repeated: Option<Sequence>,
-    deadline: Option<Duration>,
+    /// The last sequence for which that earlier sender got an outcome. The first image asks for that outcome.
+    prior_sequence: Option<Sequence>,
+    /// How long an image may go without progress before it is given up.
+    stall_timeout: Option<Duration>,
     phase: SenderPhase,
     /// See `make_strict`.
     is_strict: bool,
@@ -66,7 +69,7 @@ pub struct SenderSession {
     session_opens: SessionOpens,
     waiting: VecDeque<QueuedImage>,
     flights: BTreeMap<SendOrder, InFlight>,
-    /// The key in `flights` of each image.
+    /// Where each image is in `flights`.
     orders: BTreeMap<ImageId, SendOrder>,
     sendable: BTreeSet<SendOrder>,
     next_order: SendOrder,
@@ -128,10 +131,10 @@ impl SenderSession {
             receiver_last: String::new(),
             receiver_since: Timestamp::ZERO,
             sender: sender.to_owned(),
-            key: options.session_key,
+            session_secret: options.session_key,
             is_repeated: options.is_repeated,
-            repeated: None,
-            deadline: options.deadline,
+            prior_sequence: None,
+            stall_timeout: options.deadline,
             phase: SenderPhase::Idle,
             is_strict: false,
             is_halted: false,
@@ -161,7 +164,7 @@ impl SenderSession {
         match input {
             SenderInput::Start if self.phase == SenderPhase::Idle => {
                 self.phase = SenderPhase::Opening;
-                self.open(now, None, self.key);
+                self.open(now, None, self.session_secret);
                 self.progressed_at = now;
             }
             SenderInput::Start => {}
@@ -213,8 +216,8 @@ impl SenderSession {
     }
 
     /// When bytes last moved on a slow network; 0 if the network was never slow.
-    pub(crate) fn moved_at(&self) -> Timestamp {
-        self.connector.moved_at()
+    pub(crate) fn last_bytes_at(&self) -> Timestamp {
+        self.connector.last_bytes_at()
     }
 
     /// Images submitted and not finished.
@@ -230,15 +233,15 @@ impl SenderSession {
         }
     }
 
-    /// The last message of a sender that has nothing under way: the cluster may forget its session. One with a user's
-    /// key stays.
+    /// The last message of a sender that has nothing under way: the cluster may forget its session. A session for a
+    /// user's idempotency key is kept.
     pub fn end(&self) -> Option<(ConnectionId, ClientRequest)> {
         if !self.keys.is_empty() || self.is_repeated {
             return None;
         }
         let session = self.session()?;
         let up = self.connector.up()?;
-        Some((up.connection, ClientRequest::EndSession { session, key: self.key }))
+        Some((up.connection, ClientRequest::EndSession { session, key: self.session_secret }))
     }
 
     /// The cluster; unknown until it has answered.
@@ -258,12 +261,13 @@ impl SenderSession {
         self.connector.move_to(now, cluster, actions);
         self.phase = SenderPhase::Opening;
         self.next_sequence = Sequence(1);
-        self.repeated = None;
+        self.prior_sequence = None;
         self.progressed_at = now;
-        self.open(now, None, self.key);
+        self.open(now, None, self.session_secret);
     }
 
-    /// See `Sender::halt_at_passing_refusal`.
+    /// From now on, if an image with an idempotency key is refused for a reason that may clear up, such as a full
+    /// inbox, all later images are given up, so that none overtakes it.
     pub(crate) fn make_strict(&mut self) {
         self.is_strict = true;
     }
@@ -289,7 +293,7 @@ impl SenderSession {
             assert!(flight.keyed.is_some() || flight.image.sequence < self.next_sequence);
             assert_eq!(self.keys.get(&flight.job.key), Some(&Some(*order)));
             assert_eq!(self.orders.get(&flight.image), Some(order));
-            let has_next = !flight.is_decided && flight.next_chunk().is_some();
+            let has_next = !flight.has_prior_outcome && flight.next_chunk().is_some();
             assert_eq!(self.sendable.contains(order), has_next, "{flight:?}");
         }
     }
@@ -375,7 +379,7 @@ impl SenderSession {
         self.accepted_here = 0;
         self.accepted_at = now;
         self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no connection.
-        let parked = |flight: &InFlight| flight.stage() == SendStage::Parked;
+        let parked = |flight: &InFlight| flight.stage() == SendStage::AwaitingConnection;
         let again: Vec<SendOrder> =
             self.flights.iter().filter(|(_, flight)| parked(flight)).map(|(order, _)| *order).collect();
         for order in again {
@@ -388,7 +392,7 @@ impl SenderSession {
         for flight in self.flights.values_mut() {
             // A pausing image keeps its pause: it begins again on the connection that is up then.
             if matches!(flight.stage(), SendStage::Asking | SendStage::Sending) {
-                flight.become_stage(SendStage::Parked, now);
+                flight.become_stage(SendStage::AwaitingConnection, now);
             }
         }
         self.session_opens.ask_again();
@@ -459,7 +463,7 @@ impl SenderSession {
         self.phase = SenderPhase::Open(session);
         if self.is_repeated && next > Sequence(1) {
             self.next_sequence = Sequence(next.0 - 1);
-            self.repeated = Some(self.next_sequence);
+            self.prior_sequence = Some(self.next_sequence);
         }
         self.progressed_at = now;
         self.connector.on_success();
@@ -499,12 +503,12 @@ impl SenderSession {
             return;
         }
         if !refusal.is_transient() {
-            let may_pass = matches!(refusal, Refusal::NoSpace | Refusal::SessionUnknown | Refusal::Withdrawn);
-            if self.is_strict && may_pass && self.flights[&order].is_chained() {
+            let may_clear_up = matches!(refusal, Refusal::NoSpace | Refusal::SessionUnknown | Refusal::Withdrawn);
+            if self.is_strict && may_clear_up && self.flights[&order].is_chained() {
                 self.halt_after(order, actions);
             }
-            let InFlight { job, description, keyed, input, is_decided, .. } = self.abandon(now, order);
-            if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes {
+            let InFlight { job, description, keyed, input, has_prior_outcome, .. } = self.abandon(now, order);
+            if has_prior_outcome && keyed.is_none() && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(job.key, None);
                 self.waiting.push_front(QueuedImage {
@@ -523,7 +527,7 @@ impl SenderSession {
         let is_wasted = self.is_wasting(image, 0);
         let flight = self.flights.get_mut(&order).expect("it was there a moment ago");
         flight.last_error = Some(last_error);
-        if matches!(flight.stage(), SendStage::Parked | SendStage::Pausing { .. }) {
+        if matches!(flight.stage(), SendStage::AwaitingConnection | SendStage::BackingOff { .. }) {
             return; // It refuses an earlier `Begin`; the next one is already due.
         }
         flight.refusals = flight.refusals.saturating_add(1);
@@ -562,7 +566,7 @@ impl SenderSession {
         }
     }
 
-    /// Begins images again whose pause is over or that had no news for long, and gives up those past their deadline.
+    /// Begins images again whose pause is over or that had no news for long, and gives up those that stalled.
     fn on_tick(&mut self, now: Timestamp, actions: &mut Actions) {
         self.fail_overdue(now, actions);
         // On a slow network, a request waits behind the bytes of images.
@@ -579,8 +583,8 @@ impl SenderSession {
         }
         let credit_at = self.credit_at;
         let is_due = |flight: &InFlight| match flight.stage() {
-            SendStage::Parked => true,
-            SendStage::Pausing { until } => until <= now,
+            SendStage::AwaitingConnection => true,
+            SendStage::BackingOff { until } => until <= now,
             SendStage::Asking => now >= self.connector.due_at(flight.last_activity, ASK_AFTER),
             SendStage::Sending => {
                 let since =
@@ -596,9 +600,9 @@ impl SenderSession {
     }
 
     fn fail_overdue(&mut self, now: Timestamp, actions: &mut Actions) {
-        let Some(deadline) = self.deadline else { return };
-        let moved_at = self.connector.moved_at();
-        let is_over = |since: Timestamp| now - since.max(moved_at) >= deadline;
+        let Some(stall_timeout) = self.stall_timeout else { return };
+        let last_bytes_at = self.connector.last_bytes_at();
+        let is_over = |since: Timestamp| now - since.max(last_bytes_at) >= stall_timeout;
         let moving = self.progressed_at;
         let late: Vec<SendOrder> = self
             .flights
@@ -736,17 +740,21 @@ impl SenderSession {
             None => self.next_sequence.0 - self.low_water().0 < SESSION_WINDOW,
             Some(_) => self.flights.len() < SESSION_WINDOW as usize,
         };
-        let is_queued = self.window.as_ref().is_some_and(|window| self.flights.len() as u64 >= window.size());
-        if !has_capacity || is_queued || left < length.min(CHUNK_BYTES_MAX as u64) || self.orders.contains_key(&image) {
+        let is_window_full = self.window.as_ref().is_some_and(|window| self.flights.len() as u64 >= window.size());
+        if !has_capacity
+            || is_window_full
+            || left < length.min(CHUNK_BYTES_MAX as u64)
+            || self.orders.contains_key(&image)
+        {
             return false;
         }
         let QueuedImage { job, description, keyed, input, .. } =
             self.waiting.pop_front().expect("it was there a moment ago");
-        let is_decided = keyed.map_or(self.repeated == Some(own.sequence), |keyed| keyed.is_recall);
+        let has_prior_outcome = keyed.map_or(self.prior_sequence == Some(own.sequence), |keyed| keyed.is_recall);
         let mut flight = InFlight::new(job, description, image, now);
         flight.keyed = keyed;
         flight.input = input;
-        flight.is_decided = is_decided;
+        flight.has_prior_outcome = has_prior_outcome;
         let order = self.next_order;
         self.next_order.0 += 1;
         self.next_sequence.0 += u64::from(keyed.is_none());
@@ -755,7 +763,7 @@ impl SenderSession {
         self.flights.insert(order, flight);
         self.update_sendable(order);
         actions.push(SessionAction::Event(SenderEvent::Begun { key, image }));
-        if is_decided {
+        if has_prior_outcome {
             self.begin_again(now, order, actions);
         } else {
             self.send_begin(order, false, actions);
@@ -765,7 +773,7 @@ impl SenderSession {
 
     fn pause(&mut self, now: Timestamp, order: SendOrder, until: Timestamp) {
         let flight = self.flights.get_mut(&order).expect("the caller found it in flight");
-        flight.become_stage(SendStage::Pausing { until }, now);
+        flight.become_stage(SendStage::BackingOff { until }, now);
         self.update_sendable(order);
         self.retries_end = self.retries_end.max(until);
     }
@@ -787,7 +795,7 @@ impl SenderSession {
             None
         };
         let begin = Begin {
-            key: keyed.map_or(self.key, |keyed| keyed.secret),
+            key: keyed.map_or(self.session_secret, |keyed| keyed.secret),
             cluster: self.connector.cluster(),
             image: *image,
             low_water: keyed.map_or_else(|| self.low_water(), |_| image.sequence),
@@ -800,7 +808,7 @@ impl SenderSession {
             seals: job.seals,
             after,
             input: input.as_ref().map(|input| input.place.clone()),
-            reuses_input: flight.passes(),
+            reuses_input: flight.reuses_input(),
             output: input.as_ref().map_or(0, |input| input.output),
             proof: input.as_ref().map_or(0, |input| input.proof),
         };
@@ -871,7 +879,7 @@ impl SenderSession {
 
     /// Adds an image to `sendable`, or removes it, as its next chunk demands.
     fn update_sendable(&mut self, order: SendOrder) {
-        if self.flights.get(&order).is_some_and(|flight| !flight.is_decided && flight.next_chunk().is_some()) {
+        if self.flights.get(&order).is_some_and(|flight| !flight.has_prior_outcome && flight.next_chunk().is_some()) {
             self.sendable.insert(order);
         } else {
             self.sendable.remove(&order);
@@ -887,7 +895,7 @@ impl SenderSession {
         let gap = if now <= self.retries_end || self.session_opens.has_unasked() {
             SENDER_TICK
         } else {
-            (self.deadline.unwrap_or(Duration::MAX) / 16).clamp(SENDER_TICK, SENDER_QUIET_TICK)
+            (self.stall_timeout.unwrap_or(Duration::MAX) / 16).clamp(SENDER_TICK, SENDER_QUIET_TICK)
         };
         self.tick_at = if self.tick_at <= now { now + gap } else { self.tick_at.min(now + gap) };
     }

@@ -16,8 +16,8 @@ use crate::limits::PENDING_IMAGES_MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct SenderShared {
-    /// See `SenderSession::moved_at`.
-    pub moved_at: AtomicU64,
+    /// See `SenderSession::last_bytes_at`.
+    pub last_bytes_at: AtomicU64,
     state: Mutex<SenderState>,
     changed: Event,
 }

@@ -64,14 +64,14 @@ impl RetryDecision {
     /// Only a worker that `is_endless` outlasts outages.
     pub fn for_error(error: &ClientError, is_endless: bool, is_stopped: bool) -> RetryDecision {
         // A key file may be replaced after its key was revoked.
-        let may_pass = matches!(
+        let may_clear_up = matches!(
             error,
             ClientError::TimedOut { .. }
                 | ClientError::KeyUnusable { .. }
                 | ClientError::Refused { refusal: Refusal::NoSpace, .. }
                 | ClientError::Session(SessionFailure::Refused { refusal: Refusal::NotPermitted, .. })
         );
-        if !(is_endless && may_pass) {
+        if !(is_endless && may_clear_up) {
             return RetryDecision::Fail;
         }
         if is_stopped { RetryDecision::GiveUp } else { RetryDecision::Repeat }

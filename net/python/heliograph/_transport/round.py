@@ -4,7 +4,7 @@ It goes on to the next, without a pause, only if the request has certainly had n
 
 - The gateway is of a foreign cluster. If all are, the cluster was rebuilt, and the round begins again without the former id.
   A gateway that does not answer may still be the client's, so that is an outage.
-- The client has no cluster yet, and this one does not know its key or receiver.
+- The client has no cluster yet, and this one does not know its access key or receiver.
 - No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
 """
 
@@ -38,12 +38,13 @@ class Round:
         self._has_met_foreign_cluster = False
         self._refusal: tuple[Gateway, HeliographError] | None = None
         self._outage: HeliographError | None = None
-        #: Of a gateway that may be unused. It does not make a rebuilt cluster an outage.
-        self._absence: HeliographError | None = None
+        #: The failure of an address at which probably no gateway listens, such as `::1` if `localhost` has answered
+        #: only over IPv4. It does not make a rebuilt cluster count as an outage.
+        self._unused_address_failure: HeliographError | None = None
         self._misnamed: str | None = None
 
     def on_success(self) -> None:
-        self._stay()
+        self._adopt_last()
         if self._refusal:
             refuser, refusal = self._refusal
             text = f"the client's addresses lead to different clusters. It uses {self._last}"
@@ -67,17 +68,17 @@ class Round:
         elif self._refusal:
             if not (isinstance(failure, NotGatewayError) and failure.status < 500):
                 if 0 < failure.status < 500:
-                    self._stay()
+                    self._adopt_last()
                 raise failure
         elif gateway.may_be_unused and (is_unconnected or (self._has_met_foreign_cluster and failure.status == 0)):
-            self._absence = failure
+            self._unused_address_failure = failure
         elif is_unconnected:
             self._outage = failure
         else:
             raise failure
 
     async def next(self, runtime: Runtime) -> Gateway:
-        """Raises if none is left."""
+        """The next gateway to visit. Raises if none is left."""
         is_wide = self._has_met_foreign_cluster or self._refusal is not None
         hosts = self._gateways.hosts if is_wide else [self._last.host]
         lookups = [host.lookup for host in hosts if host.lookup]
@@ -93,8 +94,8 @@ class Round:
                 raise self._refusal[1]
             if self._outage:
                 raise self._outage
-            if self._absence and not self._has_met_foreign_cluster:
-                raise self._absence
+            if self._unused_address_failure and not self._has_met_foreign_cluster:
+                raise self._unused_address_failure
             if any(lookup.failure or lookup.is_running() for lookup in lookups):
                 text = "all known addresses belong to another cluster, and the resolver does not tell if there are more"
                 raise HeliographError(0, f"{text}: check the DNS")
@@ -117,7 +118,8 @@ class Round:
         self._start = self._gateways.present
         return self._start
 
-    def _stay(self) -> None:
+    def _adopt_last(self) -> None:
+        """Makes the last gateway visited the client's present one, if the round has moved on from its start."""
         present = self._gateways.present
         if self._last is not self._start and present is not self._last:
             self._gateways.replace(present, self._last)
