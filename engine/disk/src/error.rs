@@ -7,8 +7,9 @@ use logic::io::events::DiskError;
 
 use crate::descriptors::REMEDY;
 
-/// The outer error ends the process, or the use of a further drive (promise P6); the inner one is the completion's
-/// result.
+/// The result of a disk operation. The inner error is expected, and goes to the logic. The outer one ends the process,
+/// or retires the drive if that is an extra one beside the data directory: nothing may be confirmed on a disk after a
+/// failed write or sync (promise P6 in ARCHITECTURE.md).
 pub type DiskOutcome<T> = io::Result<Result<T, DiskError>>;
 
 /// Whether disk space ran out: full filesystem, quota, or maximum size of a file.

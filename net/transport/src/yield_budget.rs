@@ -1,6 +1,6 @@
 //! Cooperative scheduling: how many bytes a task may move before it yields, so that the executor can poll its I/O.
 //!
-//! Images that are read or sent in one go share their wake-ups, disk flushes and rounds of the log. So a task may go on
+//! Images that are read or sent in one go share their wake-ups, disk flushes and Raft commits. So a task may go on
 //! up to `YIELD_BYTES_MAX`. On a slow or crowded core that would delay heartbeats, so all its tasks together get only
 //! `OVERTIME` between two polls. After that, each stops at `YIELD_BYTES`.
 

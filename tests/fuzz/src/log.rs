@@ -1,6 +1,6 @@
 //! The recovery of the log from segments and round identifiers, however damaged they are.
 //!
-//! An input is a script of a log's life on a disk (`disk`): entries are appended, replaced and flushed, power cuts tear
+//! An input is a script of operations on a log (`disk`): entries are appended, replaced and flushed, power cuts tear
 //! flushes at any sector, and the log is read back. Then copies of that disk are damaged (`damage`), without and with
 //! correct checksums.
 //!
@@ -33,24 +33,24 @@ pub fn check(data: &[u8]) {
     let mut script = Script::new(data);
     let segment_bytes = SEGMENT_BYTES[script.below(SEGMENT_BYTES.len())];
     let disk = if script.byte() == FRESH { Disk::new(segment_bytes) } else { Disk::aged(segment_bytes) };
-    let mut life = Life::new(disk);
-    while !script.is_done() && life.log.stats().entry_bytes < LOG_BYTES_MAX {
+    let mut model = LogModel::new(disk);
+    while !script.is_done() && model.log.stats().entry_bytes < LOG_BYTES_MAX {
         match script.below(16) {
-            0..=3 => life.append(&mut script),
-            4 | 5 => life.prepare(),
-            6..=8 => life.flush(&mut script),
-            9 | 10 => life.flush_cut(&mut script),
-            11 => life.restart(),
-            12 => life.many_rounds(&mut script),
-            13 | 14 => life.rot(&mut script),
-            _ => life.forge(&mut script),
+            0..=3 => model.append(&mut script),
+            4 | 5 => model.prepare(),
+            6..=8 => model.flush(&mut script),
+            9 | 10 => model.flush_cut(&mut script),
+            11 => model.restart(),
+            12 => model.many_rounds(&mut script),
+            13 | 14 => model.corrupt(&mut script),
+            _ => model.forge(&mut script),
         }
     }
-    life.restart();
+    model.restart();
 }
 
 /// A log, its disk, and what both must contain.
-struct Life {
+struct LogModel {
     disk: Disk,
     log: LogStore,
     /// The content as raft sees it.
@@ -62,11 +62,11 @@ struct Life {
     committed: u64,
 }
 
-impl Life {
-    fn new(disk: Disk) -> Life {
+impl LogModel {
+    fn new(disk: Disk) -> LogModel {
         let (log, content) = disk.recover(1).expect("it was made a moment ago");
         assert!(!log.needs_fixup());
-        Life { disk, log, memory: content.clone(), durable: content, term: 1, committed: 0 }
+        LogModel { disk, log, memory: content.clone(), durable: content, term: 1, committed: 0 }
     }
 
     fn append(&mut self, script: &mut Script<'_>) {
@@ -153,7 +153,7 @@ impl Life {
                 assert!(content == steps[0] || content == steps[steps.len() - 1]);
                 self.take_over(log, content);
             }
-            Err(error) => panic!("a power cut was taken for rot: {error}"),
+            Err(error) => panic!("a power cut was taken for corruption: {error}"),
             Ok((log, content)) => {
                 assert!(is_intact || !has_identifier, "entries are missing although the identifier is there");
                 assert!(steps.contains(&content), "not the flushed entries and a part of this flush");
@@ -213,30 +213,35 @@ impl Life {
     }
 
     /// Damages a copy of the disk without correcting checksums.
-    fn rot(&mut self, script: &mut Script<'_>) {
+    fn corrupt(&mut self, script: &mut Script<'_>) {
         self.settle();
         let history = History::of(&self.disk, &self.durable);
-        let mut rotten = self.disk.clone();
+        let mut corrupted = self.disk.clone();
         for _ in 0..1 + script.below(5) {
-            damage::rot(script, &mut rotten, &self.disk);
+            damage::corrupt(script, &mut corrupted, &self.disk);
         }
-        let same = (rotten.segments == self.disk.segments, rotten.rounds == self.disk.rounds);
-        match rotten.recover(self.term) {
+        let same = (corrupted.segments == self.disk.segments, corrupted.rounds == self.disk.rounds);
+        match corrupted.recover(self.term) {
             Ok((log, content)) => {
-                history.check(&content, &rotten);
+                history.check(&content, &corrupted);
                 if same.0 || same.1 {
-                    assert_eq!(content, self.durable, "{:?}: rot in one place was not detected", log.judgement());
+                    assert_eq!(
+                        content,
+                        self.durable,
+                        "{:?}: corruption in one place was not detected",
+                        log.judgement()
+                    );
                 }
-                let outcome = go_on(rotten, log, content, self.term);
+                let outcome = go_on(corrupted, log, content, self.term);
                 // A corrupt identifier of an old round may be found only when the ring comes around to its slot.
                 let is_late = !same.1 && matches!(outcome, Err(RecoverError::Uncertain(_)));
                 assert!(outcome.is_ok() || is_late, "{outcome:?}");
             }
             Err(RecoverError::Corrupt(_) | RecoverError::Uncertain(_)) => {
                 assert_ne!(same, (true, true));
-                heal(rotten, self.term);
+                heal(corrupted, self.term);
             }
-            Err(error) => panic!("rot was taken for something else: {error}"),
+            Err(error) => panic!("corruption was taken for something else: {error}"),
         }
     }
 
@@ -290,7 +295,7 @@ fn go_on(mut disk: Disk, mut log: LogStore, mut content: Content, term: u64) -> 
     Ok(())
 }
 
-/// Lives of a log with everything that can happen to it.
+/// Scripts that cover everything that can happen to a log.
 pub fn seeds() -> Vec<Vec<u8>> {
     // Two segments ready; appends with small and large payloads, each flushed.
     let begin: &[u8] = &[0, 1, 4, 4, 0, 24, 1, 5, 0, 100, 1, 9, 0, 200, 2, 6, 3];
@@ -301,7 +306,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     // A round's identifier with the largest numbers; entries with the largest term, and with round 2^62.
     let huge: &[u8] = &[15, 1, 0, 5, 1, 0, 254, 0, 0, 0, 254, 0, 3, 15, 1, 0, 0, 0, 2, 1, 1, 3, 254, 0];
     let power: &[u8] = &[15, 1, 0, 0, 0, 2, 1, 3, 3, 255, 0, 0, 0, 0x40];
-    let lives: [&[&[u8]]; 7] = [
+    let scripts: [&[&[u8]]; 7] = [
         &[begin, rounds, &[11], replaced],
         &[begin, rounds, replaced, cut, &[11], rounds, cut, rounds],
         &[begin, rounds, replaced, ring, cut, rounds],
@@ -310,7 +315,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         &[begin, rounds, replaced, &[15, 1, 0, 0, 3, 2, 5], &[15, 1, 1, 1, 4, 9, 1], &[15, 1, 2, 2, 1, 3, 200]],
         &[begin, rounds, huge, power],
     ];
-    let aged = lives.map(|life| life.concat());
+    let aged = scripts.map(|parts| parts.concat());
     let mut fresh = aged[3].clone();
     fresh[1] = FRESH;
     aged.into_iter().chain([fresh]).collect()

@@ -302,14 +302,14 @@ impl Model {
                     self.inboxes.remove(inbox);
                 }
             }
-            (ApplyOutcome::Lost(changed, told), RecordBody::Lost(lost)) => {
+            (ApplyOutcome::Lost(changed, notified), RecordBody::Lost(lost)) => {
                 let mut emptied = 0;
                 for freed in &changed {
                     assert!(lost.records.contains(&freed.index) && freed.holders.contains(&lost.holder));
                     emptied += usize::from(self.states[0].images().holders_of(freed.index) == Some(&[]));
                 }
                 assert!(emptied <= 1, "one record makes at most one image damaged");
-                if let Some(inbox) = told {
+                if let Some(inbox) = notified {
                     assert_eq!(emptied, 1);
                     let damaged =
                         changed.iter().find(|freed| self.states[0].images().holders_of(freed.index) == Some(&[]));

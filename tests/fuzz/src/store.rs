@@ -64,8 +64,8 @@ pub fn check(data: &[u8]) {
 }
 
 fn recover(files: &[ChunkFileIndex]) -> (DriveSpace, Vec<Slot>) {
-    let room = FilesystemSpace { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
-    let (mut space, used) = DriveSpace::recover(files.iter().cloned(), room, FILE_BYTES);
+    let filesystem = FilesystemSpace { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
+    let (mut space, used) = DriveSpace::recover(files.iter().cloned(), filesystem, FILE_BYTES);
     // No block is used twice, and the rest is free.
     let mut blocks: BTreeMap<FileId, Vec<(u32, u32)>> = BTreeMap::new();
     for slot in &used {
@@ -210,7 +210,7 @@ impl Store {
         }
     }
 
-    /// Sectors of the tables rot, or are copied over others.
+    /// Sectors of the tables are corrupted, or are copied over others.
     fn check_damage(&self, script: &mut Script<'_>) {
         let mut files = self.found();
         if files.is_empty() {
@@ -284,7 +284,7 @@ impl Store {
     }
 }
 
-/// Lives of a store: written and freed, started again, damaged, forged.
+/// Scripts for a store: written and freed, started again, damaged, forged.
 pub fn seeds() -> Vec<Vec<u8>> {
     let begin: &[u8] = &[10, 0, 9];
     let written: &[u8] = &[

@@ -313,8 +313,9 @@ impl GroupMember {
 
     /// Continues the answers that wait for descriptions.
     fn resume_descriptions(&mut self, cx: &mut Context<'_>) {
-        self.queries
-            .resume_description_waits(cx, &self.state, |cx, record| self.snapshots.fetch(cx, &self.state, record));
+        self.queries.resume_description_waits(cx, &self.state, |cx, record| {
+            self.snapshots.request_description(cx, &self.state, record)
+        });
     }
 
     /// Handles a completed disk operation of the log or the snapshots.

@@ -379,7 +379,7 @@ pub const STALL_CHECKS: u64 = 20;
 pub const STALL_EXPIRY_CHECKS: u64 = 14;
 /// Pieces of work that one stage watches for stalls.
 pub const STALLS_MAX: usize = 1024;
-/// Bytes are moving on a lane if it had a keepalive within this time.
+/// A lane (the connection to a peer for one kind of traffic) is making progress if it had a keepalive within this time.
 pub const LANE_MOVING_WINDOW: Duration = Duration::from_secs(3);
 /// An ingest sends images to another core for this long when the planned one had no space.
 pub const REDIRECT_TTL: Duration = Duration::from_secs(2);

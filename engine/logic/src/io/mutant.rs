@@ -380,7 +380,7 @@ thread_local! {
 }
 
 impl Mutant {
-    /// Whether this mutant is planted on this thread.
+    /// Whether a test has turned this deliberate bug on for this thread. Always false in a release build.
     pub(crate) fn is_planted(self) -> bool {
         IS_AVAILABLE && PLANTED.get() == self
     }

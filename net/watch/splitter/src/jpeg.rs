@@ -3,8 +3,8 @@
 //! ```text
 //! FF D8, segments (FF, code, length, data), FF D9. Coded data follows each segment FF DA, up to the next marker
 //! ```
-//! It follows the lengths of segments, so a thumbnail inside one never ends an image. Like libjpeg, it passes over
-//! stray bytes, markers without a length, and lengths below 2.
+//! It follows the lengths of segments, so a thumbnail inside one never ends an image. Like libjpeg, it skips
+//! stray bytes, markers without a length, and lengths below 2. `None` from any function means that it needs more bytes.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -52,15 +52,19 @@ impl Default for JpegScanner {
 
 impl JpegScanner {
     /// Scans on towards the end of the image. The input begins with FF D8.
-    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
-        // The length of a cut segment leads past the start of the next frame.
-        Some(if input.decided(self.is_whole(input))? { Ok(self.at + 2) } else { Err(self.segment.start + 2) })
+    pub fn scan(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
+        // The length of a truncated segment points past the start of the next frame.
+        Some(if input.or_false_at_eof(self.scan_to_end(input))? {
+            Ok(self.at + 2)
+        } else {
+            Err(self.segment.start + 2)
+        })
     }
 
-    /// Moves to the end marker, or to the first fault.
-    fn is_whole(&mut self, input: StreamView<'_>) -> Option<bool> {
+    /// Advances to the end marker, or to the first fault. Returns whether the image is complete.
+    fn scan_to_end(&mut self, input: StreamView<'_>) -> Option<bool> {
         loop {
-            if !self.is_checked && self.is_cut(input)? {
+            if !self.is_checked && self.scan_for_truncation(input)? {
                 return Some(false);
             }
             self.is_checked = true;
@@ -88,26 +92,27 @@ impl JpegScanner {
         }
     }
 
-    /// Whether another frame begins in the last segment, and goes on after it.
-    fn is_cut(&mut self, input: StreamView<'_>) -> Option<bool> {
+    /// Whether the last segment was truncated: another frame begins within its declared length, and continues past it.
+    /// Also records the images that are embedded in the segment.
+    fn scan_for_truncation(&mut self, input: StreamView<'_>) -> Option<bool> {
         let Range { start, end } = self.segment;
         let next = input.array(end);
-        input.decided(next.map(|_| true))?;
+        input.or_false_at_eof(next.map(|_| true))?;
         self.embedded.add(start, &input.bytes[start..end.min(input.bytes.len())]);
         let is_followed = begins_segment(next?) && !self.is_in_scan;
         let mut passed = start;
         for at in memmem::find_iter(&input.bytes[start..=end], b"\xff\xd8").map(|at| start + at) {
             let inside = StreamView { bytes: &input.bytes[at..end], is_ended: false };
-            // A cut thumbnail may seem whole, since it ends with that of the next frame.
+            // A truncated thumbnail may seem complete, since the next frame's thumbnail supplies an end marker.
             if at < passed && begins_image(inside) != Some(true) {
                 continue;
             }
             let mut nested = JpegScanner { is_nested: true, ..JpegScanner::default() };
-            match nested.is_whole(inside) {
+            match nested.scan_to_end(inside) {
                 Some(true) => passed = passed.max(at + nested.at),
                 Some(false) => {}
-                None if is_followed && !input.decided(self.leads_into(input, at, &nested))? => {}
-                None if input.decided(begins_image(input.after(at)))? => return Some(true),
+                None if is_followed && !input.or_false_at_eof(self.leads_into(input, at, &nested))? => {}
+                None if input.or_false_at_eof(begins_image(input.after(at)))? => return Some(true),
                 None => {}
             }
         }
@@ -115,8 +120,12 @@ impl JpegScanner {
         Some(!is_followed && last(PNG_START) > last(b"IEND"))
     }
 
-    /// Whether the segment after the last one belongs to the unfinished image that begins inside that, at `at`.
+    /// Whether the next segment continues the unfinished image `nested`, rather than the outer image.
     ///
+    /// ```text
+    /// start          at                  end
+    /// [ last segment FF D8 nested ...   ][ next segment ]
+    /// ```
     /// Metadata may end in anything: some cameras pad it with FF D8, and spread a preview over several segments.
     fn leads_into(&self, input: StreamView<'_>, at: usize, nested: &JpegScanner) -> Option<bool> {
         let Range { start, end } = self.segment;
@@ -132,7 +141,7 @@ impl JpegScanner {
             // The frames of a camera begin alike.
             Ordering::Equal if at + 2 == end && is_metadata => kind_of(input, end)? == kind_of(input, 2)?,
             Ordering::Equal => true,
-            // It belongs to that image's thumbnail.
+            // `end` is inside a segment of `nested`. If that is Exif, the next segment may be part of its thumbnail.
             Ordering::Greater => input.has(at + nested.segment.start + 4, b"Exif")? && code != input.bytes[start + 1],
         })
     }

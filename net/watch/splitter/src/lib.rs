@@ -89,7 +89,7 @@ impl BrokenJpeg {
     fn has_announced(&self, input: StreamView<'_>, length: usize) -> Option<bool> {
         let Some(embedded) = self.lengths.iter().filter(|other| **other >= length).min() else { return Some(false) };
         let other = (length..*embedded).map(|at| input.array(at)).find(|byte| *byte != Some([0]));
-        input.decided(other.map_or(Some(true), |byte| byte.map(|_| false)))
+        input.or_false_at_eof(other.map_or(Some(true), |byte| byte.map(|_| false)))
     }
 }
 
@@ -194,8 +194,8 @@ impl Splitter {
         let arrived = StreamView { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
         let input = self.multipart.boundaries.part(arrived, self.offset);
         let (format, outcome) = match self.frame.as_mut()? {
-            FrameScanner::Jpeg(photo) => (Format::Jpeg, photo.pass(input)?),
-            FrameScanner::Png(walk) => (Format::Png, walk.pass(input)?),
+            FrameScanner::Jpeg(photo) => (Format::Jpeg, photo.scan(input)?),
+            FrameScanner::Png(walk) => (Format::Png, walk.scan(input)?),
         };
         if let (Some(FrameScanner::Jpeg(photo)), Ok(length), Some(run)) = (&self.frame, outcome, self.run)
             && !self.trailers.is_usual(run)
@@ -281,7 +281,7 @@ fn decoded_frame(part: StreamView<'_>) -> Option<Option<StreamPiece>> {
 fn is_embedded(input: StreamView<'_>, length: usize) -> Option<bool> {
     let filler = input.bytes[length..].iter().take(SEGMENT_BYTES_MAX).take_while(|byte| matches!(byte, 0 | 0xff));
     let next = length + filler.count();
-    Some(input.decided(input.array(next - 1).map(jpeg::begins_segment))? || input.has(next, b"8BIM")?)
+    Some(input.or_false_at_eof(input.array(next - 1).map(jpeg::begins_segment))? || input.has(next, b"8BIM")?)
 }
 
 #[cfg(test)]

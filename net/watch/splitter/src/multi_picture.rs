@@ -24,13 +24,13 @@ impl MultiPictureJpeg {
         &self.first.embedded
     }
 
-    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
-        match self.first.pass(input)? {
+    pub fn scan(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
+        match self.first.scan(input)? {
             Ok(length) => self.end = self.end.max(length),
             broken => return Some(broken),
         }
         while let Some(&wanted) = self.first.embedded.further.get(self.taken)
-            && input.decided(self.take(input, wanted))?
+            && input.or_false_at_eof(self.take(input, wanted))?
         {
             self.taken += 1;
             self.next = JpegScanner::default();
@@ -49,12 +49,12 @@ impl MultiPictureJpeg {
             self.at += 1;
         }
         let image = input.after(self.at);
-        let outcome = self.next.pass(image)?;
+        let outcome = self.next.scan(image)?;
         let Some(length) = outcome.ok().filter(|_| self.next.embedded.further.is_empty()) else { return Some(false) };
         // The announced length may include padding.
         let other = (length..wanted.length).map(|at| image.array(at)).find(|byte| !matches!(byte, Some([0 | 0xff])));
         let is_padded = length < wanted.length
-            && image.decided(other.map_or(Some(true), |byte| byte.map(|_| false)))?
+            && image.or_false_at_eof(other.map_or(Some(true), |byte| byte.map(|_| false)))?
             && !image.has(wanted.length - 1, JPEG_START)?;
         let belongs = length == wanted.length || is_padded || self.next.embedded.is_secondary();
         if belongs {

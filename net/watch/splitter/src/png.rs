@@ -16,11 +16,11 @@ impl Default for PngScanner {
 }
 
 impl PngScanner {
-    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
-        Some(if input.decided(self.is_whole(input))? { Ok(self.at) } else { Err(self.at) })
+    pub fn scan(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
+        Some(if input.or_false_at_eof(self.scan_to_end(input))? { Ok(self.at) } else { Err(self.at) })
     }
 
-    fn is_whole(&mut self, input: StreamView<'_>) -> Option<bool> {
+    fn scan_to_end(&mut self, input: StreamView<'_>) -> Option<bool> {
         loop {
             let length = u32::from_be_bytes(input.array(self.at)?) as usize;
             let kind: [u8; 4] = input.array(self.at + 4)?;

@@ -1,6 +1,8 @@
 //! A view of a stream whose bytes may not all have arrived, and the types for skipped bytes.
+//!
+//! `None` from a method means that more bytes are needed to answer.
 
-/// The longest frame. One that has not ended after this many bytes ends the command.
+/// The longest frame. `helio send` fails if a frame has not ended after this many bytes.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
 pub const JPEG_START: &[u8] = b"\xff\xd8\xff";
 pub const JPEG_END: &[u8] = b"\xff\xd9";
@@ -11,7 +13,7 @@ pub const PADDING: &[u8] = b"\0\xff\r\n\t ";
 /// `Ok` is the length of a whole image. `Err` says how many bytes certainly belong to a broken one.
 pub type ScanResult = Result<usize, usize>;
 
-/// Bytes that are in no frame. Padding and the headers of parts do not count.
+/// Bytes that are in no frame. Padding and the headers of MIME parts do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SkippedRun {
     pub offset: u64,
@@ -22,7 +24,7 @@ pub struct SkippedRun {
 /// What skipped bytes begin with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
-    /// A repeated end marker, or a part with text.
+    /// A repeated end marker, or a MIME part with text.
     Harmless,
     Broken,
     /// It may be an image in another format, or the rest of one.
@@ -51,14 +53,18 @@ impl<'a> StreamView<'a> {
 
     pub fn has(self, at: usize, wanted: &[u8]) -> Option<bool> {
         let rest = self.after(at).bytes;
-        if rest.starts_with(wanted) { Some(true) } else { self.decided((!wanted.starts_with(rest)).then_some(false)) }
+        if rest.starts_with(wanted) {
+            Some(true)
+        } else {
+            self.or_false_at_eof((!wanted.starts_with(rest)).then_some(false))
+        }
     }
 
     /// As `has`, in any case of letters.
     pub fn has_word(self, at: usize, word: &[u8]) -> Option<bool> {
         let rest = self.after(at).bytes;
         let is_same = rest.iter().zip(word).all(|(one, other)| one.eq_ignore_ascii_case(other));
-        self.decided((!is_same || rest.len() >= word.len()).then_some(is_same))
+        self.or_false_at_eof((!is_same || rest.len() >= word.len()).then_some(is_same))
     }
 
     /// The length of the line break at the start, or 0.
@@ -67,7 +73,7 @@ impl<'a> StreamView<'a> {
     }
 
     /// Resolves an answer that needs more bytes to false, once the stream has ended.
-    pub fn decided(self, answer: Option<bool>) -> Option<bool> {
+    pub fn or_false_at_eof(self, answer: Option<bool>) -> Option<bool> {
         answer.or(self.is_ended.then_some(false))
     }
 }

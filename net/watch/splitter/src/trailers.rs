@@ -77,7 +77,7 @@ impl Trailers {
 
 fn begins_image(input: StreamView<'_>) -> Option<bool> {
     if input.has(0, b"BM")? {
-        return input.decided(input.array::<BMP_HEAD_BYTES>(0).map(|head| head.ends_with(&[0; 4])));
+        return input.or_false_at_eof(input.array::<BMP_HEAD_BYTES>(0).map(|head| head.ends_with(&[0; 4])));
     }
     OTHER_FORMATS.iter().try_fold(false, |begins, start| Some(begins || input.has(0, start)?))
 }

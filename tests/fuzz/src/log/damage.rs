@@ -32,7 +32,7 @@ fn some_sector(script: &mut Script<'_>, bytes: &[u8]) -> usize {
 }
 
 /// One fault, without corrected checksums. `clean` is the disk before the first fault.
-pub fn rot(script: &mut Script<'_>, disk: &mut Disk, clean: &Disk) {
+pub fn corrupt(script: &mut Script<'_>, disk: &mut Disk, clean: &Disk) {
     match script.below(10) {
         0..=2 => {
             let bytes = some_file(script, disk);

@@ -85,10 +85,11 @@ impl History {
         History { written, clean: disk.clone() }
     }
 
-    /// Checks `content`, which was recovered from `rotten`. It must be what was written up to some point, and that
+    /// Checks `content`, which was recovered from `corrupted`. It must be what was written up to some point, and that
     /// point must not be before the last round of which anything is intact (that round proves all rounds before it).
-    pub fn check(&self, content: &Content, rotten: &Disk) {
-        let proven = self.written.iter().filter(|written| self.is_intact(written, rotten)).map(|written| written.round);
+    pub fn check(&self, content: &Content, corrupted: &Disk) {
+        let proven =
+            self.written.iter().filter(|written| self.is_intact(written, corrupted)).map(|written| written.round);
         let proven = proven.max().unwrap_or(0);
         let mut replayed = Content::new();
         let mut is_found = proven == 0 && content.is_empty();
@@ -104,8 +105,8 @@ impl History {
         assert!(is_found, "recovered {} entries: some were not written, or proven ones are missing", content.len());
     }
 
-    fn is_intact(&self, written: &Written, rotten: &Disk) -> bool {
-        let Some(bytes) = rotten.segments.get(&written.segment) else { return false };
+    fn is_intact(&self, written: &Written, corrupted: &Disk) -> bool {
+        let Some(bytes) = corrupted.segments.get(&written.segment) else { return false };
         let clean = &self.clean.segments[&written.segment];
         let header = 0..SEGMENT_HEADER_BYTES as usize;
         let entry = written.offset as usize..written.next as usize;

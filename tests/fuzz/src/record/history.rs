@@ -30,7 +30,7 @@ const POOL: &str = "detect";
 const NAMES: [&str; 3] = ["gallery", "archive", POOL];
 /// A route without an inbox of its name.
 const LINE: &str = "line";
-/// Each has a session. The first one is a receiver too, and so is told of damaged images.
+/// Each has a session. The first one is a receiver too, and so is notified of damaged images.
 const SENDERS: [&str; 3] = ["gallery", "camera", "operator"];
 const SESSION_FIRST: u64 = 3;
 

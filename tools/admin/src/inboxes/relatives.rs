@@ -1,5 +1,8 @@
-//! Finds the copies and results that an erasure leaves because the cluster does not know them as such. A salvage, a
-//! migration, a link and a replay from an archive all upload images anew, and so separate a family.
+//! Finds the copies and derived images that an erasure misses because the cluster has lost their lineage.
+//!
+//! An image's *family* is the original and everything that workers derived from it. Salvaging a damaged data directory,
+//! a migration, a link between clusters and a replay from an archive all upload images anew, which separates them from
+//! their family.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +11,7 @@ use heliograph::{Client, ClientError, Details, Erasure, FoundImage, Query};
 use proto::description::OWN_LABELS;
 use proto::ids::{ImageId, LogIndex};
 
-/// The most pages of results that the search reads.
+/// The most pages of hits that the search reads.
 const PAGES_MAX: usize = 2000;
 const DESCRIBED_AT_ONCE: usize = 1000;
 
@@ -20,7 +23,8 @@ pub struct Separated {
     pub is_incomplete: bool,
 }
 
-/// Calls `take` for each image that the plan erases, with its description. The stages of an image come in order.
+/// Calls `take` for each image that the plan erases, with its name and metadata. An image that passed through
+/// several workers has one record for each stage, and these come in order.
 pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&FoundImage)) -> Result<(), ClientError> {
     let mut left = BTreeSet::from_iter(erasure.images().map(|image| image.record));
     let mut images = erasure.images();
@@ -41,10 +45,10 @@ pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&Fo
 /// What the erased images have in common, by which their separated relatives are found.
 #[derive(Default)]
 pub struct RelativeSearch {
-    /// The records of the originals that the erasure already knows.
+    /// The log indexes of the originals that the erasure already knows.
     known: BTreeSet<LogIndex>,
     checksums: BTreeSet<u64>,
-    /// File time and first sender, which results inherit.
+    /// File time and first sender, which derived images inherit.
     sources: BTreeSet<(Option<i64>, String)>,
     labels: Option<Vec<(String, String)>>,
 }
@@ -58,8 +62,8 @@ impl RelativeSearch {
         Ok(search)
     }
 
-    /// Images with the bytes of an erased one, and results without an input that have the origin and the file time of
-    /// one. Only images are looked at that have what all erased ones share: labels, origin, a range of file times.
+    /// Finds images with the checksum of an erased one, and derived images with no known input that have the origin and
+    /// file time of one. The search is limited to what all erased images share: labels, origin, a range of file times.
     pub fn find_separated(&self, client: &mut Client) -> Separated {
         let mut images = Vec::new();
         let mut rest = self.query();

@@ -10,11 +10,11 @@ use crate::group::log::{FetchId, LogFetch, LogRead, LogStore};
 use crate::io::events::{DiskError, Effect, SegmentId, Ticket};
 
 /// Only tickets of the `RaftManager` have this bit, so they never equal those of the shard.
-pub const TICKET_SPACE: u64 = 1 << 62;
-/// Ticks until a segment that the disk refused is requested again.
+pub const RAFT_TICKET_BIT: u64 = 1 << 62;
+/// Ticks until a segment that could not be created is requested again.
 const PREPARE_RETRY_TICKS: u32 = 20;
 
-/// A running operation of the disk.
+/// A running operation of the disk. `round` is the sequence number of a log flush.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DiskOperation {
     Vote,
@@ -36,7 +36,7 @@ enum DiskOperation {
 pub(super) struct DiskQueue {
     in_flight: BTreeMap<Ticket, DiskOperation>,
     tickets_issued: u64,
-    /// Ticks since the disk refused a segment.
+    /// Ticks since a segment could not be created.
     refused_ticks: u32,
 }
 
@@ -142,7 +142,7 @@ impl DiskQueue {
 
     fn issue_ticket(&mut self, operation: DiskOperation) -> Ticket {
         self.tickets_issued += 1;
-        let ticket = Ticket(TICKET_SPACE + self.tickets_issued);
+        let ticket = Ticket(RAFT_TICKET_BIT + self.tickets_issued);
         self.in_flight.insert(ticket, operation);
         ticket
     }

@@ -39,7 +39,7 @@ pub(super) struct LeaderTransfer {
     attempts: usize,
     /// For how many ticks this node has led without space for its log.
     unfit_ticks: u32,
-    // Whether the disk refused the last requested segment, and whether a batch of records has lacked space since.
+    // Whether the last requested segment could not be created, and whether a batch of records has lacked space since.
     is_refused: bool,
     is_starved: bool,
     /// This node is about to lose its vote to another.

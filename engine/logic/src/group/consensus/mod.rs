@@ -44,7 +44,7 @@ mod voter_set;
 pub(crate) use self::convert::{is_from_follower, is_from_leader};
 pub use commit_notices::Audience;
 pub use commit_queue::CommittedEntry;
-pub use disk_queue::TICKET_SPACE;
+pub use disk_queue::RAFT_TICKET_BIT;
 pub use leader_transfer::LogSpace;
 pub use log_repair::RepairReply;
 pub use manager::{ObserverHeartbeat, ProposeError, ProposedBatch, RaftManager};

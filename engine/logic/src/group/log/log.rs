@@ -8,7 +8,11 @@
 //! ```
 //! `Storage` must answer at once for every appended entry. So entries stay in memory until they are applied and durable
 //! and the cache is full. Older entries are only needed for lagging followers, which can wait until they are read. Only
-//! one flush runs at a time; everything appended meanwhile waits for the next one (group commit).
+//! one flush runs at a time; everything appended meanwhile waits for the next one (group commit). Flushes are
+//! numbered, and each is called a *round*.
+//!
+//! As in etcd, `truncated` is the last entry that `compact` removed from the front. The method `truncate` is unrelated:
+//! it removes a conflicting suffix.
 //!
 //! Invariants: truncated <= applied <= last; durable <= last; the tail is without gap and ends at last; every entry
 //! above min(applied, durable) is in it; every entry below `pending` is in a segment.
@@ -166,7 +170,7 @@ impl LogStore {
         self.judgement
     }
 
-    /// What the log had lost when it was found.
+    /// What the log had lost when it was found. A `Mutant` is a deliberate bug that only tests turn on.
     pub fn loss(&self) -> LogLoss {
         match self.judgement {
             LogVerdict::Clean | LogVerdict::Torn(_) => LogLoss::Nothing,
@@ -185,8 +189,8 @@ impl LogStore {
         }
     }
 
-    /// Whether the log must be repaired. Until the flush of `take_flush` is done, no message and no tick may be
-    /// handled.
+    /// Whether recovery or `install` has left writes to do. Until `take_flush` has returned them and they are durable,
+    /// no message and no tick may be handled.
     pub fn needs_fixup(&self) -> bool {
         self.fixup.is_some() || matches!(self.pending_flush, Some(PendingFlush::Fixup))
     }
@@ -325,17 +329,17 @@ impl LogStore {
         if self.needs_fixup() { None } else { self.segments.take_prepare() }
     }
 
-    /// The segment was prepared, or the disk refused it.
+    /// The segment was prepared, or could not be created.
     pub fn on_prepared(&mut self, segment: SegmentId, result: Result<(), DiskError>) {
         self.segments.on_prepared(segment, result);
     }
 
-    /// Whether the disk refused the next segment. Entries are written until the active segment is full; then they wait.
+    /// Whether creating the next segment failed. Entries are written until the active segment is full; then they wait.
     pub fn is_full(&self) -> bool {
         self.segments.is_full()
     }
 
-    /// There may be space again: `take_prepare` retries after a refusal.
+    /// There may be space again: `take_prepare` retries after a failure.
     pub fn retry_prepare(&mut self) {
         self.segments.retry_prepare();
     }
@@ -420,8 +424,8 @@ impl LogStore {
         self.segments.drop_upto(SnapshotId { index, term })
     }
 
-    /// The log that replaces this one after a snapshot of another node. It has no entries yet, and must be repaired
-    /// first. Nothing may be under way.
+    /// The log that replaces this one after a snapshot of another node. It has no entries yet. Its first flush
+    /// (`needs_fixup`) invalidates the old log on disk. Call it only while `is_idle`.
     pub fn install(&self, snapshot: SnapshotId) -> LogStore {
         assert!(self.is_idle() && !self.needs_fixup(), "{:?}", self.pending_flush);
         assert!(snapshot.index > self.commit(), "{snapshot:?} commit {}", self.commit());

@@ -6,6 +6,8 @@
 //!   and `entry_index` (the position of each entry).
 //! - `fetch` reads old entries for followers that lag. `scrub` reads the whole log again to find corruption.
 //!
+//! A *round* is one flush of the log (one group commit). Rounds are numbered from 1.
+//!
 //! All of it works on byte slices. The owner of the files carries out the writes.
 
 #[cfg(test)]

@@ -347,7 +347,7 @@ impl Segments {
         Some((header.segment, header.encode()))
     }
 
-    /// The segment was prepared, or the disk refused it.
+    /// The segment was prepared, or could not be created.
     pub fn on_prepared(&mut self, segment: SegmentId, result: Result<(), DiskError>) {
         let NextSegment::Requested(header) = std::mem::replace(&mut self.next, NextSegment::Wanted) else {
             unreachable!("segment {} was not asked for", segment.0);
@@ -365,7 +365,7 @@ impl Segments {
         matches!(self.next, NextSegment::Requested(_))
     }
 
-    /// Whether the disk refused the next segment. Entries are written until the active segment is full; then they wait.
+    /// Whether creating the next segment failed. Entries are written until the active segment is full; then they wait.
     pub fn is_full(&self) -> bool {
         matches!(self.next, NextSegment::Refused)
     }

@@ -1,4 +1,10 @@
 //! The results of judging a log, with their reasons: for the node, the operator and tools.
+//!
+//! A *round* is one numbered flush of the log. Each round also writes its *identifier*, a small marker, to a slot of a
+//! separate ring file (`rounds`). If a round's entries are damaged and its identifier is absent, the flush never
+//! finished. If the identifier is present, the entries may have been acknowledged.
+//!
+//! A segment's *signature* is not cryptographic. It is a generation number, which is never used twice.
 
 use std::fmt;
 
@@ -33,7 +39,7 @@ pub struct LogFinding {
     pub round: u64,
     /// The proof that more was durable.
     pub proof: Option<DurabilityProof>,
-    /// Whether the identifier of the missing round is there.
+    /// Whether the ring file has the identifier of the round whose entries are missing.
     pub identifier: IdentifierStatus,
     /// Bytes after the end.
     pub remains: u64,
@@ -57,7 +63,7 @@ pub enum LogFault {
     Missing,
     /// The segment header is damaged.
     Header(HeaderError),
-    /// The header is intact, but belongs to another segment, or its signature is not new.
+    /// The header is intact, but belongs to another segment, or its signature is stale.
     Stray {
         /// The segment in the header.
         segment: SegmentId,
@@ -138,7 +144,7 @@ pub enum DurabilityProof {
     },
 }
 
-/// Whether the identifier of the missing round is there.
+/// Whether the ring file has the identifier of the round whose entries are missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IdentifierStatus {
     /// Its slot is readable, and it is not there.
@@ -181,7 +187,7 @@ pub enum RecoverError {
     /// gets there by itself.
     #[error("the log has counted to {position}, which no log does by itself")]
     Exhausted {
-        /// The largest of them.
+        /// The highest term, round or signature that was found.
         position: u64,
     },
     /// A segment belongs to another cluster or data directory.

@@ -1,8 +1,9 @@
-//! Detects that this node's network port is slow: images queue up with most of its peers, while its throughput is far
-//! below its own peak, or theirs.
+//! Detects that this node's network interface (its *port*, as on a switch) is slow: images queue up with most of its
+//! peers, while its throughput is a fraction of its own peak, or of theirs.
 //!
-//! Queues alone prove nothing, since all paths of a busy home share its port. Neither does a peak from clients alone:
-//! the network between all nodes may be slow. And far from other nodes, the rate of TCP says little about the port.
+//! Queues alone prove nothing, since all connections of a busy node share its interface. Neither does a peak from
+//! clients alone: the network between all nodes may be slow. A node with a high round-trip time (RTT) to the others is
+//! not judged, since TCP's throughput then says little about the interface.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -50,9 +51,9 @@ pub(crate) struct PortMonitor {
     queued_at: SmallMap<NodeId, Timestamp>,
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
-    /// Whether this node was far from the others when it last had no backlog, since a backlog looks like distance. A
+    /// Whether the RTT to the others was high when this node last had no backlog, since a backlog raises the RTT. A
     /// port that is slow from the start has a backlog until its node is marked.
-    is_far: bool,
+    has_high_rtt: bool,
     slow_until: Timestamp,
     last_silent_at: Timestamp,
 }
@@ -80,8 +81,8 @@ impl PortMonitor {
         self.of_peers.insert(peer, peaks);
     }
 
-    /// Takes a sample; call it every `REPORT_INTERVAL`. `is_near` is unknown without a leader. The peaks of a node that
-    /// is marked as slow do not decay.
+    /// Takes a sample; call it every `REPORT_INTERVAL`. `is_near` means a low RTT, and is `None` without a leader. The
+    /// peaks of a node that is marked as slow do not decay.
     pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked_slow: bool) {
         let CoreTraffic { bytes, mut active, queued } = std::mem::take(&mut self.gathered);
         active.extend(&queued);
@@ -95,7 +96,7 @@ impl PortMonitor {
         }
         self.of_peers.retain(|peer, _| self.active_at.contains_key(peer));
         if self.queued_at.is_empty() {
-            self.is_far = is_near.map_or(self.is_far, |is_near| !is_near);
+            self.has_high_rtt = is_near.map_or(self.has_high_rtt, |is_near| !is_near);
         }
         if bytes.from_nodes == 0 {
             self.last_silent_at = now.mono;
@@ -107,7 +108,7 @@ impl PortMonitor {
         let recent = rate_of(self.samples.iter().take(SAMPLES));
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
-        if is_queued && !self.is_far && self.seems_slow() {
+        if is_queued && !self.has_high_rtt && self.seems_slow() {
             self.slow_until = now.mono + FINDING_TTL;
         }
     }
@@ -116,7 +117,7 @@ impl PortMonitor {
         now.mono < self.slow_until && !Mutant::PortUnjudged.is_planted()
     }
 
-    /// When it last received nothing from any node for a whole sample.
+    /// When this node last received nothing from any node for a whole sample.
     pub fn last_silent_at(&self) -> Timestamp {
         self.last_silent_at
     }
@@ -161,7 +162,7 @@ mod tests {
         is_slow_beside(&[], is_near, phases)
     }
 
-    /// The peers tell these peaks, in kB a second.
+    /// The peers report these peaks, in kB a second.
     fn is_slow_beside(peaks: &[u64], is_near: bool, phases: &[Phase]) -> bool {
         let mut network_port = PortMonitor::default();
         let mut now = Now::default();

@@ -3,6 +3,11 @@
 //!
 //! A member that lacks entries which its leader deleted is offered the newest snapshot, and starts its log after it.
 //!
+//! A snapshot is a *root* file and the *pages* that it refers to. A page holds either rows of one of the state's large
+//! tables, or *descriptions* (the names and metadata of images). Pages are stored in page files, in two copies, and
+//! later snapshots share those that have not changed. To *carry* a page is to copy it to a new page file, so that the
+//! old file can be removed. Stored descriptions leave memory, and are read back on demand.
+//!
 //! | file | decides |
 //! |---|---|
 //! | `layout`, `load` | the file, and reading it |
@@ -49,7 +54,7 @@ use crate::io::context::Context;
 use crate::io::events::{DiskError, Now, Ticket};
 use crate::io::start::{PageSource, ShardConfig};
 
-/// The growth of log and snapshots is told to the cores in steps of this size.
+/// The growth of log and snapshots is reported to the cores in steps of this size.
 const GROWTH_STEP_BYTES: u64 = 16 << 20;
 
 /// A member's snapshots. None is made while one is received.
@@ -106,13 +111,14 @@ impl SnapshotManager {
         self.lost.report(state, condition);
     }
 
-    /// An operator gives up the descriptions that nobody has.
+    /// Abandons the descriptions that no node can read, at an operator's request.
     pub fn give_up(&mut self, state: &mut State) {
         self.lost.give_up(state);
     }
 
-    /// Reads a description that a row needs, and that is not in memory. Returns false if it is lost for now.
-    pub fn fetch(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
+    /// Starts to read the page with the description of the image at `record`, which is not in memory. Returns true if
+    /// the read was requested, and false if the page is lost for now.
+    pub fn request_description(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
         let (first, page) = state.descriptions().page_of(record).expect("a page covers each row");
         match page.stored {
             Some(stored) if page.texts.is_none() && !self.lost.has(first) => {
@@ -285,8 +291,9 @@ impl SnapshotManager {
         self.local.unusable()
     }
 
-    /// How many more bytes log and snapshots may need. The log is bounded by its own limit or by the newest snapshot,
-    /// whichever is larger, plus the segment that is prepared and a spare one.
+    /// How many more bytes log and snapshots may need. A snapshot is due once the log has grown by a fixed minimum or
+    /// by the size of a snapshot, whichever is larger. The estimate allows for both: 6 segments, which include the
+    /// prepared and the spare one, and `bytes_bound` once for the log and once for the roots.
     pub fn growth_bytes(&self, state: &State, log: &LogStore, config: &ShardConfig) -> u64 {
         let segment = u64::from(config.segment_bytes);
         let bound = 6 * segment + 2 * self.local.bytes_bound();
@@ -318,7 +325,8 @@ impl SnapshotManager {
     }
 }
 
-/// Makes the node that offered a snapshot continue after `last`. Nobody waits for the answer, so the nonce is 0.
+/// Makes the node that offered a snapshot continue after `last`. It reuses `LogRepairQuery`, on which a leader
+/// resumes replication from the reported end of the log. Nobody waits for the reply, so the nonce is 0.
 fn report_log_end(cx: &mut Context<'_>, to: CoreAddress, last: LogIndex) {
     cx.send(to, PeerMessage::LogRepairQuery { nonce: 0, last });
 }

@@ -15,7 +15,7 @@ use super::disk::RaftTestDisk;
 use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager};
 use crate::group::consensus::random::SplitMix64;
 use crate::group::consensus::{Audience, ManagerConfig, RequestSink, RoutedRequest, convert};
-use crate::group::consensus::{ObserverHeartbeat, TICKET_SPACE};
+use crate::group::consensus::{ObserverHeartbeat, RAFT_TICKET_BIT};
 use crate::group::log::layout::SegmentHeader;
 use crate::io::events::{DiskError, Effect, LogWrite, Now, SegmentId, Ticket};
 
@@ -317,13 +317,13 @@ impl RaftTestCluster {
         let manager = it.manager.as_mut().unwrap();
         match op {
             Op::Flush(ticket, writes) => {
-                assert_ne!(ticket.0 & TICKET_SPACE, 0);
+                assert_ne!(ticket.0 & RAFT_TICKET_BIT, 0);
                 it.disk.write(&writes, usize::MAX);
                 it.durable = it.disk.terms();
                 manager.on_log_flushed(ticket);
             }
             Op::Vote(ticket, sector) => {
-                assert_ne!(ticket.0 & TICKET_SPACE, 0);
+                assert_ne!(ticket.0 & RAFT_TICKET_BIT, 0);
                 it.disk.votes = [sector.clone(), sector];
                 manager.on_vote_written(ticket);
             }
