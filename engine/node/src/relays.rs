@@ -86,15 +86,15 @@ async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) 
         match message {
             None => relay.step(RelayInput::Tick, None),
             Some(RelayMessage::Home(conn, reply, body)) if relay.home == Some(conn) => {
-                relay.step(RelayInput::HomeReply(reply), body);
+                relay.step(RelayInput::OwnNodeReply(reply), body);
             }
-            Some(RelayMessage::HomeClosed(conn)) if relay.home == Some(conn) => {
+            Some(RelayMessage::OwnNodeClosed(conn)) if relay.home == Some(conn) => {
                 relay.home = None;
-                relay.step(RelayInput::HomeClosed, None);
+                relay.step(RelayInput::OwnNodeClosed, None);
             }
             Some(RelayMessage::Remote(input)) => relay.step(RelayInput::Connection(input), None),
             Some(RelayMessage::Home(..)) => relay.core.discarded.count(DiscardReason::ClientGone),
-            Some(RelayMessage::HomeClosed(_) | RelayMessage::Stop) => {}
+            Some(RelayMessage::OwnNodeClosed(_) | RelayMessage::Stop) => {}
         }
     }
     relay.close_home();

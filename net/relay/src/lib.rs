@@ -63,9 +63,9 @@ pub enum RelayInput {
     /// Time passes.
     Tick,
     /// A reply of its own node, on the connection that `RelayEvent::Open` asked for.
-    HomeReply(ClientReply),
+    OwnNodeReply(ClientReply),
     /// That connection is gone, not by `RelayEvent::Close`.
-    HomeClosed,
+    OwnNodeClosed,
     /// Something about the connection to the other cluster.
     Connection(ConnectionInput),
 }
@@ -214,8 +214,8 @@ impl RelaySession {
     pub fn step(&mut self, now: Timestamp, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
         match input {
             RelayInput::Tick => {}
-            RelayInput::HomeReply(reply) => self.on_own_node_reply(now, reply, actions),
-            RelayInput::HomeClosed => {
+            RelayInput::OwnNodeReply(reply) => self.on_own_node_reply(now, reply, actions),
+            RelayInput::OwnNodeClosed => {
                 self.own_node_failures = self.own_node_failures.saturating_add(1);
                 self.own_node =
                     OwnNodeConnection::Closed { open_at: now + self.connector.delay(self.own_node_failures) };

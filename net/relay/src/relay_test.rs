@@ -45,20 +45,22 @@ fn play(script: &str) -> String {
                 now += Duration::from_micros(number(us));
                 RelayInput::Tick
             }
-            ["welcome"] => RelayInput::HomeReply(welcome_of_home()),
+            ["welcome"] => RelayInput::OwnNodeReply(welcome_of_home()),
             ["opened", upto] => {
-                RelayInput::HomeReply(ClientReply::InboxOpened { inbox: INBOX, acked_upto: InboxSeq(number(upto)) })
+                RelayInput::OwnNodeReply(ClientReply::InboxOpened { inbox: INBOX, acked_upto: InboxSeq(number(upto)) })
             }
             ["head", place, length] => {
-                RelayInput::HomeReply(ClientReply::Head(head(number(place), number(length), false)))
+                RelayInput::OwnNodeReply(ClientReply::Head(head(number(place), number(length), false)))
             }
-            ["damaged", place] => RelayInput::HomeReply(ClientReply::Head(head(number(place), 10, true))),
+            ["damaged", place] => RelayInput::OwnNodeReply(ClientReply::Head(head(number(place), 10, true))),
             ["chunk", place, offset] => {
                 let (seq, offset) = (InboxSeq(number(place)), number(offset));
-                RelayInput::HomeReply(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
+                RelayInput::OwnNodeReply(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
             }
-            ["acked", upto] => RelayInput::HomeReply(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) }),
-            ["closed"] => RelayInput::HomeClosed,
+            ["acked", upto] => {
+                RelayInput::OwnNodeReply(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) })
+            }
+            ["closed"] => RelayInput::OwnNodeClosed,
             ["session"] => {
                 let request = proto::ids::RequestId(links_requests(&said));
                 there(ClientReply::SessionOpened {

@@ -579,11 +579,11 @@ impl RelayUser {
             for event in client_events {
                 match event {
                     ClientEvent::Reply(conn, reply, facts) if self.home == Some(*conn) => {
-                        self.step(runs, now, RelayInput::HomeReply(reply.clone()), *facts, is_cut);
+                        self.step(runs, now, RelayInput::OwnNodeReply(reply.clone()), *facts, is_cut);
                     }
                     ClientEvent::Closed(conn) if self.home == Some(*conn) => {
                         self.home = None;
-                        self.step(runs, now, RelayInput::HomeClosed, None, is_cut);
+                        self.step(runs, now, RelayInput::OwnNodeClosed, None, is_cut);
                     }
                     _ => {}
                 }

@@ -36,7 +36,7 @@ pub(crate) struct RelayMailbox {
 
 pub(crate) enum RelayMessage {
     Home(ConnId, ClientReply, Option<OutBody>),
-    HomeClosed(ConnId),
+    OwnNodeClosed(ConnId),
     Remote(ConnectionInput),
     Stop,
 }
@@ -79,7 +79,7 @@ impl RelayRegistry {
     /// Closes a connection and tells its relay. Returns whether it was open.
     pub(crate) fn close(&self, conn: ConnId) -> bool {
         let mailbox = self.open.borrow_mut().remove(&conn);
-        mailbox.inspect(|mailbox| mailbox.messages.push(RelayMessage::HomeClosed(conn))).is_some()
+        mailbox.inspect(|mailbox| mailbox.messages.push(RelayMessage::OwnNodeClosed(conn))).is_some()
     }
 }
 

@@ -253,7 +253,7 @@ impl AsyncSender {
     /// sender gives up all later ones. So none with a key overtakes it, and a new sender can repeat them in their
     /// order.
     #[doc(hidden)]
-    pub fn halt_at_passing_refusal(&self) {
+    pub fn halt_at_temporary_refusal(&self) {
         self.commander.send(SenderCommand::MakeStrict);
     }
 

@@ -88,7 +88,7 @@ async fn send_several(
         return Err(Problem::bad("each item needs a key of its own, in printable ASCII"));
     }
     let pooled = caller.check_out(&from).await?;
-    pooled.sender.halt_at_passing_refusal();
+    pooled.sender.halt_at_temporary_refusal();
     let (starts, started) = mpsc::channel(items.len());
     let mut unread = None;
     let mut is_sealed = false;

@@ -154,7 +154,7 @@ impl<'a> ArchiveUploader<'a> {
             && done < images.len()
         {
             let sender = self.sender.take().map_or_else(|| Sender::connect(self.options.clone(), &self.name), Ok)?;
-            sender.halt_at_passing_refusal();
+            sender.halt_at_temporary_refusal();
             let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes, progress);
             window = (2 * (outcomes.len() - done)).max(1);
             if outcomes.len() > done {
