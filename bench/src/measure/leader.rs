@@ -18,11 +18,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What the leader's node does for the images, in the order of the ring.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum LeaderRole {
-    /// The leader receives the images from the sender, stores them and delivers them.
+    /// It takes them from the sender, stores and delivers them.
     Home,
-    /// The leader stores the second copy.
+    /// It stores the second copy.
     Holder,
-    /// The leader gets no image bytes.
+    /// It gets none of their bytes.
     Neither,
 }
 

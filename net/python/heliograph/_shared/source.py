@@ -51,7 +51,7 @@ class Payload:
                     self._file.seek(start)
                     piece = self._file.read(min(end - start, PIECE_BYTES))
             except OSError as error:
-                raise SourceError(0, f"{self._path or 'the payload'} cannot be read any more: {error}") from error
+                raise SourceError(0, f"{self._path or 'the picture'} cannot be read any more: {error}") from error
             if not piece or self._present_version() != self._version:
                 raise SourceError(0, f"{self._path} changed while it was being sent: send it when it is complete")
             start += len(piece)
