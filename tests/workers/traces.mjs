@@ -1,4 +1,4 @@
-// Prints the decisions of TypeScript's worker after each event, for traces.py: traces.mjs MODULE EVENTS
+// Prints the decisions of TypeScript's worker after each event, for test_traces.py: traces.mjs MODULE EVENTS
 const { WorkerSession, renewAfter, runsOf } = await import(process.argv[2]);
 
 let session;
