@@ -14,8 +14,9 @@ use crate::nodes::{Nodes, Running, User};
 use crate::{ScenarioContext, ensure};
 
 const KIB: usize = 1 << 10;
-/// A transfer may take this many times as long as its bytes occupy the line, and `TIMEOUT` more.
+/// A transfer may take this many times as long as its bytes occupy the line, and `SLACK` more.
 const SLOWDOWN_MAX: u32 = 3;
+const SLACK: Duration = Duration::from_secs(60);
 /// What may cross a line twice for each interruption.
 const REPEATED_BYTES_MAX: u64 = 300 << 10;
 /// Long enough that a client may give up its connection, and well below its timeout.
@@ -144,7 +145,7 @@ impl<'a> Transfer<'a> {
             TransferKind::Inbox => image_set.send(&near, lengths).and_then(|()| image_set.start_inbox(&far, 0))?,
         };
         let bytes: usize = lengths.iter().sum();
-        let (bytes, timeout) = (bytes as u64, profile.time_of(bytes) * SLOWDOWN_MAX + TIMEOUT);
+        let (bytes, timeout) = (bytes as u64, profile.time_of(bytes) * SLOWDOWN_MAX + SLACK);
         Ok(Transfer {
             way,
             uplink,
