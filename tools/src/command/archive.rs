@@ -137,7 +137,7 @@ fn open_workers(
             }
             worker => worker?.with_stop(stop.clone()),
         };
-        options.cluster = worker.place().0;
+        options.cluster = worker.cluster();
         let worker = workers.first().into_iter().fold(worker, Worker::beside);
         workers.push(if arguments.follow { worker.with_endless_retries() } else { worker });
     }

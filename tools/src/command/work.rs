@@ -52,7 +52,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
             Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
             worker => {
                 let worker = worker?;
-                options.cluster = worker.place().0;
+                options.cluster = worker.cluster();
                 workers.push(worker);
             }
         }
@@ -99,7 +99,7 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     }
     if first.is_none() && !arguments.outputs_to.is_empty() {
         // A mistyped name would fail one image after another.
-        let mut client = Client::new(Options { cluster: worker.place().0, ..options.clone() })?;
+        let mut client = Client::new(Options { cluster: worker.cluster(), ..options.clone() })?;
         for name in arguments.outputs_to.iter().filter(|name| !is_remote(name)) {
             client.inbox(name)?;
         }

@@ -46,7 +46,7 @@ impl PoolDirectory {
     pub fn open(options: Options, name: &str, directory: &Path, naming: Naming) -> Result<PoolDirectory, ClientError> {
         let mut worker = Worker::open(options.clone(), name)?;
         let mut store = FileStore::open(directory, name, &options.seals)?;
-        if let Some(owner) = store.owner().filter(|owner| owner.cluster != worker.place().0)
+        if let Some(owner) = store.owner().filter(|owner| owner.cluster != worker.cluster())
             && options.is_cluster_ambiguous()
         {
             let own = Options { cluster: owner.cluster, ..options };

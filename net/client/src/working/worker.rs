@@ -194,6 +194,11 @@ impl AsyncWorker {
         self
     }
 
+    /// The cluster of the pool.
+    pub fn cluster(&self) -> ClusterId {
+        self.options.cluster
+    }
+
     /// The cluster and the pool's inbox.
     #[doc(hidden)]
     pub fn place(&self) -> (ClusterId, InboxId) {

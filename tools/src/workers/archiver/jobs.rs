@@ -84,7 +84,7 @@ impl<'a> Archiver<'a> {
     }
 
     fn work(&self, pool: &str, worker: &mut Worker) -> Result<(), Failure> {
-        let (cluster, _) = worker.place();
+        let cluster = worker.cluster();
         let mut client = None;
         while !self.is_stopped() {
             let Some(batch) = self.take(worker)? else {
