@@ -111,12 +111,10 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<LogStore, ShardS
             again.push((index, payload.to_vec()));
         }
     })
-    .map_err(|error| match error {
-        RecoverError::VoteLost { .. } => ShardStartError::amnesia(error).with_remedy(Remedy::RestoreDirectory),
-        RecoverError::Corrupt(_) | RecoverError::Uncertain(_) | RecoverError::Exhausted { .. } => {
-            ShardStartError::new(error).with_remedy(Remedy::InspectLog)
-        }
-        RecoverError::Foreign { .. } | RecoverError::Version { .. } => ShardStartError::new(error),
+    .map_err(|error| ShardStartError {
+        text: error.to_string(),
+        remedy: error.remedy(),
+        is_amnesia: matches!(error, RecoverError::VoteLost { .. }),
     })?;
     if let Some(error) = first_error {
         return Err(error);

@@ -15,6 +15,7 @@ use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord};
 use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogFault, LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
+use crate::io::advice::Remedy;
 use crate::io::events::{LogFile, LogWrite, SegmentId};
 use crate::io::profile::scaled;
 
@@ -204,7 +205,7 @@ fn entry_above_the_vote_is_amnesia() {
     let (disk, _) = ten_rounds();
     let Err(error) = disk.recover_at(0) else { panic!("recovered") };
     assert!(matches!(error, RecoverError::VoteLost { entry_term: Term(1), vote_term: Term(0), .. }), "{error}");
-    assert!(error.to_string().contains("restore the directory"), "{error}");
+    assert_eq!(error.remedy(), Some(Remedy::RestoreDirectory));
     assert!(disk.recover_at(1).is_ok());
 }
 

@@ -11,6 +11,7 @@ use std::fmt;
 use proto::ids::{LogIndex, Term};
 
 use crate::group::log::layout::{EntryError, HeaderError, LogPosition, StoreId};
+use crate::io::advice::Remedy;
 use crate::io::events::SegmentId;
 
 /// State of the end of the log.
@@ -209,4 +210,17 @@ pub enum RecoverError {
         /// Its format version.
         found: u16,
     },
+}
+
+impl RecoverError {
+    /// What the operator can do, if that takes a flag or a command.
+    pub(crate) fn remedy(&self) -> Option<Remedy> {
+        match self {
+            RecoverError::VoteLost { .. } => Some(Remedy::RestoreDirectory),
+            RecoverError::Corrupt(_) | RecoverError::Uncertain(_) | RecoverError::Exhausted { .. } => {
+                Some(Remedy::InspectLog)
+            }
+            RecoverError::Foreign { .. } | RecoverError::Version { .. } => None,
+        }
+    }
 }
