@@ -25,6 +25,7 @@ const LOGIC_FORBIDDEN: &[&str] = &[
     "std::io::Read",
     "Instant",
     "SystemTime",
+    "UNIX_EPOCH",
     "async",
     "await",
     "HashMap",
