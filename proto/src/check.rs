@@ -4,6 +4,7 @@
 //! before encoding, since it is our own mistake to send a message that the other end would refuse.
 
 mod audit;
+mod bundles;
 mod client;
 mod history;
 mod peer;

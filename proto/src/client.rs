@@ -18,6 +18,7 @@
 
 use wire_derive::Wire;
 
+use crate::bundles::{AcceptedBundle, Bundle};
 use crate::cluster_change::{ClusterChange, ClusterSettings};
 use crate::condition::NodeCondition;
 use crate::counters::NodeCounters;
@@ -112,6 +113,9 @@ pub enum ClientRequest {
     /// A piece of image bytes; the body of the frame.
     #[wire(kind = 0x0105, body)]
     Chunk(#[wire(flat(image, offset, crc32))] ChunkHead),
+    /// The first attempt of several small images; their bytes are the body. Needs a node of `Version::BUNDLES`.
+    #[wire(kind = 0x0130, body)]
+    Bundle(#[wire(flat(cluster, sender, receivers, seals, images, crc32))] Bundle),
     /// Binds the connection to the inbox of `name` and starts deliveries.
     #[wire(kind = 0x0106)]
     OpenInbox {
@@ -623,6 +627,9 @@ pub enum ClientReply {
         /// The timeline of the records; 0 if they have none.
         timeline: u64,
     },
+    /// As `Accepted`, for several images that came in bundles.
+    #[wire(kind = 0x0229)]
+    AcceptedBundle(AcceptedBundle),
     /// The image was not accepted.
     #[wire(kind = 0x0207)]
     Refused {

@@ -6,6 +6,7 @@ use flatbuffers::FlatBufferBuilder;
 
 use super::tests::{header_for, split};
 use super::{DecodeError, Encoder, decode_record, encode, encode_record, write};
+use crate::bundles::{AcceptedBundle, BUNDLE_IMAGE_BYTES_MAX, BUNDLE_IMAGES_MAX, Bundle, StoreBundle};
 use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use crate::description::Description;
 use crate::frame::FrameKind;
@@ -26,22 +27,11 @@ use crate::samples::{self, BODY_BYTES, IMAGE, Message, SOURCE, TARGET};
 fn refuse(message: Message, expected: &str) {
     let mut encoder = Encoder::new();
     let mut out = Vec::new();
-    let body = |has_body| if has_body { BODY_BYTES } else { 0 };
+    let body = if message.has_body() { BODY_BYTES } else { 0 };
     match &message {
-        Message::Request(m) => {
-            encode(&mut encoder, m, Default::default(), body(matches!(m, ClientRequest::Chunk(_))), &mut out)
-        }
-        Message::Reply(m) => encode(
-            &mut encoder,
-            m,
-            Default::default(),
-            body(matches!(m, ClientReply::Chunk { .. } | ClientReply::Peeked { .. })),
-            &mut out,
-        ),
-        Message::Peer(m) => {
-            let body = body(matches!(m, PeerMessage::Store { .. } | PeerMessage::Fetched { .. }));
-            encode(&mut encoder, m, (SOURCE, TARGET), body, &mut out);
-        }
+        Message::Request(m) => encode(&mut encoder, m, Default::default(), body, &mut out),
+        Message::Reply(m) => encode(&mut encoder, m, Default::default(), body, &mut out),
+        Message::Peer(m) => encode(&mut encoder, m, (SOURCE, TARGET), body, &mut out),
         other => panic!("{other:?}"),
     }
     check_refused(Message::decode(&out), expected);
@@ -112,6 +102,60 @@ fn broken_rules_of_client_requests_are_named() {
     let payload = vec![0; PROBE_BYTES_MAX + 1];
     let probe = ClientRequest::Probe { request: RequestId(1), payload };
     request_refused(probe, "payload has length 1025, expected 0 to 1024");
+}
+
+#[test]
+fn broken_rules_of_bundles_are_named() {
+    let check = |change: fn(&mut Bundle), expected| {
+        let mut bundle = samples::bundle();
+        change(&mut bundle);
+        request_refused(ClientRequest::Bundle(bundle), expected);
+    };
+    check(|b| b.sender.clear(), "sender: the name is empty");
+    check(|b| b.receivers.clear(), "receivers has length 0, expected 1 to 16");
+    check(|b| b.receivers = (0..17).map(|n| format!("r{n}")).collect(), "receivers has length 17, expected 1 to 16");
+    check(|b| b.receivers[1] = "gallery".to_owned(), "receivers: item 1 repeats item 0");
+    check(|b| b.images.clear(), "images has length 0, expected 1 to 120");
+    check(|b| b.images.resize(BUNDLE_IMAGES_MAX + 1, b.images[0].clone()), "images has length 121, expected 1 to 120");
+    check(|b| b.images[1].image = IMAGE, "distinct ids has length 1, expected 2 to 2");
+    let no_sequence = "image.sequence is 0, expected 1 to 4611686018427387904";
+    check(|b| b.images[1].image.sequence = Sequence(0), no_sequence);
+    check(|b| b.images[1].after = Some(ImageId { sequence: Sequence(0), ..IMAGE }), no_sequence);
+    check(|b| b.images[1].fingerprint.length = 0, "length is 0, expected 1 to 65536");
+    check(|b| b.images[1].fingerprint.length = BUNDLE_IMAGE_BYTES_MAX + 1, "length is 65537, expected 1 to 65536");
+    check(|b| b.images[1].description = Description::named(".."), "name: the file name names a directory");
+    check(|b| b.images[1].output = 2, "output is 1, expected 0 to 0");
+}
+
+/// A node checks the rights of the first image only.
+#[test]
+fn bundle_whose_images_need_different_rights_is_refused() {
+    let expected = "images with inputs of another pool has length 1, expected 0 to 0";
+    let mut bundle = samples::bundle_of_results();
+    bundle.images[1].input.as_mut().expect("it is an output").name = "other".to_owned();
+    request_refused(ClientRequest::Bundle(bundle.clone()), expected);
+    bundle.images[0].input = None;
+    request_refused(ClientRequest::Bundle(bundle), expected);
+}
+
+#[test]
+fn broken_rules_of_stored_and_accepted_bundles_are_named() {
+    let stored = |change: fn(&mut StoreBundle), expected| {
+        let mut bundle = samples::store_bundle();
+        change(&mut bundle);
+        refuse(Message::Peer(PeerMessage::StoreBundle(bundle)), expected);
+    };
+    stored(|b| b.objects.clear(), "objects has length 0, expected 1 to 120");
+    stored(|b| b.objects.resize(BUNDLE_IMAGES_MAX + 1, b.objects[0]), "objects has length 121, expected 1 to 120");
+    stored(|b| b.objects[1].fingerprint.length = 0, "length is 0, expected 1 to 65536");
+    let accepted = |change: fn(&mut AcceptedBundle), expected| {
+        let mut bundle = samples::accepted_bundle();
+        change(&mut bundle);
+        refuse(Message::Reply(ClientReply::AcceptedBundle(bundle)), expected);
+    };
+    accepted(|b| b.images.clear(), "images has length 0, expected 1 to 120");
+    accepted(|b| b.records.truncate(1), "records has length 1, expected 2 to 2");
+    accepted(|b| b.images[1].session = SessionId(0), "image.session is 0, expected 1 to 18446744073709551615");
 }
 
 #[test]

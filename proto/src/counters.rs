@@ -61,6 +61,13 @@ pub struct NodeCounters {
 }
 
 impl NodeCounters {
+    /// Counts an image that was accepted so many microseconds after it began.
+    pub fn count_accepted(&mut self, bytes: u64, waited_us: u64) {
+        self.accepted_images += 1;
+        self.accepted_bytes += bytes;
+        self.acceptance.add(waited_us);
+    }
+
     /// Counts `times` refusals with this reason.
     pub fn count_refusals(&mut self, refusal: Refusal, times: u64) {
         match self.refused.iter_mut().find(|(known, _)| *known == refusal) {

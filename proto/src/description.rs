@@ -68,6 +68,16 @@ impl Description {
         }
     }
 
+    /// A bound on its bytes in a message.
+    pub fn encoded_bytes_max(&self) -> usize {
+        // A string also takes an offset, its length, a zero and padding.
+        let bytes_of = |text: &str| text.len() + 12;
+        let Some(fields) = &self.details().0 else { return bytes_of(self.name()) };
+        let DetailFields { path, content_type, labels, etag, origin, modified_ns: _, is_withdrawn: _ } = &**fields;
+        let texts = [path, content_type, etag, origin].into_iter().flatten().chain(labels);
+        bytes_of(self.name()) + texts.map(|text| bytes_of(text)).sum::<usize>() + 64
+    }
+
     /// Appends the description in the format of a snapshot's page: for each field a letter, its text, and a NUL.
     pub fn pack(&self, out: &mut Vec<u8>) {
         let mut put = |letter: u8, text: Option<&str>| {

@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::client::Begin;
 use crate::description::Description;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, Sequence};
 use crate::links::Origin;
@@ -44,6 +45,25 @@ pub struct Intent {
 }
 
 impl Intent {
+    /// The intent for an image that a sender has announced.
+    pub fn from_begin(begin: &Begin) -> Intent {
+        Intent {
+            key: begin.key,
+            image: begin.image,
+            low_water: begin.low_water,
+            fingerprint: begin.fingerprint,
+            receivers: begin.receivers.clone(),
+            description: begin.description.clone(),
+            origin: begin.origin.map(|image| Origin { sender: begin.sender.clone(), image }),
+            seals: begin.seals,
+            after: begin.after,
+            input: begin.input.clone(),
+            reuses_input: begin.reuses_input,
+            output: begin.output,
+            proof: begin.proof,
+        }
+    }
+
     /// Whether it concerns no other image, here or in another cluster.
     pub fn is_plain(&self) -> bool {
         self.origin.is_none() && self.after.is_none() && self.input.is_none()

@@ -7,6 +7,7 @@
 pub mod activity;
 pub mod archives;
 pub mod audit;
+pub mod bundles;
 pub mod capacity;
 pub mod check;
 pub mod checksum;

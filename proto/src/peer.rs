@@ -11,6 +11,7 @@
 use wire_derive::Wire;
 
 use crate::activity::ActivityPage;
+use crate::bundles::StoreBundle;
 use crate::capacity::NodeCapacity;
 use crate::cluster_change::ClusterChange;
 use crate::grants::Grant;
@@ -180,6 +181,9 @@ pub enum PeerMessage {
         /// Whether the ingest wants to hear `StoredBatch`, and tells the leader itself.
         is_batched: bool,
     },
+    /// Ingest to holder: the images of a bundle; their bytes are the body. Only once `Version::BUNDLES` is enabled.
+    #[wire(kind = 0x042d, body)]
+    StoreBundle(#[wire(flat(objects, is_outbound, readers, crc32))] StoreBundle),
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
     #[wire(kind = 0x0407, table = StoreAsk)]
     StoreQuery {

@@ -100,6 +100,8 @@ impl ClientRequest {
             Self::EndSession { .. } | Self::Chunk(_) | Self::InboxCredit { .. } | Self::Ack { .. } => {
                 (None, Transfer, Right::Any)
             }
+            // The node checks the `Begin`s that it stands for.
+            Self::Bundle(_) => (None, Transfer, Right::Any),
             Self::Begin(begin) => (None, Transfer, Right::Send(begin)),
             Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
             Self::Locate { .. } => (None, Local, Right::Any),

@@ -24,6 +24,8 @@ impl Version {
     pub const KNOWN_ARCHIVES: Version = Version(14);
     /// A path without `*` in a search is a whole path or file name, as in routes.
     pub const WHOLE_PATHS: Version = Version(14);
+    /// Small images travel in bundles.
+    pub const BUNDLES: Version = Version(14);
     /// This program.
     pub const CURRENT: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -12,6 +12,7 @@
 
 use std::cell::Cell;
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 use std::{ptr, slice};
 
@@ -216,6 +217,33 @@ impl ChunkBuffer {
     pub(crate) fn header(&self) -> [u8; CHUNK_HEADER_BYTES] {
         // SAFETY: every buffer begins with one, and no test writes it meanwhile.
         unsafe { ptr::read(self.span().cast()) }
+    }
+}
+
+/// The bytes of one chunk that is to be written.
+#[derive(Clone, Debug)]
+pub enum ChunkBytes {
+    /// It has this buffer to itself, so it may be written from there.
+    Whole(Rc<ChunkBuffer>),
+    /// It is this range of the buffer's payload. The bytes around it belong to other images.
+    Part(Rc<ChunkBuffer>, Range<usize>),
+}
+
+impl ChunkBytes {
+    /// What it takes on disk.
+    pub(crate) fn blocks(&self) -> u32 {
+        match self {
+            ChunkBytes::Whole(buffer) => buffer.blocks(),
+            ChunkBytes::Part(_, range) => blocks_for(range.len()),
+        }
+    }
+
+    /// Its payload, perhaps with its padding.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            ChunkBytes::Whole(buffer) => buffer.after_header(),
+            ChunkBytes::Part(buffer, range) => &buffer.after_header()[range.clone()],
+        }
     }
 }
 

@@ -33,7 +33,7 @@ use proto::ids::CoreId;
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES, SECTOR_BYTES};
 
 use crate::allocation;
-use crate::buffers::{BufferPool, ChunkBuffer};
+use crate::buffers::{BufferPool, ChunkBuffer, ChunkBytes};
 use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
@@ -288,7 +288,7 @@ impl ChunkFiles {
 
     /// Writes chunks next to each other into an extent that they fill, each with its slot in front. Durable when it
     /// returns.
-    pub async fn write(&self, extent: Extent, chunks: Vec<(Rc<ChunkBuffer>, [u8; SLOT_BYTES])>) -> io::Result<()> {
+    pub async fn write(&self, extent: Extent, chunks: Vec<(ChunkBytes, [u8; SLOT_BYTES])>) -> io::Result<()> {
         if drive_of(extent.file) != DriveId(0) {
             return self.write_now(extent, &chunks).await;
         }
@@ -298,11 +298,11 @@ impl ChunkFiles {
         Ok(())
     }
 
-    async fn write_now(&self, extent: Extent, chunks: &[(Rc<ChunkBuffer>, [u8; SLOT_BYTES])]) -> io::Result<()> {
+    async fn write_now(&self, extent: Extent, chunks: &[(ChunkBytes, [u8; SLOT_BYTES])]) -> io::Result<()> {
         let blocks: u32 = chunks.iter().map(|(chunk, _)| chunk.blocks()).sum();
         assert_eq!(extent.blocks, blocks, "extent and buffers differ");
         let file = self.inner.file(extent.file)?;
-        if let [(chunk, slot)] = chunks
+        if let [(ChunkBytes::Whole(chunk), slot)] = chunks
             && let Some(in_place) = chunk.with_slot(slot)
         {
             let _unit = self.inner.write_permit(extent.file).await;
@@ -526,13 +526,16 @@ pub(crate) fn offset_of(extent: Extent) -> u64 {
 }
 
 /// Fills `joined` with the chunks one after the other, as they lie on disk.
-fn join(chunks: &[(Rc<ChunkBuffer>, [u8; SLOT_BYTES])], joined: &mut DmaBuffer) {
+fn join(chunks: &[(ChunkBytes, [u8; SLOT_BYTES])], joined: &mut DmaBuffer) {
     let mut rest = joined.as_bytes_mut();
     for (chunk, slot) in chunks {
-        let (place, after) = rest.split_at_mut(chunk.span().len());
+        let (place, after) = rest.split_at_mut(chunk.blocks() as usize * BLOCK_BYTES);
         place[..SLOT_BYTES].copy_from_slice(slot);
         place[SLOT_BYTES..CHUNK_HEADER_BYTES].fill(0);
-        place[CHUNK_HEADER_BYTES..].copy_from_slice(chunk.after_header());
+        let bytes = chunk.bytes();
+        let (payload, padding) = place[CHUNK_HEADER_BYTES..].split_at_mut(bytes.len());
+        payload.copy_from_slice(bytes);
+        padding.fill(0);
         rest = after;
     }
     assert!(rest.is_empty(), "the chunks fill the buffer");

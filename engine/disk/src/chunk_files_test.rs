@@ -54,7 +54,7 @@ fn run_is_read_like_its_chunks_and_a_bad_place_costs_only_its_own() {
         for payload in [1, 65_536, 5000] {
             let (mut buffer, slot) = (pool.take(payload).await, slot(block, payload, 1));
             pattern(&mut buffer.bytes_mut()[CHUNK_HEADER_BYTES..][..payload], payload);
-            files.write(slot.extent, vec![(Rc::new(buffer), slot.encode(SIGNATURE))]).await.unwrap();
+            files.write(slot.extent, vec![(ChunkBytes::Whole(Rc::new(buffer)), slot.encode(SIGNATURE))]).await.unwrap();
             expected.push(Ok(whole(&files.read(slot.extent).await.unwrap())));
             extents.push(slot.extent);
             block += slot.extent.blocks;
@@ -85,7 +85,7 @@ fn chunks_of_every_size_come_back_as_they_were_written() {
             pattern(&mut buffer.bytes_mut()[CHUNK_HEADER_BYTES..CHUNK_HEADER_BYTES + payload], payload);
             let expected = buffer.after_header().to_vec();
             let slot = slot(block, payload, 1);
-            files.write(slot.extent, vec![(Rc::new(buffer), slot.encode(SIGNATURE))]).await.unwrap();
+            files.write(slot.extent, vec![(ChunkBytes::Whole(Rc::new(buffer)), slot.encode(SIGNATURE))]).await.unwrap();
             let read = files.read(slot.extent).await.unwrap();
             assert!(read.after_header() == expected, "payload of {payload}");
             assert_eq!(read.header()[..SLOT_BYTES], slot.encode(SIGNATURE));
@@ -120,7 +120,9 @@ fn reading_a_chunk_leaves_the_access_time_of_its_file() {
 async fn write_three(files: &ChunkFiles, pool: &BufferPool) -> [Slot; 3] {
     let slots = [slot(4, 10, 1), slot(5, 5000, 2), slot(100, 70_000, 3)];
     let parts = |slots: &[Slot]| -> Vec<_> {
-        let part = |slot: &Slot| (Rc::new(pool.try_take(slot.length as usize).unwrap()), slot.encode(SIGNATURE));
+        let part = |slot: &Slot| {
+            (ChunkBytes::Whole(Rc::new(pool.try_take(slot.length as usize).unwrap())), slot.encode(SIGNATURE))
+        };
         slots.iter().map(part).collect()
     };
     files.write(Extent { file: FILE, block: 4, blocks: 3 }, parts(&slots[..2])).await.unwrap();
@@ -157,7 +159,7 @@ fn next_process_finds_the_chunks_of_an_open_file_in_front_of_them_and_those_of_a
         files.open(FILE, SIGNATURE).await.unwrap();
         let larger = slot(3, 9000, 4);
         let chunk = Rc::new(pool.take(9000).await);
-        files.write(larger.extent, vec![(chunk, larger.encode(SIGNATURE))]).await.unwrap();
+        files.write(larger.extent, vec![(ChunkBytes::Whole(chunk), larger.encode(SIGNATURE))]).await.unwrap();
         assert_eq!(slots_of(&load(&dir)[0])[0], larger);
         files.close_file(FILE, SIGNATURE, &vec![0; TABLE_BYTES], false).await.unwrap();
     })
@@ -197,7 +199,7 @@ fn chunk_keeps_its_address_from_the_buffer_to_the_disk_and_many_are_written_at_o
             let extent = Extent { file: FILE, block: number, blocks: 1 };
             writes.push({
                 let (files, shared) = (files.clone(), buffer.clone());
-                async move { files.write(extent, vec![(shared, [0; SLOT_BYTES])]).await }
+                async move { files.write(extent, vec![(ChunkBytes::Whole(shared), [0; SLOT_BYTES])]).await }
             });
             assert_eq!(buffer.span(), address);
         }

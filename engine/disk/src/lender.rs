@@ -122,7 +122,10 @@ mod tests {
                 let chunk = Rc::new(pool.borrow(lent).await);
                 assert_eq!(chunk.payload(PAYLOAD).as_ptr() as usize, address);
                 let extent = Extent { file: FileId(1), block: 0, blocks: chunk.blocks() };
-                files.write(extent, vec![(Rc::clone(&chunk), [9; SLOT_BYTES])]).await.unwrap();
+                files
+                    .write(extent, vec![(crate::ChunkBytes::Whole(Rc::clone(&chunk)), [9; SLOT_BYTES])])
+                    .await
+                    .unwrap();
                 let read = files.read(extent).await.unwrap();
                 assert!(read.payload(PAYLOAD).iter().all(|byte| *byte == 7));
                 assert_eq!(read.header()[..SLOT_BYTES], [9; SLOT_BYTES]);

@@ -56,7 +56,7 @@ pub mod wipe;
 mod write_depth;
 mod zeroing_pace;
 
-pub use buffers::{BufferPool, ChunkBuffer, blocks_for};
+pub use buffers::{BufferPool, ChunkBuffer, ChunkBytes, blocks_for};
 pub use chunk_files::ChunkFiles;
 pub use dir::{DataDir, DataDirView, DirError};
 pub use error::DiskOutcome;

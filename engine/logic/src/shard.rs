@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::client::{ClientReply, ClientRequest, CoreStatus};
+use proto::bundles::Bundle;
+use proto::client::{ChunkHead, ClientReply, ClientRequest, CoreStatus};
 use proto::counters::NodeCounters;
 use proto::discards::{DiscardReason, Discards};
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
@@ -21,14 +22,14 @@ use crate::group::snapshot::LoadedSnapshot;
 use crate::image::clients::ClientStage;
 use crate::image::delivery::{ChunkKey, DeliveryStage, ResumePoint};
 use crate::image::holder::{HolderStage, StoreRequest, is_repair_request};
-use crate::image::ingest::{IngestStage, StoreProgress};
+use crate::image::ingest::{Acceptance, IngestStage, StoreProgress};
 use crate::image::relays::RelayStage;
 use crate::image::store::chunks::{ChunkStore, FetchRequest, ReadPurpose};
 use crate::image::store::drives::Drives;
 use crate::io::bookmark::Bookmark;
 use crate::io::context::{Context, Tickets};
 use crate::io::events::{
-    Body, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
+    Body, BundleBody, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
 };
 use crate::io::lag::LagMeter;
 use crate::io::lanes::{Lanes, Suspicion};
@@ -220,7 +221,7 @@ impl Shard {
         if let Input::Peer { from, message, .. } = &input
             && from.node != node
         {
-            self.stages.count_frame(from.node, message);
+            self.stages.count_frame(from.node, is_for_storing(message));
         }
         let mut older = None;
         if let Input::Core { note: CoreNote::View(view), .. } = &input {
@@ -249,19 +250,21 @@ impl Shard {
             if let Effect::Send { to, message, .. } = effect
                 && to.node != node
             {
-                self.stages.count_frame(to.node, message);
+                self.stages.count_frame(to.node, is_for_storing(message));
             }
         }
     }
+}
+
+fn is_for_storing(message: &PeerMessage) -> bool {
+    matches!(message, PeerMessage::Store { .. } | PeerMessage::StoreBundle(_))
 }
 
 /// Counts what the leader answered after `waited`.
 fn count_reply(counts: &mut NodeCounters, asked: &LeaderRequest, answer: &LeaderReply, waited: Duration) {
     match (asked, answer) {
         (LeaderRequest::Intent(intent), LeaderReply::Ready { .. }) => {
-            counts.accepted_images += 1;
-            counts.accepted_bytes += intent.fingerprint.length;
-            counts.acceptance.add(micros(waited));
+            counts.count_accepted(intent.fingerprint.length, micros(waited));
         }
         (LeaderRequest::Intent(_), _) | (_, LeaderReply::Refused { .. }) => {}
         _ => counts.commit.add(micros(waited)),
@@ -311,6 +314,14 @@ impl ShardStages {
         match input {
             Input::ClientOpened { conn, hello, caller } => self.clients.on_opened(cx, conn, &hello, caller),
             Input::Client { conn, message, body } => self.on_client(cx, conn, message, body),
+            Input::Bundle { conn, bundle, body } => self.on_bundle(cx, conn, bundle, &body),
+            Input::StoreBundle { from, bundle, body } => {
+                if from.node != cx.me.node {
+                    self.count_frame(from.node, true);
+                }
+                cx.lanes.on_message(from.node);
+                self.holder.on_store_bundle(cx, from, bundle, body);
+            }
             Input::ClientClosed { conn } => self.on_client_closed(cx, conn),
             Input::ClientKeepalive { conn } if self.clients.is_connected(conn) => {
                 self.ingest.on_keepalive(conn, cx.now)
@@ -401,9 +412,9 @@ impl ShardStages {
     }
 
     /// A message comes from another node, or goes there.
-    fn count_frame(&mut self, node: NodeId, message: &PeerMessage) {
+    fn count_frame(&mut self, node: NodeId, is_for_storing: bool) {
         self.frames += 1;
-        if matches!(message, PeerMessage::Store { .. }) {
+        if is_for_storing {
             self.traffic.active.insert(node);
         }
     }
@@ -497,6 +508,10 @@ impl ShardStages {
                 let body = body.expect("the shell gives a chunk its body");
                 self.ingest.on_chunk(cx, conn, head, body);
             }
+            ClientRequest::Bundle(_) => {
+                cx.release(body.expect("the shell gives a bundle its body").buf);
+                cx.disconnect(conn, Refusal::BadRequest, "the body of a bundle must have the bytes of its images");
+            }
             ClientRequest::OpenInbox { name, credit, resume_seq, resume_from } => {
                 self.delivery.on_open(cx, conn, name, credit, ResumePoint { seq: resume_seq, offset: resume_from });
             }
@@ -551,6 +566,35 @@ impl ShardStages {
         }
     }
 
+    /// A bundle stays together if all its images may begin. Otherwise each is handled as its `Begin` and its `Chunk`.
+    fn on_bundle(&mut self, cx: &mut Context<'_>, conn: ConnId, bundle: Bundle, body: &BundleBody) {
+        // Its images need the same rights, so the first stands for all.
+        let message = ClientRequest::Begin(bundle.begin(&bundle.images[0]));
+        let is_allowed = self.clients.on_message(cx, conn)
+            && self.clients.authorize(cx, conn, &message).is_none()
+            && self.clients.redirect_reason(cx, conn, &message, RequestKind::Transfer).is_none();
+        let taken = match &message {
+            ClientRequest::Begin(first) if is_allowed => {
+                let quota_owner = self.clients.quota_owner(conn);
+                self.clients.on_image(cx, conn);
+                self.ingest.on_bundle(cx, conn, quota_owner, first, bundle, body.whole, &mut self.clients.quotas)
+            }
+            _ => Err(bundle),
+        };
+        if let Err(bundle) = taken {
+            for (image, &bytes) in bundle.images.iter().zip(&body.images) {
+                if cx.disconnected.contains(&conn) {
+                    break;
+                }
+                self.on_client(cx, conn, ClientRequest::Begin(bundle.begin(image)), None);
+                cx.hold(bytes.buf, 1);
+                let head = ChunkHead { image: image.image, offset: 0, crc32: bytes.crc32 };
+                self.on_client(cx, conn, ClientRequest::Chunk(head), Some(bytes));
+            }
+        }
+        cx.release(body.whole.buf);
+    }
+
     fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         self.clients.on_closed(conn);
         self.ingest.on_client_closed(cx, conn, &mut self.clients.quotas);
@@ -603,9 +647,12 @@ impl ShardStages {
             PeerMessage::Reply { request, body } => self.on_answer(cx, request, body),
             PeerMessage::AcceptedBatch(accepted) => {
                 for (request, index, holders) in accepted.iter() {
-                    let holders = holders.to_vec();
                     let timeline = accepted.timeline;
-                    self.on_answer(cx, request, LeaderReply::Ready { index, holders, full: Vec::new(), timeline });
+                    let acceptance = Acceptance { index, holders, timeline };
+                    if !self.ingest.on_bundled_accepted(cx, request, acceptance, &mut self.clients.quotas) {
+                        let holders = holders.to_vec();
+                        self.on_answer(cx, request, LeaderReply::Ready { index, holders, full: Vec::new(), timeline });
+                    }
                 }
             }
             PeerMessage::StoredBatch { objects, incarnation } => {
@@ -615,6 +662,10 @@ impl ShardStages {
                 let body = body.expect("the shell gives a chunk its body");
                 let object = ObjectId { image, fingerprint };
                 holder.on_store(cx, from, StoreRequest { object, offset, is_outbound, is_batched }, body);
+            }
+            // Its body has another length than its images.
+            PeerMessage::StoreBundle(_) => {
+                cx.discard_body(DiscardReason::Malformed, body.expect("the shell gives a bundle its body"));
             }
             PeerMessage::StoreQuery { image, fingerprint } => {
                 holder.on_store_query(cx, from, ObjectId { image, fingerprint })
@@ -653,6 +704,7 @@ impl ShardStages {
 
     fn on_answer(&mut self, cx: &mut Context<'_>, request: RequestId, body: LeaderReply) {
         let ShardStages { clients, ingest, holder, delivery, group, .. } = self;
+        ingest.dissolve_bundle_with(cx, request);
         let Some((purpose, asked, opened_at)) = cx.requests.take(request) else {
             return cx.discard(DiscardReason::Outdated);
         };

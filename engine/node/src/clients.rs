@@ -301,7 +301,7 @@ async fn decode_request(
         (ClientRequest::Hello { .. }, _) => {
             return Err(Violation { refusal: Refusal::NotMember, text: "a second hello".to_owned() });
         }
-        (ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }, Some(mut body)) => {
+        (ClientRequest::Chunk(_) | ClientRequest::Bundle(_) | ClientRequest::TakeBack { .. }, Some(mut body)) => {
             upload.on_complete(&mut body.buffer).await;
             let ReceivedBody { buffer: ClientBuffer { chunk, share }, length, crc32, crc64, credit } = body;
             Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, SenderCredit { credit, share }))

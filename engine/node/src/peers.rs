@@ -135,7 +135,7 @@ async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bo
         return core.discarded.count(if is_in_ring { DiscardReason::MemberIgnored } else { DiscardReason::NotMember });
     }
     let body = match (&message, body) {
-        (PeerMessage::Store { .. } | PeerMessage::Fetched { .. }, Some(body)) => {
+        (PeerMessage::Store { .. } | PeerMessage::StoreBundle(_) | PeerMessage::Fetched { .. }, Some(body)) => {
             let (filled, credit) = buffer_pools::filled(body);
             Some(core.buffers.add(filled, credit))
         }

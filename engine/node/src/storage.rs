@@ -16,7 +16,7 @@ use disk::wipe::DirtyBlocks;
 use transport::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
-use logic::io::events::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
+use logic::io::events::{Body, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
@@ -28,10 +28,10 @@ use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL};
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
 /// `Effect::ChunkWrite`.
-pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunks: Vec<(BufId, [u8; SLOT_BYTES])>) {
+pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunks: Vec<(Body, [u8; SLOT_BYTES])>) {
     let own = core.clone();
-    let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, BufferPurpose::Store)).collect();
-    let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
+    let used: Vec<_> = chunks.iter().map(|(body, _)| own.buffers.use_for(body.buf, BufferPurpose::Store)).collect();
+    let parts = used.iter().zip(chunks).map(|(used, (body, slot))| (used.bytes_of(body), slot)).collect();
     let id = drive_of(extent.file);
     if core.writes.is_retired(id) {
         // The write is dropped: logic is about to get `DriveFailed`.

@@ -79,6 +79,10 @@ pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) const ASK_AFTER: Duration = Duration::from_secs(6);
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
+/// Small images travel in bundles only while so many are under way or waiting, since a bundle takes one more hop.
+pub(crate) const BUNDLE_CONCURRENT_IMAGES_MIN: usize = 3;
+/// How long a small image waits at most for others to join its bundle.
+pub(crate) const BUNDLE_LINGER: Duration = Duration::from_millis(5);
 /// Sessions for idempotency keys that a sender opens at a time, unless its window is wider.
 pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.

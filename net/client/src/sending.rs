@@ -6,9 +6,11 @@
 //! | `image`, `source`, `identity` | what is sent; where its bytes come from; idempotency keys and tracks |
 //! | `session`, `events` | ordering, retries and flow control; their inputs and events |
 //! | `in_flight`, `session_opens`, `window` | one image's progress; requests that open sessions; congestion control |
+//! | `bundling` | which small images travel together |
 //! | `driver` | the thread or task that reads images and writes the socket |
 //! | `sealer`, `known_receivers`, `sealed_cache` | encryption; trusted public keys; the same ciphertext for a retry |
 
+mod bundling;
 pub(crate) mod driver;
 pub mod events;
 pub(crate) mod identity;

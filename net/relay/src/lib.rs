@@ -480,6 +480,8 @@ impl RelaySession {
                 self.start_over(now, &text, actions);
             }
             ClientReply::SessionOpened { .. } => {} // Of an earlier request.
+            // A relay sends no bundles.
+            ClientReply::AcceptedBundle(_) => {}
             replies_of!(connector, receiver, requests) => {}
         }
     }

@@ -56,6 +56,7 @@ impl ClientRequest {
             ClientRequest::Locate { name } => internal_name("name", name),
             ClientRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             ClientRequest::Begin(begin) => begin.check(),
+            ClientRequest::Bundle(bundle) => bundle.check(),
             ClientRequest::Chunk(head) => image(head.image).and_then(|()| chunk_offset(head.offset)),
             ClientRequest::OpenInbox { name, credit: _, resume_seq: _, resume_from } => {
                 client_name("name", name)?;
@@ -167,6 +168,7 @@ impl ClientReply {
                 length("records", records.len(), 1, RECEIVERS_MAX)?;
                 holders(all, 0, RECEIVERS_MAX * HOLDERS_MAX)
             }
+            ClientReply::AcceptedBundle(accepted) => accepted.check(),
             ClientReply::Refused { image: id, refusal: _, text: _ } => image(*id),
             ClientReply::InboxOpened { inbox: id, acked_upto: _ } => inbox(*id),
             ClientReply::Head(head) => head.check(),

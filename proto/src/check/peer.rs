@@ -80,6 +80,7 @@ impl PeerMessage {
                 image(*id)?;
                 fingerprint(*bytes)
             }
+            PeerMessage::StoreBundle(bundle) => bundle.check(),
             PeerMessage::StoredBatch { objects, incarnation } => {
                 at_least_one("incarnation", incarnation.0.into())?;
                 length("objects", objects.len(), 1, BATCH_IMAGES_MAX)?;

@@ -962,6 +962,427 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.finish()
   }
 }
+pub enum BundledImageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct BundledImage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for BundledImage<'a> {
+  type Inner = BundledImage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> BundledImage<'a> {
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LOW_WATER: ::flatbuffers::VOffsetT = 8;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 10;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 12;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_AFTER: ::flatbuffers::VOffsetT = 16;
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 18;
+  pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 20;
+  pub const VT_PROOF: ::flatbuffers::VOffsetT = 22;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    BundledImage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args BundledImageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<BundledImage<'bldr>> {
+    let mut builder = BundledImageBuilder::new(_fbb);
+    builder.add_proof(args.proof);
+    builder.add_low_water(args.low_water);
+    builder.add_output(args.output);
+    if let Some(x) = args.input { builder.add_input(x); }
+    if let Some(x) = args.after { builder.add_after(x); }
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    if let Some(x) = args.image { builder.add_image(x); }
+    if let Some(x) = args.key { builder.add_key(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn key(&self) -> &'a super::ids::U128 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::U128>(BundledImage::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> &'a super::ids::ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(BundledImage::VT_IMAGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn low_water(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(BundledImage::VT_LOW_WATER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a super::ids::Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Fingerprint>(BundledImage::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(BundledImage::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(BundledImage::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn after(&self) -> Option<&'a super::ids::ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(BundledImage::VT_AFTER, None)}
+  }
+  #[inline]
+  pub fn input(&self) -> Option<super::ids::PoolPlace<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>(BundledImage::VT_INPUT, None)}
+  }
+  #[inline]
+  pub fn output(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(BundledImage::VT_OUTPUT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn proof(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(BundledImage::VT_PROOF, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for BundledImage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
+     .visit_field::<super::ids::ImageId>("image", Self::VT_IMAGE, true)?
+     .visit_field::<u64>("low_water", Self::VT_LOW_WATER, false)?
+     .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
+     .visit_field::<u32>("output", Self::VT_OUTPUT, false)?
+     .visit_field::<u64>("proof", Self::VT_PROOF, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct BundledImageArgs<'a> {
+    pub key: Option<&'a super::ids::U128>,
+    pub image: Option<&'a super::ids::ImageId>,
+    pub low_water: u64,
+    pub fingerprint: Option<&'a super::ids::Fingerprint>,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub after: Option<&'a super::ids::ImageId>,
+    pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
+    pub output: u32,
+    pub proof: u64,
+}
+impl<'a> Default for BundledImageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    BundledImageArgs {
+      key: None, // required field
+      image: None, // required field
+      low_water: 0,
+      fingerprint: None, // required field
+      name: None, // required field
+      details: None,
+      after: None,
+      input: None,
+      output: 0,
+      proof: 0,
+    }
+  }
+}
+
+pub struct BundledImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BundledImageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_key(&mut self, key: &super::ids::U128) {
+    self.fbb_.push_slot_always::<&super::ids::U128>(BundledImage::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(BundledImage::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn add_low_water(&mut self, low_water: u64) {
+    self.fbb_.push_slot::<u64>(BundledImage::VT_LOW_WATER, low_water, 0);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &super::ids::Fingerprint) {
+    self.fbb_.push_slot_always::<&super::ids::Fingerprint>(BundledImage::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(BundledImage::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(BundledImage::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_after(&mut self, after: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(BundledImage::VT_AFTER, after);
+  }
+  #[inline]
+  pub fn add_input(&mut self, input: ::flatbuffers::WIPOffset<super::ids::PoolPlace<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PoolPlace>>(BundledImage::VT_INPUT, input);
+  }
+  #[inline]
+  pub fn add_output(&mut self, output: u32) {
+    self.fbb_.push_slot::<u32>(BundledImage::VT_OUTPUT, output, 0);
+  }
+  #[inline]
+  pub fn add_proof(&mut self, proof: u64) {
+    self.fbb_.push_slot::<u64>(BundledImage::VT_PROOF, proof, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BundledImageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    BundledImageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<BundledImage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, BundledImage::VT_KEY,"key");
+    self.fbb_.required(o, BundledImage::VT_IMAGE,"image");
+    self.fbb_.required(o, BundledImage::VT_FINGERPRINT,"fingerprint");
+    self.fbb_.required(o, BundledImage::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for BundledImage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("BundledImage");
+      ds.field("key", &self.key());
+      ds.field("image", &self.image());
+      ds.field("low_water", &self.low_water());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("name", &self.name());
+      ds.field("details", &self.details());
+      ds.field("after", &self.after());
+      ds.field("input", &self.input());
+      ds.field("output", &self.output());
+      ds.field("proof", &self.proof());
+      ds.finish()
+  }
+}
+pub enum BundleOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Bundle<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Bundle<'a> {
+  type Inner = Bundle<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Bundle<'a> {
+  pub const VT_CLUSTER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SEALS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Bundle { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args BundleArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Bundle<'bldr>> {
+    let mut builder = BundleBuilder::new(_fbb);
+    builder.add_seals(args.seals);
+    if let Some(x) = args.images { builder.add_images(x); }
+    if let Some(x) = args.receivers { builder.add_receivers(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    if let Some(x) = args.cluster { builder.add_cluster(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn cluster(&self) -> &'a super::ids::U128 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::U128>(Bundle::VT_CLUSTER, None).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Bundle::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Bundle::VT_RECEIVERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn seals(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Bundle::VT_SEALS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<BundledImage<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<BundledImage>>>>(Bundle::VT_IMAGES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Bundle<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::U128>("cluster", Self::VT_CLUSTER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<u64>("seals", Self::VT_SEALS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<BundledImage>>>>("images", Self::VT_IMAGES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct BundleArgs<'a> {
+    pub cluster: Option<&'a super::ids::U128>,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub seals: u64,
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<BundledImage<'a>>>>>,
+}
+impl<'a> Default for BundleArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    BundleArgs {
+      cluster: None, // required field
+      sender: None, // required field
+      receivers: None, // required field
+      seals: 0,
+      images: None, // required field
+    }
+  }
+}
+
+pub struct BundleBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BundleBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_cluster(&mut self, cluster: &super::ids::U128) {
+    self.fbb_.push_slot_always::<&super::ids::U128>(Bundle::VT_CLUSTER, cluster);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Bundle::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Bundle::VT_RECEIVERS, receivers);
+  }
+  #[inline]
+  pub fn add_seals(&mut self, seals: u64) {
+    self.fbb_.push_slot::<u64>(Bundle::VT_SEALS, seals, 0);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<BundledImage<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Bundle::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BundleBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    BundleBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Bundle<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Bundle::VT_CLUSTER,"cluster");
+    self.fbb_.required(o, Bundle::VT_SENDER,"sender");
+    self.fbb_.required(o, Bundle::VT_RECEIVERS,"receivers");
+    self.fbb_.required(o, Bundle::VT_IMAGES,"images");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Bundle<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Bundle");
+      ds.field("cluster", &self.cluster());
+      ds.field("sender", &self.sender());
+      ds.field("receivers", &self.receivers());
+      ds.field("seals", &self.seals());
+      ds.field("images", &self.images());
+      ds.finish()
+  }
+}
 pub enum ChunkOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -7682,6 +8103,156 @@ impl ::core::fmt::Debug for Accepted<'_> {
       ds.field("records", &self.records());
       ds.field("holders", &self.holders());
       ds.field("full", &self.full());
+      ds.field("timeline", &self.timeline());
+      ds.finish()
+  }
+}
+pub enum AcceptedBundleOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct AcceptedBundle<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for AcceptedBundle<'a> {
+  type Inner = AcceptedBundle<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> AcceptedBundle<'a> {
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_TIMELINE: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    AcceptedBundle { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AcceptedBundleArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<AcceptedBundle<'bldr>> {
+    let mut builder = AcceptedBundleBuilder::new(_fbb);
+    builder.add_timeline(args.timeline);
+    if let Some(x) = args.holders { builder.add_holders(x); }
+    if let Some(x) = args.records { builder.add_records(x); }
+    if let Some(x) = args.images { builder.add_images(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, super::ids::ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::ImageId>>>(AcceptedBundle::VT_IMAGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn records(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(AcceptedBundle::VT_RECORDS, None).unwrap()}
+  }
+  #[inline]
+  pub fn holders(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(AcceptedBundle::VT_HOLDERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn timeline(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AcceptedBundle::VT_TIMELINE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for AcceptedBundle<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::ImageId>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
+     .visit_field::<u64>("timeline", Self::VT_TIMELINE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AcceptedBundleArgs<'a> {
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::ImageId>>>,
+    pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub timeline: u64,
+}
+impl<'a> Default for AcceptedBundleArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    AcceptedBundleArgs {
+      images: None, // required field
+      records: None, // required field
+      holders: None, // required field
+      timeline: 0,
+    }
+  }
+}
+
+pub struct AcceptedBundleBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AcceptedBundleBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::ImageId>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AcceptedBundle::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AcceptedBundle::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AcceptedBundle::VT_HOLDERS, holders);
+  }
+  #[inline]
+  pub fn add_timeline(&mut self, timeline: u64) {
+    self.fbb_.push_slot::<u64>(AcceptedBundle::VT_TIMELINE, timeline, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AcceptedBundleBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AcceptedBundleBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<AcceptedBundle<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, AcceptedBundle::VT_IMAGES,"images");
+    self.fbb_.required(o, AcceptedBundle::VT_RECORDS,"records");
+    self.fbb_.required(o, AcceptedBundle::VT_HOLDERS,"holders");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for AcceptedBundle<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("AcceptedBundle");
+      ds.field("images", &self.images());
+      ds.field("records", &self.records());
+      ds.field("holders", &self.holders());
       ds.field("timeline", &self.timeline());
       ds.finish()
   }

@@ -8933,6 +8933,137 @@ impl ::core::fmt::Debug for Store<'_> {
       ds.finish()
   }
 }
+pub enum StoreBundleOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct StoreBundle<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for StoreBundle<'a> {
+  type Inner = StoreBundle<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> StoreBundle<'a> {
+  pub const VT_OBJECTS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_OUTBOUND: ::flatbuffers::VOffsetT = 6;
+  pub const VT_READERS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    StoreBundle { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args StoreBundleArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<StoreBundle<'bldr>> {
+    let mut builder = StoreBundleBuilder::new(_fbb);
+    if let Some(x) = args.objects { builder.add_objects(x); }
+    builder.add_readers(args.readers);
+    builder.add_outbound(args.outbound);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn objects(&self) -> ::flatbuffers::Vector<'a, super::ids::Object> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Object>>>(StoreBundle::VT_OBJECTS, None).unwrap()}
+  }
+  #[inline]
+  pub fn outbound(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(StoreBundle::VT_OUTBOUND, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn readers(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(StoreBundle::VT_READERS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for StoreBundle<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Object>>>("objects", Self::VT_OBJECTS, true)?
+     .visit_field::<bool>("outbound", Self::VT_OUTBOUND, false)?
+     .visit_field::<u8>("readers", Self::VT_READERS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct StoreBundleArgs<'a> {
+    pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Object>>>,
+    pub outbound: bool,
+    pub readers: u8,
+}
+impl<'a> Default for StoreBundleArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    StoreBundleArgs {
+      objects: None, // required field
+      outbound: false,
+      readers: 0,
+    }
+  }
+}
+
+pub struct StoreBundleBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StoreBundleBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Object>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(StoreBundle::VT_OBJECTS, objects);
+  }
+  #[inline]
+  pub fn add_outbound(&mut self, outbound: bool) {
+    self.fbb_.push_slot::<bool>(StoreBundle::VT_OUTBOUND, outbound, false);
+  }
+  #[inline]
+  pub fn add_readers(&mut self, readers: u8) {
+    self.fbb_.push_slot::<u8>(StoreBundle::VT_READERS, readers, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StoreBundleBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    StoreBundleBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<StoreBundle<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, StoreBundle::VT_OBJECTS,"objects");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for StoreBundle<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("StoreBundle");
+      ds.field("objects", &self.objects());
+      ds.field("outbound", &self.outbound());
+      ds.field("readers", &self.readers());
+      ds.finish()
+  }
+}
 pub enum StoreAskOffset {}
 #[derive(Copy, Clone, PartialEq)]
 

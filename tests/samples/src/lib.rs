@@ -23,6 +23,7 @@ macro_rules! literal {
 
 mod activity;
 mod audit;
+mod bundles;
 mod copies;
 mod health;
 mod history;
@@ -64,6 +65,8 @@ use proto::snapshot::{
     DownNode, ImageItem, InboxItem, ReportedVersion, SessionItem, SnapshotHead, SnapshotPiece, UndeliveredItem,
 };
 use proto::versions::{Version, VersionRange};
+
+pub use self::bundles::{accepted_bundle, bundle, bundle_of_results, store_bundle};
 
 /// Any message that travels in a frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -160,12 +163,13 @@ impl Message {
         out
     }
 
-    fn has_body(&self) -> bool {
+    /// Whether its frame has a body.
+    pub fn has_body(&self) -> bool {
         matches!(
             self,
-            Message::Request(ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. })
+            Message::Request(ClientRequest::Chunk(_) | ClientRequest::Bundle(_) | ClientRequest::TakeBack { .. })
                 | Message::Reply(ClientReply::Chunk { .. } | ClientReply::Peeked { .. })
-                | Message::Peer(PeerMessage::Store { .. } | PeerMessage::Fetched { .. })
+                | Message::Peer(PeerMessage::Store { .. } | PeerMessage::StoreBundle(_) | PeerMessage::Fetched { .. })
         )
     }
 
@@ -420,6 +424,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     .chain(audit::requests(REQUEST))
     .chain(copies::requests(REQUEST))
     .chain([ClientRequest::Activity { request: REQUEST, name: "detect".into(), first: INBOX }])
+    .chain([bundle(), bundle_of_results()].map(ClientRequest::Bundle))
     .collect()
 }
 
@@ -586,6 +591,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             ClientReply::Activity { request: REQUEST, page: activity::page() },
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
+            ClientReply::AcceptedBundle(accepted_bundle()),
         ],
     ]
     .concat()
@@ -904,6 +910,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     all.extend(health::peer_messages());
     all.extend(pages::peer_messages());
     all.extend(runs::peer_messages());
+    all.push(PeerMessage::StoreBundle(store_bundle()));
     all.push(PeerMessage::Listening { inbox: INBOX });
     all.extend(copies::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });

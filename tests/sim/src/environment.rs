@@ -3,6 +3,7 @@
 pub(crate) mod arrival_times;
 pub(crate) mod backup;
 pub(crate) mod black_holes;
+pub(crate) mod bundles;
 pub(crate) mod clock;
 pub(crate) mod credit;
 pub(crate) mod disk;

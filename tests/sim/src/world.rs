@@ -17,6 +17,7 @@ use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::time::Timestamp;
 
 use crate::environment::black_holes::{BlackHoles, Connection};
+use crate::environment::bundles::BundleBodies;
 use crate::environment::credit::{CreditLedger, SimCreditGuard};
 use crate::environment::disk::ChunkFacts;
 use crate::environment::network::SimNetwork;
@@ -287,6 +288,7 @@ pub struct World {
     pub(crate) black_holes: BlackHoles,
     pub(crate) programs: Programs,
     pub(crate) credit: CreditLedger,
+    pub(crate) bundle_bodies: BundleBodies,
     pub(crate) events: BTreeMap<(Timestamp, u64), WorldEvent>,
     next_event: u64,
     next_buf: u64,
@@ -338,6 +340,7 @@ impl World {
             black_holes: BlackHoles::default(),
             programs: Programs::new(&plan),
             credit: CreditLedger::default(),
+            bundle_bodies: BundleBodies::default(),
             events: BTreeMap::new(),
             next_event: 0,
             next_buf: 1,
@@ -606,6 +609,7 @@ impl World {
     fn step(&mut self, at: CoreAddress, input: Input) -> Vec<Effect> {
         self.step_made();
         let now = self.nodes[&at.node].clock.now(self.now);
+        let input = input.split_bundle(|whole, lengths| self.bundle_bodies.split(whole, lengths));
         let mut effects = Vec::new();
         self.core(at).shard.step(now, input, &mut effects);
         effects
@@ -683,7 +687,9 @@ impl World {
                     inputs.push_back((CoreAddress { node: at.node, core }, Input::Core { from: at.core, note }));
                 }
                 Effect::Send { to, message, body, .. } if to == at => {
-                    let body = body.map(|body| self.hold(at, body));
+                    if let Some(body) = body {
+                        self.buffer(at, body.buf).holds += 1;
+                    }
                     let incarnation = self.nodes[&at.node].directory_history.incarnation;
                     inputs.push_back((at, Input::Peer { from: at, incarnation, connection: 0, message, body }));
                 }
@@ -697,10 +703,11 @@ impl World {
             Effect::Notify { .. } | Effect::End { .. } | Effect::NotAdmitted { .. } => unreachable!("sorted out"),
             Effect::Send { to, lane, message, body } => return self.send(at, to, lane, message, body),
             Effect::ClientSend { conn, message, body } => {
-                let facts = body.map(|body| self.facts(at, body.buf));
+                let facts = body.map(|body| self.facts(at, body));
                 return self.reply_to_client(conn, WorldEvent::Reply { conn, reply: Box::new(message), facts });
             }
             Effect::ClientClose { conn } => return self.reply_to_client(conn, WorldEvent::Closed { conn }),
+            Effect::Hold { buf, count } => return self.buffer(at, buf).holds += count,
             Effect::Release { buf } => return self.release(at, buf),
             Effect::Cached { buf } => return drop(self.buffer(at, buf).credit_guard.take()),
             Effect::AbortTransfers { node } => return self.hang_up_on(at, node),
@@ -709,11 +716,12 @@ impl World {
             Effect::SmallPackets { node, is_small } => return self.set_small_packets(at, node, is_small),
             Effect::TestPackets { node } => return self.test_packets(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
-                let credit_guard = chunks.iter().map(|(buf, _)| self.buffer(at, *buf).credit_guard.take()).collect();
+                let credit_guard =
+                    chunks.iter().map(|(body, _)| self.buffer(at, body.buf).credit_guard.take()).collect();
                 let signature = self.nodes[&at.node].cores[usize::from(at.core.0)].files[&extent.file].signature;
                 let mut block = extent.block;
-                let chunks = chunks.into_iter().map(|(buf, slot)| {
-                    let facts = self.facts(at, buf);
+                let chunks = chunks.into_iter().map(|(body, slot)| {
+                    let facts = self.facts(at, body);
                     let slot = Slot::decode(&slot, extent.file, block, signature).expect("each chunk has its slot");
                     block += slot.extent.blocks;
                     (slot, facts)
@@ -786,17 +794,13 @@ impl World {
         let buf = BufId(self.next_buf);
         self.next_buf += 1;
         self.core(at).buffers.insert(buf, SimBuffer { facts, holds: 1, credit_guard });
-        Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
+        let ChunkFacts { length, crc32, crc64 } = facts;
+        Body { buf, buffer_length: length, offset: 0, length, crc32, crc64, looks_sealed: false }
     }
 
-    fn hold(&mut self, at: CoreAddress, body: Body) -> Body {
-        let SimBuffer { facts, holds, .. } = self.buffer(at, body.buf);
-        *holds += 1;
-        Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
-    }
-
-    pub(crate) fn facts(&mut self, at: CoreAddress, buf: BufId) -> ChunkFacts {
-        self.buffer(at, buf).facts
+    pub(crate) fn facts(&mut self, at: CoreAddress, body: Body) -> ChunkFacts {
+        let whole = self.buffer(at, body.buf).facts;
+        self.bundle_bodies.bytes_of(whole, body)
     }
 
     pub(crate) fn buffer(&mut self, at: CoreAddress, buf: BufId) -> &mut SimBuffer {

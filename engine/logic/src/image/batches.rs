@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use proto::ids::{Fingerprint, Holder, ImageId, NodeId, ObjectId, RequestId, Sequence};
 use proto::intent_batches::{BATCH_IMAGES_MAX, IntentRun, batch_weight};
 use proto::limits::HOLDERS_MAX;
-use proto::peer::LeaderRequest;
+use proto::peer::{Intent, LeaderRequest};
 
 use crate::io::context::Context;
 use crate::io::mutant::sized;
@@ -32,12 +32,48 @@ struct BatchedIntent {
     holders: Vec<Holder>,
 }
 
+/// Gathers the intents of one turn into runs, and those into requests.
+#[derive(Debug, Default)]
+pub(super) struct BatchWriter {
+    full: Vec<Vec<IntentRun>>,
+    runs: Vec<IntentRun>,
+    /// Of the images in `runs`.
+    weight: usize,
+}
+
+impl BatchWriter {
+    /// Adds an image that has its copies.
+    pub fn add(&mut self, request: RequestId, intent: &Intent, holders: Vec<Holder>) {
+        match self.runs.last_mut().filter(|run| run.is_continued_by(intent)) {
+            Some(run) => run.push(request, intent, holders),
+            None => self.runs.push(IntentRun { intent: intent.clone(), request, holders, rest: Vec::new() }),
+        }
+        self.weight += batch_weight(intent);
+        if self.weight >= sized(BATCH_IMAGES_MAX, 3) {
+            self.weight = 0;
+            self.full.push(std::mem::take(&mut self.runs));
+        }
+    }
+
+    /// Sends the requests to the leader.
+    pub fn send(self, cx: &mut Context<'_>) {
+        for runs in self.full.into_iter().chain([self.runs]).filter(|runs| !runs.is_empty()) {
+            cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs }, cx.out);
+        }
+    }
+}
+
 impl IntentBatcher {
     /// Adds an image whose request is deferred. A result that reuses its input's bytes needs no holders.
     pub fn add(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, has_bytes: bool) {
         let images = if has_bytes { &mut self.storing } else { &mut self.complete };
         images.insert(image, BatchedIntent { request, fingerprint, holders: Vec::new() });
         self.is_due |= !has_bytes;
+    }
+
+    /// Adds an image that its bundle has asked for, with these holders.
+    pub fn add_sent(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, holders: Vec<Holder>) {
+        self.sent.push((image, BatchedIntent { request, fingerprint, holders }));
     }
 
     /// Records that a core has all bytes. The copy counts even if the upload has since replaced that holder.
@@ -71,12 +107,11 @@ impl IntentBatcher {
         self.is_due = !self.complete.is_empty();
     }
 
-    /// Sends the images that have their copies, unless the one before them is about to follow.
-    pub fn turn(&mut self, cx: &mut Context<'_>) {
+    /// Asks for the images that have their copies, unless the one before them is about to follow.
+    pub fn turn(&mut self, cx: &mut Context<'_>, batch: &mut BatchWriter) {
         if !std::mem::take(&mut self.is_due) {
             return;
         }
-        let (mut runs, mut weight): (Vec<IntentRun>, usize) = (Vec::new(), 0);
         let mut last_held = None;
         for (image, batched) in std::mem::take(&mut self.complete) {
             let before = ImageId { sequence: Sequence(image.sequence.0 - 1), ..image };
@@ -87,22 +122,9 @@ impl IntentBatcher {
                 self.complete.insert(image, batched);
                 continue;
             }
-            let Some(intent) = cx.requests.for_batch(cx.now, batched.request) else { continue };
-            let request = batched.request;
-            let holders = batched.holders.clone();
-            weight += batch_weight(intent);
-            match runs.last_mut().filter(|run| run.is_continued_by(intent)) {
-                Some(run) => run.push(request, intent, holders),
-                None => runs.push(IntentRun { intent: intent.clone(), request, holders, rest: Vec::new() }),
-            }
+            let Some(intent) = cx.requests.for_batch(cx.now.mono, batched.request) else { continue };
+            batch.add(batched.request, intent, batched.holders.clone());
             self.sent.push((image, batched));
-            if weight >= sized(BATCH_IMAGES_MAX, 3) {
-                weight = 0;
-                cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs: std::mem::take(&mut runs) }, cx.out);
-            }
-        }
-        if !runs.is_empty() {
-            cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs }, cx.out);
         }
     }
 }

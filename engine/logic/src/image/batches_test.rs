@@ -13,7 +13,7 @@ use proto::limits::{LABELS_MAX, NAME_BYTES_MAX, RECEIVERS_MAX};
 use proto::peer::{Intent, LeaderRequest, PeerMessage};
 use proto::time::Timestamp;
 
-use super::IntentBatcher;
+use super::{BatchWriter, IntentBatcher};
 use crate::io::context::Context;
 use crate::io::events::{Effect, Now};
 use crate::io::limits::REQUEST_RETRY;
@@ -79,7 +79,9 @@ fn report(batching: &mut IntentBatcher, node: u64, sequences: &[u64]) {
 /// The runs that a turn sends, each batch by way of a frame.
 fn turn(batching: &mut IntentBatcher, cx: &mut Context<'_>) -> Vec<IntentRun> {
     cx.out.clear();
-    batching.turn(cx);
+    let mut batch = BatchWriter::default();
+    batching.turn(cx, &mut batch);
+    batch.send(cx);
     let runs_of = |effect: Effect| {
         let Effect::Send { message, .. } = effect else { panic!("{effect:?}") };
         let mut frame = Vec::new();

@@ -632,6 +632,7 @@ impl DeliveryStage {
             if session.sent_end == length {
                 cx.counts.delivered_images += 1;
                 cx.counts.delivered_bytes += length;
+                holder.chunks.on_delivered(cx, object);
                 session.next_entry();
                 if Mutant::AckWhenSent.is_planted() {
                     self.acks.insert(inbox, seq);

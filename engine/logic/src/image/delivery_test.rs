@@ -419,7 +419,15 @@ fn image_goes_to_another_core_of_a_node_with_space_and_later_ones_follow() {
         home.step(Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: None });
     };
     let holder_of = |home: &mut Home, image| {
-        let body = Some(Body { buf: BufId(1), length: 1 << 20, crc32: 0, crc64: 0, looks_sealed: false });
+        let body = Some(Body {
+            buf: BufId(1),
+            buffer_length: 1 << 20,
+            offset: 0,
+            length: 1 << 20,
+            crc32: 0,
+            crc64: 0,
+            looks_sealed: false,
+        });
         home.step(Input::Client {
             conn: CONN,
             message: ClientRequest::Chunk(ChunkHead { image, offset: 0, crc32: 0 }),
@@ -588,7 +596,8 @@ fn only_reads_that_find_no_bytes_count_as_queries() {
         panic!("{:?}", home.effects)
     };
     let message = PeerMessage::Fetched { request, image, offset: 0, crc32: 1 };
-    let body = Some(Body { buf: BufId(1), length: 10, crc32: 1, crc64: 1, looks_sealed: false });
+    let body =
+        Some(Body { buf: BufId(1), buffer_length: 10, offset: 0, length: 10, crc32: 1, crc64: 1, looks_sealed: false });
     home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), connection: 0, message, body });
     let placed = Some(Box::new(piece(1).placed));
     assert!(

@@ -15,6 +15,7 @@
 //! |---|---|
 //! | `object` | the chunks of an image |
 //! | `packed` | images that nothing is happening to, as rows |
+//! | `bundled` | the short way of the images of a bundle |
 //! | `batch_reports` | one report to each ingest for all that a write has finished |
 //! | `scrub`, `scrub_order` | finds damaged bytes; in which order it reads |
 //! | `sample` | tries each drive when the leader asks |
@@ -27,6 +28,7 @@
 //! | `sibling_cores`, `replacement` | the other cores' free space; a full holder leaves an image to another node |
 
 mod batch_reports;
+mod bundled;
 mod erase_schedule;
 mod faults;
 mod moves;
@@ -60,6 +62,7 @@ use proto::refusal::Refusal;
 use proto::time::Timestamp;
 use proto::versions::Version;
 
+use self::bundled::BundledObject;
 use self::erase_schedule::EraseSchedule;
 use self::moves::ChunkMoves;
 use self::object::{StoredChunk, StoredObject};
@@ -78,8 +81,8 @@ use crate::image::store::slot::{Slot, blocks_for};
 use crate::io::context::Context;
 use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
 use crate::io::limits::{
-    PARTIAL_IMAGES_MAX, REPAIR_AFTER, REPAIR_SCAN_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX, UNCLAIMED_MAX,
-    UNDECIDED_SCAN_INTERVAL,
+    BUNDLE_AGE_MAX, PARTIAL_IMAGES_MAX, REPAIR_AFTER, REPAIR_SCAN_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX,
+    UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL,
 };
 use crate::io::mutant::{Mutant, sized};
 use crate::io::replies::Rejection;
@@ -101,7 +104,9 @@ pub(crate) struct StoreRequest {
 pub(crate) struct HolderStage {
     pub chunks: ChunkStore,
     packed: PackedObjects,
-    /// The objects that are not in `packed`.
+    /// New images that came in bundles, while nothing unusual happens to them.
+    bundled: BTreeMap<ImageId, BundledObject>,
+    /// The objects that are in neither `packed` nor `bundled`.
     objects: BTreeMap<ObjectId, StoredObject>,
     /// Objects that the next turn packs, if they are idle by then.
     to_pack: Vec<ObjectId>,
@@ -147,6 +152,7 @@ impl HolderStage {
         HolderStage {
             chunks,
             packed: PackedObjects::default(),
+            bundled: BTreeMap::new(),
             to_pack: Vec::new(),
             sweep: None,
             moves: ChunkMoves::default(),
@@ -266,6 +272,9 @@ impl HolderStage {
     }
 
     fn confirm(&mut self, cx: &mut Context<'_>, ChunkId { object, number }: ChunkId, slot: Slot) {
+        if self.confirm_bundled(cx, slot) {
+            return;
+        }
         match self.chunk(ChunkId { object, number }) {
             Some(StoredChunk::Writing) => {}
             Some(StoredChunk::Durable(known)) if known == slot => return, // Only a mutant confirms twice.
@@ -352,6 +361,7 @@ impl HolderStage {
 
     /// Reports all whole, undecided objects again, since a new leader does not know them.
     pub fn on_leader_change(&mut self, cx: &mut Context<'_>) {
+        self.unbundle_upto(cx.now.mono);
         for object in &self.undecided {
             self.report_to_leader(cx, *object);
         }
@@ -359,7 +369,7 @@ impl HolderStage {
 
     /// A record names this core as holder of these bytes.
     pub fn on_claim(&mut self, cx: &mut Context<'_>, claim: Claim) {
-        if !self.claim_packed(claim) {
+        if !self.claim_bundled(claim) && !self.claim_packed(claim) {
             self.unpack(claim.image, cx.now);
             self.claim_object(claim, cx.now.mono);
         }
@@ -475,6 +485,9 @@ impl HolderStage {
 
     /// The chunk of a claimed or whole object as it lies on disk. A home may know of its record before this core does.
     pub fn slot(&self, object: ObjectId, offset: u64) -> Option<Slot> {
+        if let Some(slot) = self.bundled_slot(object).filter(|_| offset == 0) {
+            return Some(slot);
+        }
         let known = self.objects.get(&object);
         match self.chunk(ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 })? {
             _ if known.is_some_and(|known| known.claim == LogIndex(0) && !known.is_whole) => None,
@@ -490,7 +503,7 @@ impl HolderStage {
 
     /// Why a chunk cannot be sent. Others give up their copies on `NotHeld`, so that needs proof.
     pub fn why_not_sent(&self, object: ObjectId, offset: u64) -> Refusal {
-        if !self.claims_complete || self.undecided.contains(&object) {
+        if !self.claims_complete || self.undecided.contains(&object) || self.bundled.contains_key(&object.image) {
             return Refusal::NotReady;
         }
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
@@ -517,6 +530,7 @@ impl HolderStage {
 
     /// Runs the periodic work: repairs, the sweep, scrubbing, erasure, and dropping abandoned uploads.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
+        self.unbundle_upto(cx.now.mono - BUNDLE_AGE_MAX);
         self.repair(cx);
         let is_up = cx.view.has_leader && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
         if !is_up || !self.claims_complete {
@@ -760,6 +774,7 @@ impl HolderStage {
         for id in chunks {
             let object = id.object;
             self.moves.take(id);
+            self.unbundle(object.image);
             if !matches!(self.chunk(id), Some(StoredChunk::Writing)) {
                 continue;
             }
@@ -811,6 +826,7 @@ impl HolderStage {
         slots.sort_unstable_by_key(|slot| (slot.object.image, slot.chunk));
         for slot in slots {
             let image = slot.object.image;
+            self.unbundle(image);
             self.startup_cleanup.begin(now.mono);
             self.image_bytes += u64::from(slot.length);
             self.packed.insert(&slot, LogIndex(0));
@@ -865,6 +881,7 @@ impl HolderStage {
 
     /// Turns an image's rows into entries of `objects`, which has all that is known of it until the turn ends.
     fn unpack(&mut self, image: ImageId, now: Now) {
+        self.unbundle(image);
         let rows = self.packed.take(image).into_iter().map(|row| (row.claim, row.slot(&self.chunks.drives)));
         let mut rows: Vec<(LogIndex, Slot)> = rows.collect();
         rows.sort_unstable_by_key(|(claim, slot)| Reverse((*claim, slot.birth)));

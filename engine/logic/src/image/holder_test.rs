@@ -144,7 +144,15 @@ impl Core {
         let (ticket, file) = read.unwrap();
         self.step(Input::ChunkRead {
             ticket,
-            result: Ok(Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: number, looks_sealed: false }),
+            result: Ok(Body {
+                buf: BufId(ticket.0),
+                buffer_length: 10,
+                offset: 0,
+                length: 10,
+                crc32: 0,
+                crc64: number,
+                looks_sealed: false,
+            }),
         });
         file.0
     }
@@ -330,6 +338,8 @@ fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
             let Effect::ChunkRead { ticket, extent, .. } = effect else { continue };
             let body = Body {
                 buf: BufId(ticket.0),
+                buffer_length: 10,
+                offset: 0,
                 length: 10,
                 crc32: 0,
                 crc64: 101 + u64::from(extent.block),
@@ -349,7 +359,15 @@ fn full_core_names_one_with_space_and_half_of_the_node_is_kept_from_links() {
     let store = |core: &mut Core, is_outbound| {
         let ObjectId { image, fingerprint } = slot(1, 1, 0).object;
         let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, is_outbound, is_batched: false };
-        let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1, looks_sealed: false });
+        let body = Some(Body {
+            buf: BufId(1),
+            buffer_length: 10,
+            offset: 0,
+            length: 10,
+            crc32: 0,
+            crc64: 1,
+            looks_sealed: false,
+        });
         core.step(Input::Peer {
             from: CoreAddress::default(),
             incarnation: Incarnation(1),

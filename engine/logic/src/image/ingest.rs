@@ -10,6 +10,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `upload` | the phases and holders of one image |
+//! | `bundles` | the shortcut for small images that came in one frame |
 //! | `retransmits` | which of the waiting images repeat their messages |
 //!
 //! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the
@@ -19,28 +20,33 @@
 //!
 //! To the client: a `Begin` that resumes is answered by one `BeginReply`. Any other one means "go back to there".
 
+mod bundles;
 mod retransmits;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use proto::bundles::{Bundle, StoreBundle};
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
-use proto::ids::{CoreAddress, CoreId, Holder, ImageId, NodeId, ObjectId};
+use proto::ids::{CoreAddress, CoreId, Holder, ImageId, NodeId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::peer::{Lane, LeaderReply};
+use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::refusal::Refusal;
-use proto::time::Timestamp;
+use proto::time::{Timestamp, micros};
+use proto::versions::Version;
 
+pub(crate) use self::bundles::Acceptance;
+use self::bundles::{BundleReplica, Bundles, IngestBundle};
 use self::retransmits::Retransmits;
-use self::upload::IngestUpload;
 pub(crate) use self::upload::StoreProgress;
+use self::upload::{IngestUpload, open_intent};
 use crate::image::backlogs::HolderBacklogs;
-use crate::image::batches::IntentBatcher;
+use crate::image::batches::{BatchWriter, IntentBatcher};
 use crate::image::core_redirects::CoreRedirects;
 use crate::image::hedged_writes::HedgePolicy;
-use crate::image::placement::ImagePlacement;
+use crate::image::placement::{HolderSelector, ImagePlacement};
 use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER_TEXT, RecentRefusals};
@@ -48,10 +54,10 @@ use crate::io::context::Context;
 use crate::io::events::{Body, ConnId, Effect, Now};
 use crate::io::lanes::Suspicion;
 use crate::io::limits::{
-    BATCH_CONCURRENT_UPLOADS_MIN, IDLE_TIMEOUT_UNDER_LOAD, INGEST_UPLOADS_MAX, REPORT_INTERVAL, STALL_TIMEOUT, TICK,
-    UPLOADS_PER_CLIENT_MAX,
+    BATCH_CONCURRENT_UPLOADS_MIN, BUNDLE_AGE_MAX, BUNDLE_STORING_MAX, IDLE_TIMEOUT_UNDER_LOAD, INGEST_UPLOADS_MAX,
+    REPORT_INTERVAL, STALL_TIMEOUT, TICK, UPLOADS_PER_CLIENT_MAX,
 };
-use crate::io::mutant::sized;
+use crate::io::mutant::{Mutant, sized};
 use crate::io::replies::Rejection;
 use crate::io::requests::RequestOutcome;
 use crate::io::stalls::StallDetector;
@@ -61,6 +67,8 @@ use crate::io::view::data_cores;
 #[derive(Debug, Default)]
 pub(crate) struct IngestStage {
     uploads: BTreeMap<ImageId, Box<IngestUpload>>,
+    /// No image is in both `uploads` and `bundles`.
+    bundles: Bundles,
     /// When bytes of a slow client last arrived.
     keepalives: BTreeMap<ConnId, Timestamp>,
     /// When a leader was last heard.
@@ -88,6 +96,7 @@ impl IngestStage {
         quotas: &mut Quotas,
     ) {
         let image = begin.image;
+        self.dissolve_bundle_of(cx, image);
         let invalid = validate(cx, &begin);
         // Invalid and repeated `Begin`s start no upload, so the bounds on uploads would not slow a flood of them.
         if (invalid.is_some() || self.uploads.contains_key(&image)) && quotas.on_repeated(quota_owner, cx.now.mono) {
@@ -106,17 +115,14 @@ impl IngestStage {
             }
             return known.on_begin_again(cx, conn, quota_owner, begin);
         }
-        if self.uploads.len() >= INGEST_UPLOADS_MAX || !cx.requests.has_capacity() {
+        if self.images() >= INGEST_UPLOADS_MAX || !cx.requests.has_capacity() {
             let text = "too many uploads pass through this core; try again".to_owned();
             return cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
         }
-        let is_over = self.uploads.len() >= UPLOADS_PER_CLIENT_MAX
-            && self.uploads.values().filter(|upload| upload.quota_owner == quota_owner).count()
-                >= UPLOADS_PER_CLIENT_MAX;
-        let busy = if is_over {
+        let busy = if self.exceeds_share(quota_owner, 1) {
             Some(format!("more than {UPLOADS_PER_CLIENT_MAX} uploads from one client; wait for some"))
         } else {
-            quotas.begin(quota_owner, cx.now.mono)
+            quotas.begin(quota_owner, cx.now.mono, 1)
         };
         if let Some(text) = busy {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
@@ -124,10 +130,11 @@ impl IngestStage {
         }
         let placement = ImagePlacement::new(cx, &begin, &self.backlogs);
         let is_batched = (begin.reuses_input || begin.fingerprint.length <= CHUNK_BYTES_MAX as u64)
-            && self.uploads.len() >= sized(BATCH_CONCURRENT_UPLOADS_MIN, 0)
+            && self.images() >= sized(BATCH_CONCURRENT_UPLOADS_MIN, 0)
             && denied.is_none()
             && !begin.resumes;
-        let mut upload = IngestUpload::new(cx, conn, quota_owner, begin, placement, is_batched);
+        let request = open_intent(cx, &begin);
+        let mut upload = IngestUpload::new(conn, quota_owner, begin, placement, request, cx.now.mono, is_batched);
         if is_batched {
             let Begin { fingerprint, reuses_input, .. } = upload.begin;
             self.batcher.add(ObjectId { image, fingerprint }, upload.request, !reuses_input);
@@ -139,6 +146,75 @@ impl IngestStage {
             None => upload.start(cx, &self.redirects),
         }
         self.uploads.insert(image, Box::new(upload));
+    }
+
+    /// Passes a bundle on to its holders. `first` is the `Begin` of its first image, which its sender may send. Gives the
+    /// bundle back if its images must take the way of single ones.
+    #[allow(clippy::too_many_arguments, reason = "they are those of a `Begin` and a `Chunk`")]
+    pub fn on_bundle(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        quota_owner: QuotaOwner,
+        first: &Begin,
+        bundle: Bundle,
+        body: Body,
+        quotas: &mut Quotas,
+    ) -> Result<(), Bundle> {
+        if validate(cx, first).is_some() || !self.may_take(cx, quota_owner, &bundle) {
+            return Err(bundle);
+        }
+        let placement = ImagePlacement::new(cx, first, &self.backlogs);
+        let copies = usize::from(cx.view.copies);
+        let holders = HolderSelector { cx, begin: first, placement: &placement, nodes: Vec::new() }.select(copies);
+        if holders.len() < copies
+            || !placement.suits_all(cx, &bundle)
+            || quotas.begin(quota_owner, cx.now.mono, bundle.images.len() as u32).is_some()
+        {
+            return Err(bundle);
+        }
+        let replicas =
+            Vec::from_iter(holders.iter().map(|&planned| BundleReplica::new(planned, self.redirects.resolve(planned))));
+        for replica in &replicas {
+            let message = PeerMessage::StoreBundle(StoreBundle {
+                objects: bundle.images.iter().map(|image| image.object()).collect(),
+                is_outbound: placement.is_outbound(first),
+                readers: placement.readers_at(cx, first, &holders, replica.address.node),
+                crc32: body.crc32,
+            });
+            cx.send_body(Lane::Store, replica.address, message, body);
+        }
+        self.bundles.add(cx, IngestBundle::new(conn, quota_owner, bundle, replicas, cx.now.mono));
+        Ok(())
+    }
+
+    /// The leader has accepted an image. Returns false if the request is not that of a bundled one.
+    pub fn on_bundled_accepted(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: RequestId,
+        acceptance: Acceptance<'_>,
+        quotas: &mut Quotas,
+    ) -> bool {
+        self.bundles.on_accepted(cx, request, acceptance, |cx, bundle, image| {
+            let waited = cx.now.mono - bundle.started_at;
+            cx.counts.count_accepted(image.fingerprint.length, micros(waited));
+            quotas.refund_refusal(bundle.quota_owner);
+            quotas.on_accepted(bundle.quota_owner, image.fingerprint.length);
+            self.retransmits.on_flowing(cx.now);
+            for replica in bundle.replicas.iter().filter(|_| bundle.is_finished()) {
+                self.hedging.on_accepted(replica.address.node, waited);
+                cx.lanes.on_finished(replica.address.node, cx.now);
+                cx.lanes.on_advanced(replica.address, bundle.started_at);
+            }
+        })
+    }
+
+    /// Dissolves the bundle that waits for the answer to this request, if one does.
+    pub fn dissolve_bundle_with(&mut self, cx: &mut Context<'_>, request: RequestId) {
+        if let Some((first, bundle)) = self.bundles.take(cx, request) {
+            self.dissolve(cx, first, &bundle);
+        }
     }
 
     /// Passes a sender's chunk to its upload.
@@ -168,18 +244,24 @@ impl IngestStage {
             cx.lanes.on_advanced(holder.address, upload.started_at);
         }
         for object in objects {
-            self.batcher.on_complete(holder, *object, cx.view.copies);
+            if !self.bundles.on_stored(cx, holder, *object) {
+                self.batcher.on_complete(holder, *object, cx.view.copies);
+            }
         }
     }
 
     /// Resends the batched requests to the new leader.
-    pub fn on_leader_change(&mut self, cx: &Context<'_>) {
+    pub fn on_leader_change(&mut self, cx: &mut Context<'_>) {
+        self.dissolve_bundles_if(cx, |bundle| bundle.asked_at.is_some());
         self.batcher.on_leader_change(cx);
     }
 
     /// Sends the batches that are ready. Called after all pending inputs.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        self.batcher.turn(cx);
+        let mut batch = BatchWriter::default();
+        self.batcher.turn(cx, &mut batch);
+        self.bundles.turn(cx, &mut batch);
+        batch.send(cx);
     }
 
     /// A holder says how much it has.
@@ -193,6 +275,7 @@ impl IngestStage {
         if progress.is_whole {
             cx.lanes.on_finished(from.node, cx.now);
         }
+        self.dissolve_bundle_of(cx, object.image);
         match find(&mut self.uploads, object) {
             Some(upload) => upload.on_store_progress(cx, from, progress),
             None => cx.discard(DiscardReason::Outdated),
@@ -209,6 +292,7 @@ impl IngestStage {
         text: String,
         other_core: Option<CoreId>,
     ) {
+        self.dissolve_bundle_of(cx, object.image);
         let Some(upload) = find(&mut self.uploads, object) else { return cx.discard(DiscardReason::Outdated) };
         if let Some(Rejection { refusal, text }) =
             upload.on_refused(cx, from, refusal, text, other_core, &mut self.redirects)
@@ -264,6 +348,9 @@ impl IngestStage {
         for upload in self.uploads.values() {
             *bytes.entry(upload.quota_owner).or_default() += upload.bytes();
         }
+        for bundle in self.bundles.iter() {
+            *bytes.entry(bundle.quota_owner).or_default() += bundle.bytes();
+        }
         bytes
     }
 
@@ -298,14 +385,17 @@ impl IngestStage {
         self.stalls.count()
     }
 
-    /// The number of uploads.
+    /// The number of images under way.
     pub fn count(&self) -> u64 {
-        self.uploads.len() as u64
+        self.images() as u64
     }
 
     /// The client is gone. What it sent stays with the holders, and it may continue anywhere.
     pub fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId, quotas: &mut Quotas) {
         self.keepalives.remove(&conn);
+        for (_, bundle) in self.bundles.take_if(cx, |bundle| bundle.conn == conn) {
+            quotas.on_abandoned(bundle.quota_owner, bundle.bytes());
+        }
         self.uploads.retain(|_, upload| {
             upload.displaced.retain(|other| *other != conn);
             if upload.conn == conn {
@@ -318,6 +408,7 @@ impl IngestStage {
 
     /// A node cannot be reached: other nodes take its copies at once.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.dissolve_bundles_if(cx, |bundle| bundle.replicas.iter().any(|replica| replica.address.node == node));
         for upload in self.uploads.values_mut() {
             upload.on_node_unavailable(cx, node);
         }
@@ -330,6 +421,10 @@ impl IngestStage {
 
     /// Ends what cannot go on here, replaces holders that are gone, and repeats what may have been lost.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, idle_timeout: Duration) {
+        let now = cx.now.mono;
+        self.dissolve_bundles_if(cx, |bundle| {
+            now >= bundle.started_at + if bundle.asked_at.is_some() { BUNDLE_AGE_MAX } else { BUNDLE_STORING_MAX }
+        });
         self.abort_timed_out(cx, idle_timeout);
         self.hedging.on_tick(cx.now);
         self.redirects.on_tick(cx.now);
@@ -354,6 +449,64 @@ impl IngestStage {
             }
         }
         self.batcher.on_tick(cx);
+    }
+
+    fn images(&self) -> usize {
+        self.uploads.len() + self.bundles.images()
+    }
+
+    /// Whether a client would have too many images under way with so many more.
+    fn exceeds_share(&self, quota_owner: QuotaOwner, more: usize) -> bool {
+        if self.images() + more <= UPLOADS_PER_CLIENT_MAX {
+            return false;
+        }
+        let uploads = self.uploads.values().filter(|upload| upload.quota_owner == quota_owner).count();
+        let bundles = self.bundles.iter().filter(|bundle| bundle.quota_owner == quota_owner);
+        uploads + bundles.flat_map(IngestBundle::undecided).count() + more > UPLOADS_PER_CLIENT_MAX
+    }
+
+    /// Whether all nodes know bundles, all images of this one are new, and no limit refuses any of them.
+    fn may_take(&self, cx: &Context<'_>, quota_owner: QuotaOwner, bundle: &Bundle) -> bool {
+        let count = bundle.images.len();
+        let is_known = |image| self.uploads.contains_key(&image) || self.bundles.request_of(image).is_some();
+        cx.view.enabled >= Version::BUNDLES
+            && self.images() + count <= INGEST_UPLOADS_MAX
+            && cx.requests.has_capacity_for(count)
+            && !self.exceeds_share(quota_owner, count)
+            && bundle.images.iter().all(|it| it.fingerprint.length <= cx.view.image_bytes_max && !is_known(it.image))
+    }
+
+    fn dissolve_bundle_of(&mut self, cx: &mut Context<'_>, image: ImageId) {
+        if let Some(request) = self.bundles.request_of(image) {
+            self.dissolve_bundle_with(cx, request);
+        }
+    }
+
+    fn dissolve_bundles_if(&mut self, cx: &mut Context<'_>, fits: impl Fn(&IngestBundle) -> bool) {
+        for (first, bundle) in self.bundles.take_if(cx, fits) {
+            self.dissolve(cx, first, &bundle);
+        }
+    }
+
+    /// Makes a batched upload of each undecided image, which is as far as the bundle was. Nothing is sent again.
+    fn dissolve(&mut self, cx: &mut Context<'_>, first: RequestId, bundle: &IngestBundle) {
+        let lost = if Mutant::DissolveLosesImage.is_planted() { bundle.bundle.images.len() - 1 } else { usize::MAX };
+        for (position, image) in bundle.undecided().filter(|(position, _)| *position != lost) {
+            let request = RequestId(first.0 + position as u64);
+            let begin = bundle.bundle.begin(image);
+            let placement = ImagePlacement::new(cx, &begin, &self.backlogs);
+            let upload = IngestUpload::from_bundle(cx, bundle, begin, placement, request);
+            self.uploads.insert(image.image, Box::new(upload));
+            if let Some(asked_at) = bundle.asked_at {
+                cx.requests.for_batch(asked_at, request);
+                self.batcher.add_sent(image.object(), request, bundle.holders_of(position).collect());
+                continue;
+            }
+            self.batcher.add(image.object(), request, true);
+            for holder in bundle.holders_of(position) {
+                self.batcher.on_complete(holder, image.object(), cx.view.copies);
+            }
+        }
     }
 
     /// Ends all uploads if there is no leader, and those whose senders are silent.

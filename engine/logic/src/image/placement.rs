@@ -9,7 +9,9 @@
 
 use std::borrow::Cow;
 
+use proto::bundles::Bundle;
 use proto::client::Begin;
+use proto::description::Description;
 use proto::ids::{CoreAddress, NodeId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX};
 use proto::links;
@@ -43,7 +45,9 @@ pub(super) struct HolderSelector<'a, 'c> {
 
 impl ImagePlacement {
     pub fn new(cx: &Context<'_>, begin: &Begin, backlogs: &HolderBacklogs) -> ImagePlacement {
-        let inboxes = inboxes_of(cx, begin);
+        let is_routed = !begin.reuses_input && names_route(cx, &begin.receivers);
+        let inboxes =
+            if is_routed { routed_inboxes(cx, &begin.sender, &begin.receivers, &begin.description) } else { None };
         let queue = links::inbox_for(&inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
         let is_busy = |home: &Member| {
             fill_level(&cx.view.capacities, home.node) > FillLevel::Low || backlogs.is_behind(home.node)
@@ -63,6 +67,28 @@ impl ImagePlacement {
     /// The receivers whose homes decide the placement.
     pub fn receivers<'a>(&'a self, begin: &'a Begin) -> &'a [String] {
         self.inboxes.as_ref().unwrap_or(&begin.receivers)
+    }
+
+    /// Whether the image is also for another cluster.
+    pub fn is_outbound(&self, begin: &Begin) -> bool {
+        self.receivers(begin).iter().any(|name| links::is_remote(name))
+    }
+
+    /// Whether this placement of a bundle's first image suits all others. Routes may send them to different inboxes.
+    pub fn suits_all(&self, cx: &Context<'_>, bundle: &Bundle) -> bool {
+        let mut descriptions = bundle.images[1..].iter().map(|image| &image.description);
+        !names_route(cx, &bundle.receivers)
+            || descriptions.all(|image| routed_inboxes(cx, &bundle.sender, &bundle.receivers, image) == self.inboxes)
+    }
+
+    /// How many receivers will probably read the copy on `node`: all but those whose home is another of the `holders`.
+    pub fn readers_at(&self, cx: &Context<'_>, begin: &Begin, holders: &[CoreAddress], node: NodeId) -> u8 {
+        let reads_here = |receiver: &&String| {
+            let home = cx.view.ring.home(&links::inbox_for(receiver, &begin.sender)).map(|home| home.node);
+            let has_other_copy = holders.iter().any(|holder| holder.node != node && Some(holder.node) == home);
+            !has_other_copy || cx.view.pools.contains(receiver.as_str())
+        };
+        self.receivers(begin).iter().filter(reads_here).count().try_into().unwrap_or(u8::MAX)
     }
 }
 
@@ -170,14 +196,14 @@ impl HolderSelector<'_, '_> {
     }
 }
 
+fn names_route(cx: &Context<'_>, receivers: &[String]) -> bool {
+    receivers.iter().any(|name| cx.view.routes.contains_key(name))
+}
+
 /// The inboxes to which routes will probably send an image. The leader decides, and a wrong guess only costs a hop.
-fn inboxes_of(cx: &Context<'_>, begin: &Begin) -> Option<Vec<String>> {
-    let routes = &cx.view.routes;
-    if begin.reuses_input || !begin.receivers.iter().any(|name| routes.contains_key(name)) {
-        return None;
-    }
-    let all = begin.receivers.iter().flat_map(|name| match routes.get(name) {
-        Some(route) => route.choose_in(cx.view.enabled, &begin.sender, &begin.description).targets,
+fn routed_inboxes(cx: &Context<'_>, sender: &str, receivers: &[String], image: &Description) -> Option<Vec<String>> {
+    let all = receivers.iter().flat_map(|name| match cx.view.routes.get(name) {
+        Some(route) => route.choose_in(cx.view.enabled, sender, image).targets,
         None => vec![name.as_str()],
     });
     let inboxes: Vec<String> = all.take(RECEIVERS_MAX).map(str::to_owned).collect();

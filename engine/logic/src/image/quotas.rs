@@ -77,7 +77,12 @@ struct RateQuota {
 
 impl RateQuota {
     fn take(&mut self, now: Timestamp, per_second: u64) -> bool {
-        let due_at = self.due_at.max(now) + interval(per_second);
+        self.take_many(now, per_second, 1)
+    }
+
+    /// Takes all of so many tokens, or none.
+    fn take_many(&mut self, now: Timestamp, per_second: u64, count: u32) -> bool {
+        let due_at = self.due_at.max(now) + interval(per_second) * count;
         let is_allowed = due_at <= now + BURST;
         if is_allowed {
             self.due_at = due_at;
@@ -123,15 +128,15 @@ impl Quotas {
         self.quota(quota_owner).queries.refund(QUERIES_PER_SECOND);
     }
 
-    /// Counts a new image of a client. Why it may not begin now; `None` if it may.
-    pub fn begin(&mut self, quota_owner: QuotaOwner, now: Timestamp) -> Option<String> {
+    /// Counts so many new images of a client. Why they may not begin now; `None` if they may.
+    pub fn begin(&mut self, quota_owner: QuotaOwner, now: Timestamp, images: u32) -> Option<String> {
         let quota = self.quota(quota_owner);
         if quota.unaccepted + quota.abandoned > UNACCEPTED_BYTES_MAX {
             let most = UNACCEPTED_BYTES_MAX;
             return Some(format!("more than {most} bytes of unfinished images from one client; finish some"));
         }
         // Charge it as a refusal in advance. `refund_refusal` undoes that once the outcome is known.
-        let is_allowed = quota.refusals.take(now, REFUSALS_PER_SECOND);
+        let is_allowed = quota.refusals.take_many(now, REFUSALS_PER_SECOND, images);
         if is_allowed {
             None
         } else {
@@ -238,7 +243,7 @@ mod tests {
         let mut quotas = Quotas::default();
         let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
         quotas.on_tick(at(0), Duration::from_millis(50), &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
-        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, at(0)).is_some();
+        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, at(0), 1).is_some();
         assert!(!is_full(&mut quotas));
         quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX + 9);
         quotas.on_tick(at(0), Duration::ZERO, &BTreeMap::new());
@@ -256,18 +261,18 @@ mod tests {
         let quota_owner = QuotaOwner::Key(KeyId([1; 32]));
         let most = 2 * REFUSALS_PER_SECOND;
         for _ in 0..3 * most {
-            assert_eq!(quotas.begin(quota_owner, at(0)), None, "accepted images do not count");
+            assert_eq!(quotas.begin(quota_owner, at(0), 1), None, "accepted images do not count");
             quotas.refund_refusal(quota_owner);
         }
-        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, at(0)).is_none()).count() as u64, most);
+        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, at(0), 1).is_none()).count() as u64, most);
         assert!(quotas.on_refused(quota_owner, at(0)));
         let hasty = QuotaOwner::Key(KeyId([2; 32]));
         let refused = (0..2 * most).take_while(|_| {
-            let may = quotas.begin(hasty, at(0)).is_none();
+            let may = quotas.begin(hasty, at(0), 1).is_none();
             quotas.charge_refusal(hasty, at(0));
             may
         });
         assert_eq!(refused.count() as u64, most / REFUSAL_WEIGHT);
-        assert_eq!(quotas.begin(quota_owner, at(1)), None);
+        assert_eq!(quotas.begin(quota_owner, at(1), 1), None);
     }
 }

@@ -62,6 +62,11 @@ impl Context<'_> {
         self.out.push(Effect::Notify { core, note });
     }
 
+    /// Takes a hold for each of `count` images that share a buffer.
+    pub fn hold(&mut self, buf: BufId, count: usize) {
+        self.out.push(Effect::Hold { buf, count: u32::try_from(count).expect("a bundle has few images") });
+    }
+
     pub fn release(&mut self, buf: BufId) {
         self.out.push(Effect::Release { buf });
     }

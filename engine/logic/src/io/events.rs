@@ -13,7 +13,7 @@
 //! Buffers. A `BufId` in an input gives logic one hold (a counted reference) on that buffer; `Effect::Release` gives it
 //! back. An effect that names a buffer has a hold of its own while the operation runs, so logic may release right after
 //! it. A chunk's buffer is laid out as on disk: header sector (the slot is written there before the chunk goes to
-//! disk), payload, zeros up to a whole block.
+//! disk), payload, zeros up to a whole block. The images of a bundle share one buffer.
 //!
 //! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the
 //! other holders, or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never
@@ -23,6 +23,7 @@ use std::ops::Add;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::bundles::{Bundle, StoreBundle};
 use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
 use proto::condition::FailedDrive;
 use proto::counters::NodeCounters;
@@ -126,6 +127,10 @@ pub enum SnapshotFile {
 pub struct Body {
     /// Where the bytes are; carries a hold.
     pub buf: BufId,
+    /// Payload bytes of that buffer. More than `length` for an image that shares it with the rest of its bundle.
+    pub buffer_length: u32,
+    /// Where the bytes begin in the buffer's payload.
+    pub offset: u32,
     /// Payload bytes.
     pub length: u32,
     /// CRC-32 of the payload.
@@ -134,6 +139,22 @@ pub struct Body {
     pub crc64: u64,
     /// Whether the payload begins as a sealed image does.
     pub looks_sealed: bool,
+}
+
+impl Body {
+    /// Whether other images lie in the same buffer.
+    pub fn is_shared(&self) -> bool {
+        self.length < self.buffer_length
+    }
+}
+
+/// The bytes of a bundle. They carry one hold, whatever the number of images.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BundleBody {
+    /// The body of the frame.
+    pub whole: Body,
+    /// Its parts, one for each image, with checksums that the shell has computed.
+    pub images: Vec<Body>,
 }
 
 /// Where a chunk lies in a core's store.
@@ -257,6 +278,24 @@ pub enum Input {
         message: ClientRequest,
         /// The bytes of `ClientRequest::Chunk` or `TakeBack`.
         body: Option<Body>,
+    },
+    /// A client's bundle, after `Input::split_bundle`.
+    Bundle {
+        /// The client connection.
+        conn: ConnId,
+        /// What it says.
+        bundle: Bundle,
+        /// Its bytes.
+        body: BundleBody,
+    },
+    /// An ingest's bundle, after `Input::split_bundle`.
+    StoreBundle {
+        /// The ingest.
+        from: CoreAddress,
+        /// What it says.
+        bundle: StoreBundle,
+        /// Its bytes.
+        body: BundleBody,
     },
     /// The connection is gone.
     ClientClosed {
@@ -482,6 +521,44 @@ pub enum Input {
     Turn,
 }
 
+impl Input {
+    /// The shell passes every input through this. `split` cuts a body into parts of these lengths, which fill it. A
+    /// bundle whose body has another length stays a plain message, which logic refuses.
+    pub fn split_bundle(self, split: impl FnOnce(Body, &[u32]) -> Vec<Body>) -> Input {
+        fn lengths_in(whole: Body, fingerprints: impl Iterator<Item = Fingerprint>) -> Option<Vec<u32>> {
+            let lengths: Vec<u32> = fingerprints.map(|image| image.length.try_into().ok()).collect::<Option<_>>()?;
+            let sum: u64 = lengths.iter().copied().map(u64::from).sum();
+            if sum == u64::from(whole.length) { Some(lengths) } else { None }
+        }
+        match self {
+            Input::Client { conn, message: ClientRequest::Bundle(bundle), body: Some(whole) } => {
+                match lengths_in(whole, bundle.images.iter().map(|image| image.fingerprint)) {
+                    Some(lengths) => {
+                        Input::Bundle { conn, bundle, body: BundleBody { whole, images: split(whole, &lengths) } }
+                    }
+                    None => Input::Client { conn, message: ClientRequest::Bundle(bundle), body: Some(whole) },
+                }
+            }
+            Input::Peer {
+                from,
+                incarnation,
+                connection,
+                message: PeerMessage::StoreBundle(bundle),
+                body: Some(whole),
+            } => match lengths_in(whole, bundle.objects.iter().map(|object| object.fingerprint)) {
+                Some(lengths) => {
+                    Input::StoreBundle { from, bundle, body: BundleBody { whole, images: split(whole, &lengths) } }
+                }
+                None => {
+                    let message = PeerMessage::StoreBundle(bundle);
+                    Input::Peer { from, incarnation, connection, message, body: Some(whole) }
+                }
+            },
+            other => other,
+        }
+    }
+}
+
 /// What a shard asks for.
 #[derive(Debug)]
 pub enum Effect {
@@ -517,6 +594,13 @@ pub enum Effect {
         core: CoreId,
         /// What to say.
         note: CoreNote,
+    },
+    /// Takes further holds on a buffer that logic holds.
+    Hold {
+        /// Which buffer.
+        buf: BufId,
+        /// How many.
+        count: u32,
     },
     /// Gives back one hold on a buffer.
     Release {
@@ -556,8 +640,8 @@ pub enum Effect {
         ticket: Ticket,
         /// Where to, for all of them.
         extent: Extent,
-        /// The buffers and their slots.
-        chunks: Vec<(BufId, [u8; SLOT_BYTES])>,
+        /// The bytes and their slots.
+        chunks: Vec<(Body, [u8; SLOT_BYTES])>,
     },
     /// Overwrites free blocks with zeros, durably. Their file may be closed. One at a time for each drive.
     Overwrite {

@@ -94,6 +94,11 @@ pub const IDLE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_secs(10);
 pub const UPLOADS_PER_CLIENT_MAX: usize = INGEST_UPLOADS_MAX / 4;
 /// A small image joins a batch if so many others pass through its core. With fewer, the further hop would not pay.
 pub const BATCH_CONCURRENT_UPLOADS_MIN: usize = 2;
+/// A bundle that lacks copies after this time dissolves, so that a late holder can be hedged or replaced.
+pub const BUNDLE_STORING_MAX: Duration = HEDGE_AFTER;
+/// Any bundle dissolves after this time, at its ingest and its holders. So every later timeout finds ordinary uploads.
+pub const BUNDLE_AGE_MAX: Duration = Duration::from_millis(400);
+const _: () = assert!(micros(BUNDLE_AGE_MAX) + micros(TICK) <= micros(REPORT_INTERVAL));
 /// Bytes of images that one client may have on their way through a core without being accepted.
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
 /// The time in which `UNACCEPTED_BYTES_MAX` of a client's abandoned bytes are forgotten.

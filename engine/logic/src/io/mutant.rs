@@ -368,6 +368,12 @@ mutants! {
     LateRouteChange = "late-route-change",
     /// The connections of a revoked key stay open.
     RevokedStaysConnected = "revoked-stays-connected",
+    /// A holder reports the images of a bundle before they are durable (P1).
+    BundleReportedBeforeSync = "bundle-reported-before-sync",
+    /// A holder does not compare the bytes of a bundled image with its checksum (P3).
+    SkipBundledChecksum = "skip-bundled-checksum",
+    /// A bundle that dissolves forgets its last image, so its sender hears nothing until it asks again (P15).
+    DissolveLosesImage = "dissolve-loses-image",
 }
 
 /// Whether this build can plant mutants and shrink limits.

@@ -104,6 +104,8 @@ impl LeaderCall {
 pub(crate) struct LeaderRequests {
     /// Boxed, since each removal moves its neighbours.
     open: BTreeMap<RequestId, Box<LeaderCall>>,
+    /// Requests of bundled images. They have a number and count towards the bound, but their bundles keep them.
+    reserved: usize,
     last: u64,
 }
 
@@ -115,12 +117,29 @@ impl LeaderRequests {
 
     /// Whether there is space for another request.
     pub fn has_capacity(&self) -> bool {
-        self.open.len() < REQUESTS_MAX
+        self.has_capacity_for(1)
+    }
+
+    /// Whether there is space for so many more.
+    pub fn has_capacity_for(&self, count: usize) -> bool {
+        self.open.len() + self.reserved + count <= REQUESTS_MAX
+    }
+
+    /// Reserves consecutive numbers, and returns the first. The caller must check `has_capacity_for`.
+    pub fn reserve(&mut self, count: usize) -> RequestId {
+        self.reserved += count;
+        self.last += count as u64;
+        RequestId(self.last + 1 - count as u64)
+    }
+
+    /// Ends so many reservations.
+    pub fn release(&mut self, count: usize) {
+        self.reserved -= count;
     }
 
     /// Number of open requests.
     pub fn count(&self) -> u64 {
-        self.open.len() as u64
+        (self.open.len() + self.reserved) as u64
     }
 
     /// A number for a request whose answer does not matter.
@@ -151,12 +170,20 @@ impl LeaderRequests {
     /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
     pub fn defer(&mut self, now: Now, purpose: LeaderCallPurpose, body: LeaderRequest) -> RequestId {
         let request = self.next_id();
-        let opened_at = now.mono;
-        self.open.insert(
-            request,
-            Box::new(LeaderCall { purpose, body, author: None, opened_at, sent_at: opened_at, is_sent: false }),
-        );
+        self.defer_as(request, now.mono, purpose, body);
         request
+    }
+
+    /// Like `defer`, under a number that was reserved at that time.
+    pub fn defer_as(
+        &mut self,
+        request: RequestId,
+        opened_at: Timestamp,
+        purpose: LeaderCallPurpose,
+        body: LeaderRequest,
+    ) {
+        let call = LeaderCall { purpose, body, author: None, opened_at, sent_at: opened_at, is_sent: false };
+        self.open.insert(request, Box::new(call));
     }
 
     /// Names the author of a request that was not sent yet.
@@ -183,10 +210,10 @@ impl LeaderRequests {
         self.open.get(&request).map_or(Duration::ZERO, |open| now.mono - open.sent_at)
     }
 
-    /// The intent of an open request. It counts as sent.
-    pub fn for_batch(&mut self, now: Now, request: RequestId) -> Option<&Intent> {
+    /// The intent of an open request. It counts as sent at that time.
+    pub fn for_batch(&mut self, sent_at: Timestamp, request: RequestId) -> Option<&Intent> {
         let open = self.open.get_mut(&request)?;
-        open.sent_at = now.mono;
+        open.sent_at = sent_at;
         open.is_sent = true;
         if let LeaderRequest::Intent(intent) = &open.body { Some(intent) } else { None }
     }

@@ -147,7 +147,13 @@ impl Proxy {
             }
             request = match next_request(reader).await {
                 // Uploads are not proxied.
-                Ok(ClientRequest::Begin(_) | ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }) | Err(_) => {
+                Ok(
+                    ClientRequest::Begin(_)
+                    | ClientRequest::Chunk(_)
+                    | ClientRequest::Bundle(_)
+                    | ClientRequest::TakeBack { .. },
+                )
+                | Err(_) => {
                     return;
                 }
                 Ok(request) => request,

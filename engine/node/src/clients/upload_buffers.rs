@@ -45,6 +45,7 @@ pub(crate) struct UploadBuffers<'a> {
     share: Option<ClientShare>,
     send_queue: &'a SendQueue,
     is_slow: Cell<bool>,           // its chunk is `Arriving`
+    is_bundle: Cell<bool>,         // that chunk is a bundle
     offered: Cell<Option<ConnId>>, // the old connection whose partial chunk was offered
 }
 
@@ -56,7 +57,16 @@ impl<'a> UploadBuffers<'a> {
         share: Option<ClientShare>,
         send_queue: &'a SendQueue,
     ) -> UploadBuffers<'a> {
-        UploadBuffers { core, conn, caller, share, send_queue, is_slow: Cell::new(false), offered: Cell::new(None) }
+        UploadBuffers {
+            core,
+            conn,
+            caller,
+            share,
+            send_queue,
+            is_slow: Cell::new(false),
+            is_bundle: Cell::new(false),
+            offered: Cell::new(None),
+        }
     }
 
     /// A body is complete. If it was slow, waits until the share and the pool admit it again.
@@ -98,6 +108,7 @@ impl<'a> UploadBuffers<'a> {
     }
 
     fn end_slow(&self) {
+        self.is_bundle.set(false);
         if self.is_slow.take() {
             self.core.slow_chunks.end(self.conn);
         }
@@ -113,16 +124,22 @@ impl BufferSource for UploadBuffers<'_> {
     }
 
     fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer) {
-        if let Ok(ClientRequest::Chunk(head)) = decode_client_request(header, meta)
-            && !self.is_slow.get()
-            && self.core.slow_chunks.reserve(self.caller)
-        {
-            self.begin_slow(head.image);
+        let (image, is_bundle) = match decode_client_request(header, meta) {
+            Ok(ClientRequest::Chunk(head)) => (head.image, false),
+            Ok(ClientRequest::Bundle(bundle)) => (bundle.images[0].image, true),
+            _ => return,
+        };
+        if !self.is_slow.get() && self.core.slow_chunks.reserve(self.caller) {
+            self.begin_slow(image);
+            self.is_bundle.set(is_bundle);
             drop((buffer.share.take(), buffer.chunk.take_permit()));
         }
     }
 
     fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
+        if self.is_bundle.get() {
+            return self.end_slow(); // Its images come again one by one.
+        }
         self.is_slow.set(false);
         self.core.slow_chunks.on_interrupted(self.conn, prefix, chunk, self.core.clock.mono());
     }

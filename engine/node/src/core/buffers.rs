@@ -14,10 +14,11 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
-use disk::{ChunkBuffer, Lender, LentBuffer, Permit};
+use disk::{ChunkBuffer, ChunkBytes, Lender, LentBuffer, Permit};
 use transport::CreditGuard;
 
 use logic::io::events::{Body, BufId};
+use proto::checksum::{crc32, crc64};
 
 /// The buffers of one core.
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl Hasher for BufIdHasher {
 struct BufferEntry {
     chunk: Rc<ChunkBuffer>,
     length: u32,
-    crc64: u64,
+    images: Vec<Body>,                                     // of a bundle, once it was split
     holds: u32,                                            // of logic
     uses: u32,                                             // by operations; holds + uses > 0
     transits: u32,                                         // uses that delay the sender's credit
@@ -126,20 +127,35 @@ impl Buffers {
         let looks_sealed = chunk.payload(length as usize).starts_with(proto::seals::MAGIC);
         let sender_credit = Some((sender_credit.into(), chunk.take_permit()));
         let chunk = Rc::new(chunk);
-        let entry = BufferEntry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, sender_credit };
+        let entry = BufferEntry {
+            chunk,
+            length,
+            images: Vec::new(),
+            holds: 1,
+            uses: 0,
+            transits: 0,
+            is_kept: false,
+            sender_credit,
+        };
         let before = self.table.entries.borrow_mut().insert(buf, entry);
         assert!(before.is_none(), "{buf:?} was added twice");
-        Body { buf, length, crc32, crc64, looks_sealed }
+        Body { buf, buffer_length: length, offset: 0, length, crc32, crc64, looks_sealed }
     }
 
-    /// Adds a hold of logic, for a body that logic sends to its own core.
-    pub(crate) fn add_hold(&self, body: Body) -> Body {
-        let (length, crc64) = self.table.with(body.buf, |entry| {
-            entry.holds += 1;
-            (entry.length, entry.crc64)
-        });
-        assert_eq!(length, body.length, "a body is sent whole");
-        Body { crc64, ..body }
+    /// Cuts the body of a bundle into images of these lengths. A core that is its ingest and a holder reads it once.
+    pub(crate) fn split(&self, whole: Body, lengths: &[u32]) -> Vec<Body> {
+        self.table.with(whole.buf, |entry| {
+            if entry.images.iter().map(|image| &image.length).ne(lengths) {
+                let payload = entry.chunk.payload(entry.length as usize);
+                entry.images = split(whole, payload, lengths);
+            }
+            entry.images.clone()
+        })
+    }
+
+    /// Adds holds of logic.
+    pub(crate) fn hold(&self, buf: BufId, count: u32) {
+        self.table.with(buf, |entry| entry.holds += count);
     }
 
     /// Removes a hold of logic.
@@ -210,6 +226,18 @@ impl BufferTable {
     }
 }
 
+fn split(whole: Body, payload: &[u8], lengths: &[u32]) -> Vec<Body> {
+    let mut end = 0;
+    let image = |&length: &u32| {
+        let offset = end;
+        end += length;
+        let bytes = &payload[offset as usize..end as usize];
+        let looks_sealed = bytes.starts_with(proto::seals::MAGIC);
+        Body { offset, length, crc32: crc32(bytes), crc64: crc64(bytes), looks_sealed, ..whole }
+    };
+    lengths.iter().map(image).collect()
+}
+
 /// Logs a chunk's address at each step of the data path, to show that its bytes are never copied.
 fn trace(buf: BufId, chunk: &ChunkBuffer, step: &'static str) {
     tracing::trace!(target: "node::walk", step, address = ?chunk.payload(0).as_ptr(), buf = buf.0);
@@ -225,12 +253,12 @@ pub(crate) struct BufferUse {
 }
 
 impl BufferUse {
-    pub(crate) fn chunk(&self) -> &Rc<ChunkBuffer> {
-        &self.chunk
-    }
-
-    pub(crate) fn length(&self) -> u32 {
-        self.length
+    /// The part of the buffer that `body` names, for writing it.
+    pub(crate) fn bytes_of(&self, body: Body) -> ChunkBytes {
+        if !body.is_shared() {
+            return ChunkBytes::Whole(self.chunk.clone());
+        }
+        ChunkBytes::Part(self.chunk.clone(), body.offset as usize..(body.offset + body.length) as usize)
     }
 
     /// Notes that the bytes are on disk.
@@ -262,7 +290,7 @@ mod tests {
     use disk::BufferPool;
     use transport::CreditMeter;
 
-    use logic::io::events::Body;
+    use proto::checksum::{crc32, crc64};
 
     use super::{BufferCounts, BufferPurpose, Buffers, FilledBuffer};
 
@@ -282,8 +310,7 @@ mod tests {
         on_executor(|pool, meter, buffers| {
             let body = buffers.add(filled(&pool, 1000), Some(meter.on_body(1000).unwrap()));
             let sending = buffers.use_for(body.buf, BufferPurpose::Forward);
-            let add_hold = buffers.add_hold(Body { length: 1000, crc32: 7, crc64: 0, ..body });
-            assert_eq!(add_hold, body, "sending to the own core keeps buffer and checksums");
+            buffers.hold(body.buf, 1);
             buffers.release(body.buf);
             buffers.release(body.buf);
             assert_eq!(buffers.counts(), BufferCounts { buffers: 1, bytes: 1000, with_credit: 1 });
@@ -291,6 +318,25 @@ mod tests {
             drop(sending);
             assert_eq!(buffers.counts(), BufferCounts::default());
             assert_eq!((meter.held(), pool.used_bytes()), (0, 0));
+        });
+    }
+
+    #[test]
+    fn each_image_of_a_bundle_gets_the_checksums_of_its_own_bytes() {
+        on_executor(|pool, _, buffers| {
+            let mut filled = filled(&pool, 9);
+            filled.chunk.bytes_mut()[proto::limits::CHUNK_HEADER_BYTES..][..9].copy_from_slice(b"onetwo..3");
+            let whole = buffers.add(filled, None);
+            for parts in [["one", "two..3"].as_slice(), &["one", "two", "..3"]] {
+                let images = buffers.split(whole, &Vec::from_iter(parts.iter().map(|part| part.len() as u32)));
+                assert_eq!(images.len(), parts.len());
+                for (image, part) in images.iter().zip(parts) {
+                    assert_eq!((image.crc32, image.crc64), (crc32(part.as_bytes()), crc64(part.as_bytes())));
+                    assert!("onetwo..3"[image.offset as usize..].starts_with(part) && image.is_shared());
+                }
+            }
+            buffers.release(whole.buf);
+            assert_eq!(buffers.counts(), BufferCounts::default());
         });
     }
 

@@ -27,7 +27,9 @@ use crate::core::{Core, MeshItem};
 pub(crate) fn send(core: &Core, to: CoreAddress, lane: Lane, message: PeerMessage, body: Option<Body>) {
     let purpose = if lane == Lane::Store { BufferPurpose::Forward } else { BufferPurpose::Serve };
     if to == core.me {
-        let body = body.map(|body| core.buffers.add_hold(body));
+        if let Some(body) = body {
+            core.buffers.hold(body.buf, 1);
+        }
         core.inputs.push(from_own_node(core, core.me.core, message, body));
     } else if !exists(core, to) {
         core.discarded.count(DiscardReason::Outdated);
@@ -109,6 +111,5 @@ pub(crate) fn from_own_node(core: &Core, from: CoreId, message: PeerMessage, bod
 /// The payload of a chunk buffer, for sending. The buffer lives until the last byte was written to the socket.
 pub(crate) fn out_body(core: &Core, body: Body, purpose: BufferPurpose) -> OutBody {
     let used = core.buffers.use_for(body.buf, purpose);
-    assert_eq!(used.length(), body.length, "a body is sent whole");
-    OutBody::new(Rc::new(used), 0, body.length)
+    OutBody::new(Rc::new(used), body.offset as usize, body.length)
 }

@@ -59,6 +59,7 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::Relays { relays } => relays::run(core, relays),
         Effect::Send { to, lane, message, body } => route::send(core, to, lane, message, body),
         Effect::Notify { core: to, note } => route::send_note(core, to, note),
+        Effect::Hold { buf, count } => core.buffers.hold(buf, count),
         Effect::Release { buf } => core.buffers.release(buf),
         Effect::Cached { buf } => core.buffers.set_kept(buf),
         Effect::AbortTransfers { node } => {

@@ -32,9 +32,10 @@ pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
     loop {
         let CoreMessage { from, message, body, .. } = *core.core_messages.for_lane(lane).next().await;
         let body = match body {
-            Some((lent, Body { length, crc32, crc64, .. })) => {
+            Some((lent, body @ Body { buffer_length: length, crc32, crc64, .. })) => {
                 let chunk = core.buffer_pools.for_lane(lane).borrow(lent).await;
-                Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None))
+                // It may be one image of a bundle, so all but its buffer's number stays as the lender knows it.
+                Some(Body { buf: core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None).buf, ..body })
             }
             None => None,
         };

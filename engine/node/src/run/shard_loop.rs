@@ -72,7 +72,7 @@ fn turn(
         if count % CLOCK_INPUTS == 0 {
             now = core.clock.now();
         }
-        shard.step(now, input, effects);
+        shard.step(now, input.split_bundle(|whole, lengths| core.buffers.split(whole, lengths)), effects);
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
         // `deadline`.
         if taken.is_empty() || now.mono >= deadline {

@@ -10,7 +10,7 @@ macro_rules! replies_of {
         ClientReply::Welcome { .. } | ClientReply::HomeInfo(_) | ClientReply::Pong
     };
     (sender) => {
-        ClientReply::SessionOpened { .. } | ClientReply::BeginReply { .. } | ClientReply::Progress { .. } | ClientReply::Accepted { .. } | ClientReply::Refused { .. } | ClientReply::Credit { .. }
+        ClientReply::SessionOpened { .. } | ClientReply::BeginReply { .. } | ClientReply::Progress { .. } | ClientReply::Accepted { .. } | ClientReply::AcceptedBundle(_) | ClientReply::Refused { .. } | ClientReply::Credit { .. }
     };
     (receiver) => {
         ClientReply::InboxOpened { .. } | ClientReply::Head(_) | ClientReply::Chunk { .. } | ClientReply::Acked { .. } | ClientReply::InboxEnd { .. }

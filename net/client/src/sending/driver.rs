@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use futures_channel::oneshot;
+use proto::bundles::Bundle;
 use proto::checksum::crc32;
 use proto::client::{ChunkHead, ClientRequest};
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
@@ -126,6 +127,7 @@ impl SenderDriver {
 
     pub(crate) async fn run(mut self) {
         self.step(SenderInput::Start).await;
+        self.turn().await;
         while self.failure.is_none() {
             let mut next_input = self.io.listen(self.session.wake_at(), None).await;
             if next_input.is_none() {
@@ -142,6 +144,7 @@ impl SenderDriver {
                     next_input = self.io.listen_now();
                 }
             }
+            self.turn().await;
             self.flush();
         }
     }
@@ -217,9 +220,26 @@ impl SenderDriver {
         }
     }
 
+    /// Gives the session an input. What that makes due is sent with the next `turn`.
     async fn step(&mut self, input: SenderInput) {
+        self.session.take(self.io.now(), input, &mut self.actions);
+        if !self.actions.is_empty() {
+            self.execute().await;
+        }
+    }
+
+    async fn turn(&mut self) {
+        self.session.turn(self.io.now(), &mut self.actions);
+        while !self.actions.is_empty() {
+            if self.execute().await {
+                self.session.turn(self.io.now(), &mut self.actions);
+            }
+        }
+    }
+
+    /// Carries out the session's actions. Returns whether images could not be read, and were withdrawn.
+    async fn execute(&mut self) -> bool {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.io.now(), input, &mut actions);
         // `Failed` comes last, but the images that end before it report its reason.
         if let Some(SessionAction::Event(SenderEvent::Failed(failure))) = actions.last() {
             self.failure = Some(failure.clone());
@@ -236,12 +256,45 @@ impl SenderDriver {
                         *unread.entry(key).or_default() += u64::from(length);
                     }
                 }
+                Some(SenderEvent::SendBundle { connection, keys, bundle }) => {
+                    self.send_bundle(connection, &keys, bundle, &mut unread).await;
+                }
                 Some(event) => self.on_event(event).await,
             }
         }
         self.actions = actions;
-        for (key, unsent) in unread {
-            Box::pin(self.step(SenderInput::Withdraw { key, unsent })).await;
+        for (&key, &unsent) in &unread {
+            self.session.take(self.io.now(), SenderInput::Withdraw { key, unsent }, &mut self.actions);
+        }
+        !unread.is_empty()
+    }
+
+    /// An image whose bytes cannot be read has failed: it is left out, and its length is noted in `unread`.
+    async fn send_bundle(
+        &mut self,
+        connection: ConnectionId,
+        keys: &[RequestKey],
+        mut bundle: Bundle,
+        unread: &mut BTreeMap<RequestKey, u64>,
+    ) {
+        let mut body = Vec::with_capacity(bundle.images.iter().map(|image| image.fingerprint.length as usize).sum());
+        for (&key, image) in keys.iter().zip(std::mem::take(&mut bundle.images)) {
+            let length = image.fingerprint.length;
+            let running = self.running.get(&key).expect("an image ends only after its first bytes were asked for");
+            match running.read_chunk(self.io.runtime, 0, length as usize, &mut self.buffer).await {
+                Ok((bytes, _)) => {
+                    body.extend_from_slice(bytes);
+                    bundle.images.push(image);
+                }
+                Err(error) => {
+                    self.finish(key, Err(error)).await;
+                    unread.insert(key, length);
+                }
+            }
+        }
+        if !body.is_empty() {
+            bundle.crc32 = crc32(&body);
+            self.io.send_chunk(connection, &ClientRequest::Bundle(bundle), &body).await;
         }
     }
 
@@ -270,7 +323,7 @@ impl SenderDriver {
 
     async fn on_event(&mut self, event: SenderEvent) {
         match event {
-            SenderEvent::SendChunk { .. } => {}
+            SenderEvent::SendChunk { .. } | SenderEvent::SendBundle { .. } => {}
             SenderEvent::Begun { key, .. } => {
                 if let Some(image) = self.running.get_mut(&key) {
                     image.begun = Instant::now();

@@ -3,6 +3,7 @@
 pub use crate::sending::session::SenderSession;
 pub(crate) use crate::sending::session::too_large;
 
+use proto::bundles::Bundle;
 use proto::description::Details;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::pools::PoolPlace;
@@ -82,7 +83,7 @@ pub enum SenderInput {
     Withdraw {
         /// The key given with the submission or request.
         key: RequestKey,
-        /// Bytes that `SendChunk` asked for since the last input and that did not leave.
+        /// Bytes that `SendChunk` or `SendBundle` asked for since the last input and that did not leave.
         unsent: u64,
     },
     /// Time passed; due at `wake_at`.
@@ -104,6 +105,16 @@ pub enum SenderEvent {
         offset: u64,
         /// `CHUNK_BYTES_MAX`, or less for the last one.
         length: u32,
+    },
+    /// Read these images, and send them as `ClientRequest::Bundle` with the CRC-32 of all their bytes. One that cannot
+    /// be read is left out.
+    SendBundle {
+        /// The connection that it concerns.
+        connection: ConnectionId,
+        /// The key of each image.
+        keys: Vec<RequestKey>,
+        /// What to say about them.
+        bundle: Bundle,
     },
     /// The session is open.
     SessionOpened {

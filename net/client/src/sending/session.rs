@@ -7,6 +7,7 @@
 //!   unfinished one before it (`Begin::after`), and is announced again if that one fails.
 //! - A new image's `Begin` and bytes are sent together. A repeated `Begin` waits for the answer, which says where to
 //!   resume. Body bytes obey the credit of the connection, and new images wait while earlier ones queue (`window`).
+//! - Small images that wait together make their first attempt in one frame (`bundling`).
 //! - After a transient refusal or a lost connection the image is tried again, after a wait and if need be at another
 //!   node. A permanent refusal, or `stall_timeout`, ends it. If the cluster no longer knows the session, the session
 //!   fails: an image never gets a second id.
@@ -20,14 +21,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use proto::bundles::{AcceptedBundle, Bundle, BundledImage};
 use proto::client::{Begin, ClientReply, ClientRequest};
 use proto::description::{Description, Details};
-use proto::ids::{ClusterId, ImageId, RequestId, Sequence, SessionId};
+use proto::ids::{ClusterId, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::inbox_for;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::refusal::Refusal;
 use proto::time::Timestamp;
+use proto::versions::Version;
 
 use crate::connecting::actions::{
     ConnectionId, RequestKey, Routing, SessionAction, SessionFailure, SessionOptions, Welcome,
@@ -39,6 +42,7 @@ use crate::limits::{
     SENDER_QUIET_TICK, SENDER_TICK, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
 };
 use crate::replies_of;
+use crate::sending::bundling::{Departure, QueuedImage, departure};
 use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput};
 use crate::sending::in_flight::{InFlight, ProgressChange, SendStage};
 use crate::sending::session_opens::{SessionOpen, SessionOpens};
@@ -80,6 +84,10 @@ pub struct SenderSession {
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
+    /// The node of this connection knows bundles.
+    takes_bundles: bool,
+    /// Set while the first waiting image waits for others to join its bundle.
+    linger_until: Option<Timestamp>,
     /// Images accepted on this connection.
     accepted_here: u64,
     accepted_at: Timestamp,
@@ -93,18 +101,6 @@ pub struct SenderSession {
 /// The order in which images were begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SendOrder(u64);
-
-/// An image that has no sequence yet.
-#[derive(Debug)]
-struct QueuedImage {
-    job: ImageJob,
-    description: Description,
-    keyed: Option<KeyedId>,
-    input: Option<PoolInput>,
-    since: Timestamp,
-    /// Whether the image justifies reconnecting to the home of its receiver.
-    is_worth_moving: bool,
-}
 
 /// How far the session itself is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,6 +146,8 @@ impl SenderSession {
             credit: 0,
             spent: 0,
             image_bytes_max: u64::MAX,
+            takes_bundles: false,
+            linger_until: None,
             accepted_here: 0,
             accepted_at: Timestamp::ZERO,
             progressed_at: Timestamp::ZERO,
@@ -161,6 +159,12 @@ impl SenderSession {
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
     pub fn step(&mut self, now: Timestamp, input: SenderInput, actions: &mut Vec<SessionAction<SenderEvent>>) {
+        self.take(now, input, actions);
+        self.turn(now, actions);
+    }
+
+    /// The first half of `step`. After several inputs, one `turn` sends their images together.
+    pub fn take(&mut self, now: Timestamp, input: SenderInput, actions: &mut Vec<SessionAction<SenderEvent>>) {
         match input {
             SenderInput::Start if self.phase == SenderPhase::Idle => {
                 self.phase = SenderPhase::Opening;
@@ -187,6 +191,10 @@ impl SenderSession {
                 self.on_connector_event(now, event, actions);
             }
         }
+    }
+
+    /// The second half of `step`: does what the inputs have made due. It must follow before the caller waits.
+    pub fn turn(&mut self, now: Timestamp, actions: &mut Vec<SessionAction<SenderEvent>>) {
         if matches!(self.phase, SenderPhase::Idle | SenderPhase::Failed) {
             return;
         }
@@ -206,7 +214,7 @@ impl SenderSession {
     pub fn wake_at(&self) -> Option<Timestamp> {
         match self.phase {
             SenderPhase::Idle | SenderPhase::Failed => None,
-            _ => Some(self.tick_at.min(self.connector.wake_at())),
+            _ => Some(self.tick_at.min(self.connector.wake_at()).min(self.linger_until.unwrap_or(Timestamp::MAX))),
         }
     }
 
@@ -376,6 +384,7 @@ impl SenderSession {
         self.spent = 0;
         self.credit_at = now;
         self.image_bytes_max = welcome.image_bytes_max;
+        self.takes_bundles = Version(welcome.version) >= Version::BUNDLES;
         self.accepted_here = 0;
         self.accepted_at = now;
         self.retries_end = self.retries_end.max(now); // A pause may have ended while there was no connection.
@@ -418,18 +427,12 @@ impl SenderSession {
                 self.apply_progress(now, image, actions, |flight| flight.on_progress(now, durable_end));
             }
             ClientReply::Accepted { image, records, holders, full: _, timeline } => {
-                let Some(&order) = self.orders.get(&image) else { return };
-                let used = self.flights.len() as u64;
-                let flight = self.finish(order);
-                if let Some(window) = &mut self.window {
-                    window.on_accepted(1, used, now - flight.sent_at);
+                self.on_accepted(now, image, records, holders, timeline, actions);
+            }
+            ClientReply::AcceptedBundle(AcceptedBundle { images, records, holders, timeline }) => {
+                for (image, record) in images.into_iter().zip(records) {
+                    self.on_accepted(now, image, vec![record], holders.clone(), timeline, actions);
                 }
-                self.connector.on_success();
-                self.accepted_here += 1;
-                self.accepted_at = now;
-                self.progressed_at = now;
-                let key = flight.job.key;
-                actions.push(SessionAction::Event(SenderEvent::Accepted { key, image, records, holders, timeline }));
             }
             ClientReply::Refused { image, refusal, text } => self.on_refused(now, image, refusal, text, actions),
             ClientReply::Failure { request, refusal, text } => {
@@ -438,6 +441,29 @@ impl SenderSession {
             }
             replies_of!(connector, receiver, requests) => {}
         }
+    }
+
+    fn on_accepted(
+        &mut self,
+        now: Timestamp,
+        image: ImageId,
+        records: Vec<LogIndex>,
+        holders: Vec<Holder>,
+        timeline: u64,
+        actions: &mut Actions,
+    ) {
+        let Some(&order) = self.orders.get(&image) else { return };
+        let used = self.flights.len() as u64;
+        let flight = self.finish(order);
+        if let Some(window) = &mut self.window {
+            window.on_accepted(1, used, now - flight.sent_at);
+        }
+        self.connector.on_success();
+        self.accepted_here += 1;
+        self.accepted_at = now;
+        self.progressed_at = now;
+        let key = flight.job.key;
+        actions.push(SessionAction::Event(SenderEvent::Accepted { key, image, records, holders, timeline }));
     }
 
     /// Whether a slow network is carrying bytes of that image from `offset` on, which the node does not take any more.
@@ -694,6 +720,7 @@ impl SenderSession {
 
     /// Sends what credit and window allow: the oldest image first, then new ones.
     fn pump(&mut self, now: Timestamp, may_begin: bool, actions: &mut Actions) {
+        self.linger_until = None;
         let (Some(connection), Some(session)) = (self.connector.up().map(|up| up.connection), self.session()) else {
             return;
         };
@@ -716,14 +743,20 @@ impl SenderSession {
                 actions.push(SessionAction::Event(SenderEvent::SendChunk { connection, key, image, offset, length }));
                 self.spent += u64::from(length);
                 self.update_sendable(order);
-            } else if !may_begin || !self.begin_next(now, session, left, actions) {
+            } else if !may_begin || !self.begin_next(now, connection, session, actions) {
                 return;
             }
         }
     }
 
-    /// Gives the next waiting image its sequence and announces it, if window and credit allow; false if not.
-    fn begin_next(&mut self, now: Timestamp, session: SessionId, left: u64, actions: &mut Actions) -> bool {
+    /// Announces the next waiting image, or sends a bundle, if window and credit allow; false if not.
+    fn begin_next(
+        &mut self,
+        now: Timestamp,
+        connection: ConnectionId,
+        session: SessionId,
+        actions: &mut Actions,
+    ) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
         let key = waiting.job.key;
         let length = waiting.job.fingerprint.length;
@@ -734,6 +767,76 @@ impl SenderSession {
             actions.push(SessionAction::Event(SenderEvent::Refused { key, refusal: Refusal::ImageTooLarge, text }));
             return true;
         }
+        match self.next_departure(now) {
+            Departure::Alone => self.begin_alone(now, session, actions),
+            Departure::Bundle(count) => self.begin_bundle(now, connection, session, count, actions),
+            Departure::LingerUntil(until) => {
+                self.linger_until = Some(until);
+                false
+            }
+        }
+    }
+
+    fn next_departure(&self, now: Timestamp) -> Departure {
+        // On a slow network, a bundle would delay its first image, and be lost whole with its connection.
+        if !self.takes_bundles || self.connector.is_slow() || self.prior_sequence == Some(self.next_sequence) {
+            return Departure::Alone;
+        }
+        let window = self.window.as_ref().map_or(SESSION_WINDOW, SendWindow::size) as usize;
+        departure(now, &self.waiting, self.flights.len(), window.saturating_sub(self.flights.len()))
+    }
+
+    fn begin_alone(&mut self, now: Timestamp, session: SessionId, actions: &mut Actions) -> bool {
+        let Some(order) = self.admit_next(now, session, actions) else { return false };
+        if self.flights[&order].has_prior_outcome {
+            self.begin_again(now, order, actions);
+        } else {
+            self.update_sendable(order);
+            self.send_begin(order, false, actions);
+        }
+        true
+    }
+
+    /// Sends up to `count` waiting images in one frame.
+    fn begin_bundle(
+        &mut self,
+        now: Timestamp,
+        connection: ConnectionId,
+        session: SessionId,
+        count: usize,
+        actions: &mut Actions,
+    ) -> bool {
+        let ImageJob { receivers, seals, .. } = &self.waiting[0].job;
+        let mut bundle = Bundle {
+            cluster: self.connector.cluster(),
+            sender: self.sender.clone(),
+            receivers: receivers.clone(),
+            seals: *seals,
+            images: Vec::with_capacity(count),
+            crc32: 0,
+        };
+        let mut keys = Vec::with_capacity(count);
+        while keys.len() < count
+            && let Some(order) = self.admit_next(now, session, actions)
+        {
+            let flight = self.flights.get_mut(&order).expect("it was just admitted");
+            flight.on_chunk_sent(now);
+            self.spent += flight.length();
+            keys.push(flight.job.key);
+            bundle.images.push(self.announcement(order));
+        }
+        if keys.is_empty() {
+            return false;
+        }
+        actions.push(SessionAction::Event(SenderEvent::SendBundle { connection, keys, bundle }));
+        true
+    }
+
+    /// Gives the next waiting image its sequence, if window and credit allow. The caller announces it.
+    fn admit_next(&mut self, now: Timestamp, session: SessionId, actions: &mut Actions) -> Option<SendOrder> {
+        let waiting = self.waiting.front()?;
+        let key = waiting.job.key;
+        let length = waiting.job.fingerprint.length;
         let own = ImageId { session, sequence: self.next_sequence };
         let image = waiting.keyed.map_or(own, |keyed| keyed.image);
         let has_capacity = match waiting.keyed {
@@ -743,10 +846,11 @@ impl SenderSession {
         let is_window_full = self.window.as_ref().is_some_and(|window| self.flights.len() as u64 >= window.size());
         if !has_capacity
             || is_window_full
-            || left < length.min(CHUNK_BYTES_MAX as u64)
+            || length > self.image_bytes_max
+            || self.credit.saturating_sub(self.spent) < length.min(CHUNK_BYTES_MAX as u64)
             || self.orders.contains_key(&image)
         {
-            return false;
+            return None;
         }
         let QueuedImage { job, description, keyed, input, .. } =
             self.waiting.pop_front().expect("it was there a moment ago");
@@ -761,14 +865,8 @@ impl SenderSession {
         self.keys.insert(key, Some(order));
         self.orders.insert(image, order);
         self.flights.insert(order, flight);
-        self.update_sendable(order);
         actions.push(SessionAction::Event(SenderEvent::Begun { key, image }));
-        if has_prior_outcome {
-            self.begin_again(now, order, actions);
-        } else {
-            self.send_begin(order, false, actions);
-        }
-        true
+        Some(order)
     }
 
     fn pause(&mut self, now: Timestamp, order: SendOrder, until: Timestamp) {
@@ -787,6 +885,15 @@ impl SenderSession {
 
     fn send_begin(&self, order: SendOrder, resumes: bool, actions: &mut Actions) {
         let Some(up) = self.connector.up() else { return };
+        let flight = &self.flights[&order];
+        let ImageJob { receivers, seals, .. } = &flight.job;
+        let first = self.announcement(order).into_begin(self.connector.cluster(), &self.sender, receivers, *seals);
+        let begin = Begin { resumes, reuses_input: flight.reuses_input(), ..first };
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
+    }
+
+    /// What a `Begin` or a bundle says about an image in flight.
+    fn announcement(&self, order: SendOrder) -> BundledImage {
         let flight @ InFlight { job, description, image, keyed, input, .. } = &self.flights[&order];
         let after = if flight.is_chained() {
             let before = self.flights.range(..order).rev().find(|(_, earlier)| earlier.is_chained());
@@ -794,25 +901,17 @@ impl SenderSession {
         } else {
             None
         };
-        let begin = Begin {
+        BundledImage {
             key: keyed.map_or(self.session_secret, |keyed| keyed.secret),
-            cluster: self.connector.cluster(),
             image: *image,
             low_water: keyed.map_or_else(|| self.low_water(), |_| image.sequence),
-            receivers: job.receivers.clone(),
             fingerprint: job.fingerprint,
             description: description.clone(),
-            resumes,
-            sender: self.sender.clone(),
-            origin: None,
-            seals: job.seals,
             after,
             input: input.as_ref().map(|input| input.place.clone()),
-            reuses_input: flight.reuses_input(),
             output: input.as_ref().map_or(0, |input| input.output),
             proof: input.as_ref().map_or(0, |input| input.proof),
-        };
-        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
+        }
     }
 
     fn fail_over(&mut self, now: Timestamp, actions: &mut Actions) {

@@ -65,6 +65,14 @@ impl SenderScript {
                 assert_eq!(*connection, self.connections.connection());
                 format!("chunk {image} @{} +{}", bytes(*offset), bytes(u64::from(*length)))
             }
+            SenderEvent::SendBundle { connection, keys, bundle } => {
+                assert_eq!((*connection, keys.len()), (self.connections.connection(), bundle.images.len()));
+                let images = bundle.images.iter().map(|image| match image.after {
+                    Some(after) => format!("{} after {after}", image.image),
+                    None => image.image.to_string(),
+                });
+                format!("bundle {} to {}", Vec::from_iter(images).join(", "), bundle.receivers.join(","))
+            }
             SenderEvent::SessionOpened { session } => format!("! session {session}"),
             SenderEvent::KeyOpened { key, session, next, .. } => format!("! key {} is {session} at {next}", key.0),
             SenderEvent::Begun { key, image } => format!("! {} is {image}", key.0),

@@ -7,6 +7,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
+use proto::bundles::Bundle;
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector, ImageHead, NodeStatus};
 use proto::codec::{Encoder, decode_client_request, encode_client_reply};
@@ -335,6 +336,7 @@ impl FakeConnection {
                 assert!(head.offset % CHUNK_BYTES_MAX as u64 == 0, "chunks begin at multiples of their size");
                 self.on_chunk(head.image, head.offset, body)
             }
+            ClientRequest::Bundle(bundle) => self.on_bundle(&bundle, &body),
             ClientRequest::OpenInbox { name, credit, .. } => self.on_open_inbox(&name, credit),
             ClientRequest::InboxCredit { credit } => {
                 *self.inbox_credit.lock().unwrap() = credit;
@@ -513,6 +515,16 @@ impl FakeConnection {
             }
         };
         self.say(&answer)
+    }
+
+    fn on_bundle(&mut self, bundle: &Bundle, mut body: &[u8]) -> io::Result<()> {
+        for image in &bundle.images {
+            let bytes = body.split_off(..image.fingerprint.length as usize).expect("the body has all images");
+            self.on_begin(bundle.begin(image))?;
+            self.on_chunk(image.image, 0, bytes.to_vec())?;
+        }
+        assert!(body.is_empty(), "the body has only its images");
+        Ok(())
     }
 
     fn on_chunk(&mut self, image: ImageId, offset: u64, body: Vec<u8>) -> io::Result<()> {

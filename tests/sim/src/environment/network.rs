@@ -162,7 +162,7 @@ impl World {
         message: PeerMessage,
         body: Option<Body>,
     ) {
-        let facts = body.map(|body| self.facts(from, body.buf));
+        let facts = body.map(|body| self.facts(from, body));
         let credit_guard = match body {
             Some(body) if lane == Lane::Store => self.buffer(from, body.buf).credit_guard.clone(),
             _ => None,

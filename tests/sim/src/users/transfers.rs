@@ -10,6 +10,7 @@ use heliograph::connecting::actions::{
 use heliograph::receiving::session::{InboxEvent, InboxInput, InboxSession};
 use heliograph::sending::events::{ImageJob, PoolInput, SenderEvent, SenderInput, SenderSession};
 use logic::io::events::ConnId;
+use proto::bundles::Bundle;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, ImageHead};
 use proto::description::{Description, Details};
 use proto::ids::{
@@ -456,10 +457,12 @@ impl SenderUser {
                         "{image} is passed on, and uploaded"
                     );
                     let Some(&conn) = self.connections.by_id.get(&connection_id) else { continue };
-                    let content = if self.changed.contains(&key) { key.0 | 1 << 40 } else { key.0 };
-                    let facts = chunk_facts(content, offset, length);
+                    let facts = self.read(key, offset, length);
                     let chunk = ClientRequest::Chunk(ChunkHead { image, offset, crc32: facts.crc32 });
                     world.request(conn, chunk, Some(facts));
+                }
+                SessionAction::Event(SenderEvent::SendBundle { connection, keys, bundle }) => {
+                    self.send_bundle(world, connection, &keys, bundle);
                 }
                 SessionAction::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
                     for &index in records.iter() {
@@ -505,6 +508,22 @@ impl SenderUser {
             self.vanish(world);
         } else if let Some(input) = self.chain.as_mut().and_then(KeyedImages::next_opened) {
             self.step(world, input);
+        }
+    }
+
+    fn read(&self, key: RequestKey, offset: u64, length: u32) -> ChunkFacts {
+        chunk_facts(if self.changed.contains(&key) { key.0 | 1 << 40 } else { key.0 }, offset, length)
+    }
+
+    fn send_bundle(&mut self, world: &mut World, connection_id: ConnectionId, keys: &[RequestKey], bundle: Bundle) {
+        let mut bytes = Vec::new();
+        for (&key, image) in keys.iter().zip(&bundle.images) {
+            self.begun.insert(key, bundle.begin(image));
+            bytes.push(self.read(key, 0, image.fingerprint.length as u32));
+        }
+        if let Some(&conn) = self.connections.by_id.get(&connection_id) {
+            let facts = world.bundle_bodies.join(&bytes);
+            world.request(conn, ClientRequest::Bundle(Bundle { crc32: facts.crc32, ..bundle }), Some(facts));
         }
     }
 }

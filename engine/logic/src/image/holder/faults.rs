@@ -71,6 +71,7 @@ impl HolderStage {
 
     /// Retires a drive from writing. Returns the tickets of its writes in flight.
     pub fn on_drive_failed(&mut self, cx: &mut Context<'_>, drive: DriveId) -> Vec<Ticket> {
+        self.unbundle_upto(cx.now.mono);
         let (tickets, unwritten): (Vec<Ticket>, Vec<ChunkId>) = self.chunks.retire(drive).into_iter().unzip();
         let mut affected = BTreeSet::new();
         for id in unwritten {

@@ -43,10 +43,15 @@ struct UploadOrder {
 impl Retransmits {
     /// An upload is accepted, or refused for good.
     pub fn on_decided(&mut self, upload: &IngestUpload, now: Now) {
-        self.flowing_until = now.mono + RETRANSMIT_TIMEOUT;
+        self.on_flowing(now);
         if upload.needed_retransmission() && !Mutant::QuietStayQuiet.is_planted() {
             *self.earned.entry(upload.conn).or_default() += RETRANSMITS_EARNED;
         }
+    }
+
+    /// Images are being decided.
+    pub fn on_flowing(&mut self, now: Now) {
+        self.flowing_until = now.mono + RETRANSMIT_TIMEOUT;
     }
 
     /// Retransmits the uploads that are due. Holders give up an upload of which they have not heard for `idle_timeout`.

@@ -11,11 +11,11 @@ use std::time::Duration;
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
-use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderRequest, PeerMessage};
 use proto::refusal::Refusal;
 use proto::time::{Timestamp, micros};
 
+use super::bundles::IngestBundle;
 use crate::image::backlogs::QUEUED_AFTER;
 use crate::image::batches::IntentBatcher;
 use crate::image::core_redirects::CoreRedirects;
@@ -105,14 +105,14 @@ struct Replica {
 }
 
 impl Replica {
-    fn new(address: CoreAddress, now: Now) -> Replica {
+    fn new(address: CoreAddress, now: Timestamp) -> Replica {
         Replica {
             address,
             planned: address,
             stored_end: 0,
-            last_activity: now.mono,
+            last_activity: now,
             queried_at: None,
-            unconfirmed_since: now.mono,
+            unconfirmed_since: now,
             was_queried: false,
             completed_at: None,
         }
@@ -129,23 +129,24 @@ impl Replica {
 }
 
 impl IngestUpload {
-    /// Creates an upload without holders, whose request to the leader is deferred.
+    /// Creates an upload without holders. Its `request` to the leader is deferred.
     pub fn new(
-        cx: &mut Context<'_>,
         conn: ConnId,
         quota_owner: QuotaOwner,
         begin: Begin,
         placement: ImagePlacement,
+        request: RequestId,
+        started_at: Timestamp,
         is_batched: bool,
     ) -> IngestUpload {
         IngestUpload {
             conn,
             quota_owner,
             displaced: Vec::new(),
-            request: open_intent(cx, &begin),
-            started_at: cx.now.mono,
-            sender_turn_since: cx.now.mono,
-            retransmitted_at: cx.now.mono,
+            request,
+            started_at,
+            sender_turn_since: started_at,
+            retransmitted_at: started_at,
             quiet_at: None,
             phase: UploadPhase::Receiving,
             placement,
@@ -153,10 +154,29 @@ impl IngestUpload {
             full_cores: Vec::new(),
             received_end: if begin.reuses_input { begin.fingerprint.length } else { 0 },
             reported_end: 0,
-            reported_at: cx.now.mono,
+            reported_at: started_at,
             is_batched,
             hedged: None,
             begin,
+        }
+    }
+
+    /// Creates the upload of an image whose bundle dissolves. Its bytes count as sent to the bundle's holders.
+    pub fn from_bundle(
+        cx: &mut Context<'_>,
+        bundle: &IngestBundle,
+        begin: Begin,
+        placement: ImagePlacement,
+        request: RequestId,
+    ) -> IngestUpload {
+        let IngestBundle { conn, quota_owner, started_at, .. } = *bundle;
+        defer_intent(cx, &begin, request, started_at);
+        let replicas = bundle.replicas.iter();
+        let replicas = replicas.map(|sent| Replica { planned: sent.planned, ..Replica::new(sent.address, started_at) });
+        IngestUpload {
+            replicas: replicas.collect(),
+            received_end: begin.fingerprint.length,
+            ..IngestUpload::new(conn, quota_owner, begin, placement, request, started_at, true)
         }
     }
 
@@ -206,7 +226,7 @@ impl IngestUpload {
         self.received_end += u64::from(body.length);
         self.sender_turn_since = cx.now.mono;
         let is_batched = self.is_batched;
-        let is_outbound = self.placement.receivers(&self.begin).iter().any(|name| links::is_remote(name));
+        let is_outbound = self.placement.is_outbound(&self.begin);
         for replica in &mut self.replicas {
             replica.last_activity = cx.now.mono;
             if replica.stored_end >= offset {
@@ -248,7 +268,7 @@ impl IngestUpload {
             *known = known.or(first_ingest.filter(|_| stored_end > 0));
             if self.replicas.iter().all(|replica| replica.queried_at.is_none()) {
                 match known.take().and_then(|first_ingest| self.first_holder(cx, first_ingest)) {
-                    Some((position, address)) => self.set_replica(cx, position, Replica::new(address, cx.now)),
+                    Some((position, address)) => self.set_replica(cx, position, Replica::new(address, cx.now.mono)),
                     None => self.rewind(cx),
                 }
             }
@@ -344,7 +364,7 @@ impl IngestUpload {
         let copies = if needs_none { 0 } else { usize::from(cx.view.copies) };
         if self.replicas.len() < copies {
             let found = self.selector(cx).select(copies);
-            self.replicas.extend(found.into_iter().map(|address| Replica::new(address, cx.now)));
+            self.replicas.extend(found.into_iter().map(|address| Replica::new(address, cx.now.mono)));
         }
     }
 
@@ -439,7 +459,7 @@ impl IngestUpload {
             let Some(hedge) = self.selector(cx).next_fast(&others) else { continue };
             tracing::debug!(image = %self.begin.image, %node, rival = %hedge, waited_us = micros(waited), "a late holder gets a rival");
             cx.lanes.on_hedged(node, cx.now);
-            self.replicas[position] = Replica::new(hedge, cx.now);
+            self.replicas[position] = Replica::new(hedge, cx.now.mono);
             self.hedged = Some(node);
             return self.rewind(cx);
         }
@@ -565,7 +585,7 @@ impl IngestUpload {
             self.full_cores.clear();
             return false;
         };
-        self.set_replica(cx, position, Replica::new(address, cx.now));
+        self.set_replica(cx, position, Replica::new(address, cx.now.mono));
         true
     }
 
@@ -579,7 +599,7 @@ impl IngestUpload {
         if !exists || self.full_cores.contains(&other) {
             return false;
         }
-        self.set_replica(cx, position, Replica { planned, ..Replica::new(other, cx.now) });
+        self.set_replica(cx, position, Replica { planned, ..Replica::new(other, cx.now.mono) });
         true
     }
 
@@ -645,25 +665,13 @@ impl IngestUpload {
 }
 
 /// Opens the request for an image.
-fn open_intent(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
-    let Begin { image, low_water, fingerprint, .. } = *begin;
-    let description = begin.description.clone();
-    let receivers = begin.receivers.clone();
-    let origin = begin.origin.map(|image| Origin { sender: begin.sender.clone(), image });
-    let intent = LeaderRequest::Intent(Intent {
-        key: begin.key,
-        image,
-        low_water,
-        fingerprint,
-        description,
-        receivers,
-        origin,
-        seals: begin.seals,
-        after: begin.after,
-        input: begin.input.clone(),
-        reuses_input: begin.reuses_input,
-        output: begin.output,
-        proof: begin.proof,
-    });
-    cx.requests.defer(cx.now, LeaderCallPurpose::Image(ObjectId { image, fingerprint }), intent)
+pub(super) fn open_intent(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
+    let request = cx.requests.next_id();
+    defer_intent(cx, begin, request, cx.now.mono);
+    request
+}
+
+fn defer_intent(cx: &mut Context<'_>, begin: &Begin, request: RequestId, opened_at: Timestamp) {
+    let purpose = LeaderCallPurpose::Image(ObjectId { image: begin.image, fingerprint: begin.fingerprint });
+    cx.requests.defer_as(request, opened_at, purpose, LeaderRequest::Intent(Intent::from_begin(begin)));
 }

@@ -12,15 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proto::ids::{CoreAddress, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::time::Timestamp;
 
-use crate::image::store::cache::ChunkCache;
+use crate::image::store::cache::{Caching, ChunkCache};
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{chunk_length, drive_of};
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::image::store::space::FileAction;
 use crate::io::context::Context;
 use crate::io::events::{Body, BufId, DiskError, DriveId, Effect, Extent, FileId, Ticket};
-use crate::io::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
+use crate::io::limits::{CACHE_TTL, SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
 use crate::io::mutant::Mutant;
 
 /// A chunk being stored.
@@ -94,13 +95,22 @@ pub(crate) struct ChunkStore {
     pub drives: Drives,
     cache: ChunkCache,
     /// Chunks that wait for the next write, or for a file with space.
-    waiting: VecDeque<(ChunkId, Body)>,
+    waiting: VecDeque<WaitingChunk>,
     writing: BTreeMap<Ticket, Vec<(ChunkId, Slot)>>,
     /// How many writes in `writing` are of small chunks.
     small_writes: usize,
     reads: BTreeMap<Ticket, (Slot, ReadPurpose)>,
     /// The extents being read, by their first block.
     pins: BTreeMap<(FileId, u32), ExtentPin>,
+    /// Until then, this core counts as having readers: one has missed the cache.
+    has_readers_until: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct WaitingChunk {
+    id: ChunkId,
+    body: Body,
+    caching: Caching,
 }
 
 #[derive(Debug, Default)]
@@ -120,6 +130,7 @@ impl ChunkStore {
             small_writes: 0,
             reads: BTreeMap::new(),
             pins: BTreeMap::new(),
+            has_readers_until: Timestamp::ZERO,
         }
     }
 
@@ -131,14 +142,36 @@ impl ChunkStore {
     /// Stores a chunk with the next turn, and keeps it in the cache; takes over the hold of `body`. `on_written` tells
     /// when it is durable.
     pub fn write(&mut self, id: ChunkId, body: Body) {
+        self.write_with(id, body, Caching::UntilEvicted);
+    }
+
+    /// Like `write`, but caches the chunk only that long.
+    pub fn write_with(&mut self, id: ChunkId, body: Body, caching: Caching) {
         assert!(self.waiting.len() < WAITING_CHUNKS_MAX, "the caller asks can_write");
-        self.waiting.push_back((id, body));
+        self.waiting.push_back(WaitingChunk { id, body, caching });
+    }
+
+    /// How long to cache images that so many receivers are expected to read here. Those that receive over HTTP read at
+    /// any node, so a core that has had readers caches all images.
+    pub fn caching_for(&self, readers: u8, now: Timestamp) -> Caching {
+        match readers {
+            0 if now >= self.has_readers_until => Caching::Never,
+            1 => Caching::UntilDelivered,
+            _ => Caching::UntilEvicted,
+        }
+    }
+
+    /// An image was sent to a receiver.
+    pub fn on_delivered(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        if let Some(buf) = self.cache.on_delivered(object) {
+            cx.release(buf);
+        }
     }
 
     /// Drops an object's chunks from the write queue and the cache.
     pub fn forget(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let mut released = Vec::new();
-        self.waiting.retain(|(id, body)| {
+        self.waiting.retain(|WaitingChunk { id, body, .. }| {
             if id.object == object {
                 released.push(body.buf);
             }
@@ -240,7 +273,8 @@ impl ChunkStore {
             cx.out.push(Effect::Cached { buf: body.buf });
         }
         let mut released = Vec::new();
-        self.cache.insert(cx.now.mono, object, offset, body, &mut released);
+        let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
+        self.cache.insert(cx.now.mono, id, body, Caching::UntilEvicted, &mut released);
         release(cx, &released);
     }
 
@@ -253,6 +287,9 @@ impl ChunkStore {
 
     /// Reads a chunk from disk.
     pub fn read(&mut self, cx: &mut Context<'_>, slot: Slot, purpose: ReadPurpose) {
+        if matches!(purpose, ReadPurpose::Deliver { .. } | ReadPurpose::Fetch(_)) {
+            self.has_readers_until = cx.now.mono + CACHE_TTL;
+        }
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, (slot, purpose));
         self.pins.entry((slot.extent.file, slot.extent.block)).or_default().readers += 1;
@@ -350,29 +387,28 @@ impl ChunkStore {
         }
         let Some(blocks) = self.drives.fail_pending_allocation() else { return Vec::new() };
         let is_draining = self.drives.draining().is_some();
-        let (unplaceable, waiting) =
-            std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(|(id, body)| {
-                blocks_for(body.length) >= blocks && (!is_draining || is_moved(*id))
-            });
+        let (unplaceable, waiting) = std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(
+            |WaitingChunk { id, body, .. }| blocks_for(body.length) >= blocks && (!is_draining || is_moved(*id)),
+        );
         self.waiting = waiting;
-        release(cx, &unplaceable.iter().map(|(_, body)| body.buf).collect::<Vec<_>>());
-        unplaceable.into_iter().map(|(id, _)| id).collect()
+        release(cx, &unplaceable.iter().map(|chunk| chunk.body.buf).collect::<Vec<_>>());
+        unplaceable.into_iter().map(|chunk| chunk.id).collect()
     }
 
     fn start_waiting(&mut self, cx: &mut Context<'_>) {
         let mut waiting = std::mem::take(&mut self.waiting);
         let mut small = Vec::new();
         let mut blocks = 0;
-        waiting.retain(|&(id, body)| {
-            let needed = blocks_for(body.length);
+        waiting.retain(|&chunk| {
+            let needed = blocks_for(chunk.body.length);
             if needed > SMALL_CHUNK_BLOCKS {
-                return !self.start(cx, &[(id, body)]);
+                return !self.start(cx, &[chunk]);
             }
             let is_next =
                 self.small_writes < SMALL_WRITES_MAX * self.drives.count() && blocks + needed <= SMALL_WRITE_BLOCKS;
             if is_next {
                 blocks += needed;
-                small.push((id, body));
+                small.push(chunk);
             }
             !is_next
         });
@@ -386,13 +422,13 @@ impl ChunkStore {
     }
 
     /// Writes chunks next to each other. Returns false if no open file has space.
-    fn start(&mut self, cx: &mut Context<'_>, chunks: &[(ChunkId, Body)]) -> bool {
-        let blocks = chunks.iter().map(|(_, body)| blocks_for(body.length)).sum();
-        let Some(extent) = self.drives.allocate(blocks, blocks_for(chunks[0].1.length) <= SMALL_CHUNK_BLOCKS) else {
+    fn start(&mut self, cx: &mut Context<'_>, chunks: &[WaitingChunk]) -> bool {
+        let blocks = chunks.iter().map(|chunk| blocks_for(chunk.body.length)).sum();
+        let Some(extent) = self.drives.allocate(blocks, blocks_for(chunks[0].body.length) <= SMALL_CHUNK_BLOCKS) else {
             return false;
         };
         let mut block = extent.block;
-        let slots = chunks.iter().map(|&(id, body)| {
+        let slots = chunks.iter().map(|&WaitingChunk { id, body, .. }| {
             let blocks = blocks_for(body.length);
             let slot = Slot {
                 object: id.object,
@@ -408,19 +444,13 @@ impl ChunkStore {
         });
         let slots: Vec<(ChunkId, Slot)> = slots.collect();
         let ticket = cx.tickets.next();
-        let parts = chunks.iter().zip(&slots).map(|((_, body), (_, slot))| (body.buf, self.drives.encode(slot)));
+        let parts = chunks.iter().zip(&slots).map(|(chunk, (_, slot))| (chunk.body, self.drives.encode(slot)));
         cx.out.push(Effect::ChunkWrite { ticket, extent, chunks: parts.collect() });
         self.small_writes += usize::from(is_small(&slots[0].1));
         self.writing.insert(ticket, slots);
         let mut released = Vec::new();
-        for &(id, body) in chunks {
-            self.cache.insert(
-                cx.now.mono,
-                id.object,
-                u64::from(id.number) * CHUNK_BYTES_MAX as u64,
-                body,
-                &mut released,
-            );
+        for &WaitingChunk { id, body, caching } in chunks {
+            self.cache.insert(cx.now.mono, id, body, caching, &mut released);
         }
         release(cx, &released);
         true
