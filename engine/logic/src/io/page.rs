@@ -8,6 +8,7 @@
 //!          ...     the rows; each value less its base, little-endian
 //! ```
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use crate::io::limits::PAGE_ROWS_MAX;
@@ -116,16 +117,34 @@ impl<const N: usize> PackedPage<N> {
 
     /// As `binary_search`.
     pub(super) fn find<const K: usize>(&self, key: [u64; K]) -> Result<usize, usize> {
-        let mut range = 0..self.rows;
         // Most keys are new, the newest or the oldest.
-        let mut at = self.rows.saturating_sub(1);
+        let Some(last_at) = self.rows.checked_sub(1) else { return Err(0) };
+        let last = self.row(last_at);
+        if key >= last {
+            return if key == last { Ok(last_at) } else { Err(self.rows) };
+        }
+        let first = self.row(0);
+        if key <= first {
+            return if key == first { Ok(0) } else { Err(0) };
+        }
+        let mut range = 1..last_at;
+        let mut at = interpolate(&first, &key, &last, last_at);
+        // The guess is usually right, or nearly. So the steps from it grow, until bisecting takes a smaller one.
+        let mut step = 1;
         while !range.is_empty() {
+            at = at.clamp(range.start, range.end - 1);
             match self.row(at).cmp(&key) {
-                std::cmp::Ordering::Less => range.start = at + 1,
-                std::cmp::Ordering::Equal => return Ok(at),
-                std::cmp::Ordering::Greater => range.end = at,
+                Ordering::Less => {
+                    range.start = at + 1;
+                    at = (at + step).min(range.start.midpoint(range.end));
+                }
+                Ordering::Equal => return Ok(at),
+                Ordering::Greater => {
+                    range.end = at;
+                    at = at.saturating_sub(step).max(range.start.midpoint(range.end));
+                }
             }
-            at = if at + 1 == self.rows { 0 } else { range.start.midpoint(range.end) };
+            step *= 4;
         }
         Err(range.start)
     }
@@ -223,6 +242,13 @@ impl<const N: usize> PackedPage<N> {
         }
         bytes[self.stride..].copy_from_slice(&following);
     }
+}
+
+/// Where `key` would lie if the rows from `first` to `last`, which is at `last_at`, were evenly spaced.
+fn interpolate<const K: usize>(first: &[u64; K], key: &[u64; K], last: &[u64; K], last_at: usize) -> usize {
+    let column = (0..K).find(|&column| first[column] != last[column]).expect("the key lies between them");
+    let share = (key[column] - first[column]) as f64 / (last[column] - first[column]) as f64;
+    (share * last_at as f64 + 0.5) as usize
 }
 
 /// The largest value of so many bytes.
