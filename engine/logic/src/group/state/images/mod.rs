@@ -307,13 +307,17 @@ impl ImageTable {
         self.descriptions.hold(&[image.described]).expect("the other row has it");
     }
 
-    /// Notes that the image waits in one inbox fewer. Returns its length.
-    pub(crate) fn end_wait(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
+    /// Notes that the image waits in one inbox fewer, which may retain it instead. Returns its length.
+    pub(crate) fn end_wait(&mut self, index: LogIndex, is_retained: bool, freed: &mut Vec<Freed>) -> u64 {
         let mut entry = self.at(index);
         entry.waiting_count -= 1;
+        entry.retained_count += u32::from(is_retained);
         // Writing a row that is about to go would often have its whole page packed anew.
         if self.is_used(index, &entry) {
-            self.change(index, |row| row[WAITING_COUNT] -= 1);
+            self.change(index, |row| {
+                row[WAITING_COUNT] -= 1;
+                row[RETAINED_COUNT] += u64::from(is_retained);
+            });
         }
         let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
             || entry.waiting_count == 0
@@ -324,11 +328,6 @@ impl ImageTable {
             freed.push(Freed { image: entry.id, index, holders });
         }
         entry.fingerprint.length
-    }
-
-    /// Notes that one more inbox retains the image. Returns its length.
-    pub(crate) fn begin_retention(&mut self, index: LogIndex) -> u64 {
-        self.change(index, |row| row[RETAINED_COUNT] += 1).fingerprint.length
     }
 
     /// Notes that one inbox fewer retains the image. Returns its length.

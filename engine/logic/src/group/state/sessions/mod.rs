@@ -448,7 +448,8 @@ impl SessionTable {
 
     fn forget_upto(&mut self, id: SessionId, sequence: u64) -> usize {
         let finished: Vec<u64> = self.decisions.range([id.0, 0], [id.0, sequence]).map(|row| row[1]).collect();
-        for &sequence in finished.iter().rev() {
+        // Removing the first row of a page moves no other.
+        for &sequence in &finished {
             self.decisions.remove([id.0, sequence]);
         }
         finished.len()

@@ -82,15 +82,16 @@ impl State {
     /// queue, and must not be dispatched.
     pub(crate) fn receive(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
-        if self.images.is_damaged(record) {
+        let is_damaged = self.images.is_damaged(record);
+        let is_retained = !is_damaged && self.retains(place.0) && !self.is_beyond_history(place.0, record);
+        if is_damaged {
             // Its receiver got only a notice that it was lost or erased.
             self.inboxes.remember_deleted(place.0, record);
-        } else if self.retains(place.0) && !self.is_beyond_history(place.0, record) {
-            let length = self.images.begin_retention(record);
-            self.history.insert(place, record, length, self.apply_context());
+        } else if is_retained {
+            self.history.insert(place, record, self.images.length_of(record), self.apply_context());
             self.schedule_trim(place.0);
         }
-        self.leave_inbox(place, freed);
+        self.vacate(place, is_retained, freed);
     }
 
     /// Deletes the first image of the queue, or one of a pool that is dispatched.
@@ -110,6 +111,11 @@ impl State {
 
     /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
     pub(super) fn leave_inbox(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
+        self.vacate(place, false, freed);
+    }
+
+    /// Like `leave_inbox`, but the image may have entered the inbox's history.
+    fn vacate(&mut self, place: InboxPlace, is_retained: bool, freed: &mut Vec<Freed>) {
         let inbox = self.inboxes.at(place.0);
         if inbox.load().images < inbox.images
             && let Some(image) = self.inboxes.record_at(place).and_then(|record| self.images.get(record))
@@ -117,7 +123,7 @@ impl State {
         {
             self.inboxes.remove_erased(place.0, image.fingerprint.length);
         }
-        self.inboxes.remove(place, |record| self.images.end_wait(record, freed));
+        self.inboxes.remove(place, |record| self.images.end_wait(record, is_retained, freed));
     }
 
     /// Moves an image of a pool out of the queue, if it is fresh.
