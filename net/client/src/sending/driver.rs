@@ -100,6 +100,8 @@ pub(crate) struct SenderDriver {
     running: BTreeMap<RequestKey, Box<SubmittedImage>>,
     opening: BTreeMap<RequestKey, KeyWaiter>,
     buffer: Vec<u8>,
+    /// The memory of the last bundle's body. Fresh memory would cost a page fault for each small image.
+    bundle_body: Vec<u8>,
     actions: Vec<SessionAction<SenderEvent>>,
     failure: Option<SessionFailure>,
     deadline_seconds: u64,
@@ -119,6 +121,7 @@ impl SenderDriver {
             running: BTreeMap::new(),
             opening: BTreeMap::new(),
             buffer: Vec::new(),
+            bundle_body: Vec::new(),
             actions: Vec::new(),
             failure: None,
             deadline_seconds,
@@ -277,7 +280,8 @@ impl SenderDriver {
         mut bundle: Bundle,
         unread: &mut BTreeMap<RequestKey, u64>,
     ) {
-        let mut body = Vec::with_capacity(bundle.images.iter().map(|image| image.fingerprint.length as usize).sum());
+        let mut body = std::mem::take(&mut self.bundle_body);
+        body.clear();
         for (&key, image) in keys.iter().zip(std::mem::take(&mut bundle.images)) {
             let length = image.fingerprint.length;
             let running = self.running.get(&key).expect("an image ends only after its first bytes were asked for");
@@ -296,6 +300,7 @@ impl SenderDriver {
             bundle.crc32 = crc32(&body);
             self.io.send_chunk(connection, &ClientRequest::Bundle(bundle), &body).await;
         }
+        self.bundle_body = body;
     }
 
     /// Returns false if the bytes cannot be read: then the image has failed.
