@@ -117,7 +117,7 @@ fn broken_rules_of_bundles_are_named() {
     check(|b| b.receivers[1] = "gallery".to_owned(), "receivers: item 1 repeats item 0");
     check(|b| b.images.clear(), "images has length 0, expected 1 to 120");
     check(|b| b.images.resize(BUNDLE_IMAGES_MAX + 1, b.images[0].clone()), "images has length 121, expected 1 to 120");
-    check(|b| b.images[1].image = IMAGE, "distinct ids has length 1, expected 2 to 2");
+    check(|b| b.images[1].image = IMAGE, "images: item 1 repeats item 0");
     let no_sequence = "image.sequence is 0, expected 1 to 4611686018427387904";
     check(|b| b.images[1].image.sequence = Sequence(0), no_sequence);
     check(|b| b.images[1].after = Some(ImageId { sequence: Sequence(0), ..IMAGE }), no_sequence);

@@ -1,6 +1,6 @@
 //! Validation of the messages about bundles.
 
-use super::{CheckError, client_name, file_name, holders, image, length, range, receiver_names};
+use super::{CheckError, client_name, distinct, file_name, holders, image, length, range, receiver_names};
 use crate::bundles::{
     AcceptedBundle, BUNDLE_IMAGE_BYTES_MAX, BUNDLE_IMAGES_MAX, BUNDLE_RECEIVERS_MAX, Bundle, BundledImage, StoreBundle,
 };
@@ -16,10 +16,7 @@ impl Bundle {
         self.images.iter().try_for_each(BundledImage::check)?;
         let others = self.images.iter().filter(|image| image.pool() != self.images[0].pool());
         length("images with inputs of another pool", others.count(), 0, 0)?;
-        let mut ids = Vec::from_iter(self.images.iter().map(|image| image.image));
-        ids.sort_unstable();
-        ids.dedup();
-        length("distinct ids", ids.len(), self.images.len(), self.images.len())
+        distinct("images", self.images.iter().map(|image| image.image))
     }
 }
 
