@@ -129,7 +129,7 @@ impl Shard {
             None => (None, Tickets::default()),
         };
         let stages = ShardStages {
-            clients: ClientStage::default(),
+            clients: ClientStage::new(config.version),
             ingest: IngestStage::default(),
             holder: store.holder,
             delivery: DeliveryStage::new(first),

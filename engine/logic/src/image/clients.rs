@@ -12,11 +12,11 @@ use proto::grants::Grant;
 use proto::home_info::HomeInfo;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::key_restrictions::{KeyRestrictions, Secret, SignIn, SignInStep};
-use proto::limits::{PROTOCOL_VERSION_MAX, UPLOAD_CREDIT_BYTES};
+use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{LeaderReply, LeaderRequest};
 use proto::refusal::Refusal;
 use proto::request_class::{Freshness, RequestKind};
-use proto::versions::{VersionReport, mismatch};
+use proto::versions::{Version, VersionReport, mismatch};
 
 use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
@@ -37,6 +37,8 @@ const KEY_UNVERIFIED_TEXT: &str =
 /// The client connections of one core.
 #[derive(Debug, Default)]
 pub(crate) struct ClientStage {
+    /// The version of this program.
+    version: Version,
     conns: BTreeMap<ConnId, ConnectedClient>,
     unknown_keys: UnknownKeys,
     pub quotas: Quotas,
@@ -84,6 +86,10 @@ impl ConnectedClient {
 }
 
 impl ClientStage {
+    pub fn new(version: Version) -> ClientStage {
+        ClientStage { version, ..ClientStage::default() }
+    }
+
     /// A connection came; `hello` is its first message.
     pub fn on_opened(&mut self, cx: &mut Context<'_>, conn: ConnId, hello: &ClientRequest, caller: Caller) {
         let ClientRequest::Hello { version_min, version_max, cluster, target, .. } = hello else {
@@ -142,7 +148,7 @@ impl ClientStage {
             },
         );
         let welcome = ClientReply::Welcome {
-            version: (*version_max).min(PROTOCOL_VERSION_MAX),
+            version: (*version_max).min(self.version.0),
             cluster: cx.view.cluster,
             node: cx.me.node,
             core: cx.me.core,
