@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::bundles::StoreBundle;
 use proto::ids::{
     CoreAddress, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
     SessionId,
@@ -161,6 +162,24 @@ impl Core {
         let ticket =
             self.take(|effect| if let Effect::ChunkWrite { ticket, .. } = effect { Some(*ticket) } else { None });
         self.step(Input::ChunkWritten { ticket: ticket.unwrap() });
+    }
+
+    /// An ingest sends images of these lengths in a buffer with `extra` further bytes. Their checksums are 0.
+    fn store_bundle(&mut self, buf: u64, lengths: &[u32], extra: u32) {
+        let object = |(&length, sequence): (&u32, u64)| ObjectId {
+            image: ImageId { session: SessionId(buf), sequence: Sequence(sequence) },
+            fingerprint: Fingerprint { length: length.into(), checksum: 0 },
+        };
+        let objects = lengths.iter().zip(1..).map(object).collect();
+        let message = PeerMessage::StoreBundle(StoreBundle { objects, is_outbound: false, readers: 0, crc32: 0 });
+        let length = lengths.iter().sum::<u32>() + extra;
+        let whole =
+            Body { buf: BufId(buf), buffer_length: length, offset: 0, length, crc32: 0, crc64: 0, looks_sealed: false };
+        let from = CoreAddress::default();
+        let input = Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: Some(whole) };
+        self.step(
+            input.split_bundle(|whole, lengths| lengths.iter().map(|&length| Body { length, ..whole }).collect()),
+        );
     }
 
     /// Chunks that take space.
@@ -409,4 +428,38 @@ fn sample_has_the_oldest_chunk_of_each_file_wherever_it_lies() {
     let extent = |effect: &Effect| if let Effect::ChunkRead { extent, .. } = effect { Some(*extent) } else { None };
     let read = Vec::from_iter(core.effects.iter().filter_map(extent));
     assert!(read.len() <= PROBE_READS && (1..=3).all(|file| read.contains(&chunk(file, 77).extent)), "{read:?}");
+}
+
+/// A core with an empty chunk file.
+fn with_space() -> Core {
+    let mut core = Core::new(&[]);
+    core.step(Input::FreeSpaceMeasured { drive: DriveId(0), free_space: FilesystemSpace { free_bytes: 1 << 30 } });
+    let file = core.take(|effect| if let Effect::FileCreate { file, .. } = effect { Some(*file) } else { None });
+    core.step(Input::FileCreated { file: file.unwrap(), result: Ok(7) });
+    core.effects.clear();
+    core
+}
+
+#[test]
+fn bundle_whose_body_has_another_length_is_dropped() {
+    let mut core = with_space();
+    core.store_bundle(1, &[10, 20], 1);
+    assert!(matches!(core.effects[..], [Effect::Release { buf: BufId(1) }]), "{:?}", core.effects);
+    assert_eq!(core.stored(), 0);
+}
+
+/// Otherwise a slow drive would give credit back for more bundles than it writes, and they would pile up in memory.
+#[test]
+fn image_of_a_later_bundle_does_not_fill_the_gap_in_a_write() {
+    let mut core = with_space();
+    for buf in 1..=3 {
+        core.store_bundle(buf, &[64 << 10; 15], 0);
+    }
+    core.store_bundle(4, &[64 << 10, 10], 0);
+    core.write();
+    let buffers = core.take(|effect| {
+        let Effect::ChunkWrite { chunks, .. } = effect else { return None };
+        Some(Vec::from_iter(chunks.iter().map(|(body, _)| body.buf)))
+    });
+    assert_eq!(buffers, Some(vec![BufId(3); 15]));
 }

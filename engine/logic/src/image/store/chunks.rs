@@ -399,13 +399,17 @@ impl ChunkStore {
         let mut waiting = std::mem::take(&mut self.waiting);
         let mut small = Vec::new();
         let mut blocks = 0;
+        let mut is_full = false;
         waiting.retain(|&chunk| {
             let needed = blocks_for(chunk.body.length);
             if needed > SMALL_CHUNK_BLOCKS {
                 return !self.start(cx, &[chunk]);
             }
-            let is_next =
+            let fits =
                 self.small_writes < SMALL_WRITES_MAX * self.drives.count() && blocks + needed <= SMALL_WRITE_BLOCKS;
+            is_full |= !fits;
+            // The first write from a buffer frees its sender's credit, so an image of a later bundle fills no gap.
+            let is_next = fits && !(is_full && chunk.body.is_shared());
             if is_next {
                 blocks += needed;
                 small.push(chunk);
