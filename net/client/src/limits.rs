@@ -186,6 +186,12 @@ pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long one request for a lease waits at the leader.
 pub(crate) const LEASE_WAIT: Duration = Duration::from_secs(1);
 
+/// Outputs of one job that are under way together.
+pub(crate) const OUTPUTS_AT_ONCE_MAX: usize = 1024;
+/// Their bytes. Sealing makes a copy of each.
+pub(crate) const OUTPUT_BYTES_AT_ONCE_MAX: u64 = 16 << 20;
+/// So many outputs may be under way whatever their bytes. The sealed copy of a large one waits in a file.
+pub(crate) const LARGE_OUTPUTS_AT_ONCE_MAX: usize = 16;
 /// The pause before a result is offered again to a receiver that is full.
 pub(crate) const RESULT_PAUSE: Duration = Duration::from_millis(250);
 /// The pause before a worker retries anything else.

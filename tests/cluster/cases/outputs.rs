@@ -43,6 +43,17 @@ impl Fixture {
         page.images.iter().map(|image| line(&image.name, &image.details)).collect()
     }
 
+    /// Receives so many images, and acknowledges each.
+    fn received(&self, name: &str, count: usize) -> Vec<Vec<u8>> {
+        let mut inbox = heliograph::Inbox::open(self.options(), name).unwrap();
+        let receive = |_| {
+            let image = inbox.receive(TIMEOUT).unwrap().unwrap();
+            inbox.acknowledge(image.head.seq).unwrap();
+            image.bytes
+        };
+        (0..count).map(receive).collect()
+    }
+
     fn first_bytes(&self, name: &str) -> Vec<u8> {
         heliograph::Inbox::open(self.options(), name).unwrap().receive(TIMEOUT).unwrap().unwrap().bytes
     }
@@ -190,4 +201,56 @@ fn second_attempt_loses_no_sealed_output() {
         assert_eq!(fixture.waiting("vault"), waiting);
         fixture.helio("retry detect --all", &[]);
     }
+}
+
+/// More outputs and more bytes than are under way together, and than `helio work` keeps in memory.
+#[test]
+fn many_and_large_outputs_arrive_in_order_before_the_result() {
+    let fixture = Fixture::new();
+    fixture.shoot("detect");
+    let script = "cd $HELIO_OUTPUTS; seq 1100 | split -l 1 -d -a 4 - a; cp a0000 c
+        for number in $(seq 10 29); do yes $number | head -c 1048575 >b$number; done";
+    fixture.drain("detect --pass-on --result-to review", script);
+    let small = (1..=1100).map(|number| format!("{number}\n").into_bytes());
+    let large = (10..30).map(|number| format!("{number}\n").repeat(1_048_575 / 3).into_bytes());
+    let expected = Vec::from_iter(small.chain(large).chain([b"1\n".to_vec(), IMAGE.to_vec()]));
+    assert_eq!(fixture.waiting("review"), expected.len() as u64);
+    assert!(fixture.received("review", expected.len()) == expected);
+}
+
+#[test]
+fn outputs_wait_in_order_for_a_receiver_that_is_full_again_and_again() {
+    let fixture = Fixture::new();
+    fixture.helio("register review --max-images 3", &[]);
+    fixture.shoot("detect");
+    let mut worker = fixture.worker("detect", "review");
+    let job = worker.take(TIMEOUT).unwrap().unwrap();
+    let outputs = (0..40).map(|number| Output::new(vec![number]));
+    let outcome = outputs.fold(Outcome::result(vec![40]), Outcome::output);
+    let received = std::thread::scope(|scope| {
+        let receiver = scope.spawn(|| fixture.received("review", 41));
+        assert_eq!(worker.finish(&job, outcome).unwrap(), Ending::Done);
+        receiver.join().unwrap()
+    });
+    assert_eq!(received.concat(), Vec::from_iter(0..=40));
+}
+
+/// In the last attempts the cluster has had the number of each output, so the worker itself must hold them back.
+#[test]
+fn no_output_overtakes_a_refused_one_in_any_attempt() {
+    let fixture = Fixture::new();
+    // The first route waits until the new cluster has enabled protocol 14.
+    fixture.route("line", "review");
+    fixture.shoot("detect");
+    let mut worker = fixture.worker("detect", "review");
+    for (crops, refused) in [("abcdef", 2), ("abcdef", 5), ("ABCDEF", 1), ("ABcDEF", 6)] {
+        let job = worker.take(TIMEOUT).unwrap().unwrap();
+        let output = |(at, crop)| Output::new(vec![crop]).to([if at == refused { "nobody" } else { "review" }]);
+        let outcome = crops.bytes().enumerate().map(output).fold(Outcome::result(b".".to_vec()), Outcome::output);
+        let ending = worker.finish(&job, outcome).unwrap();
+        assert_eq!(ending == Ending::Done, refused == 6, "{ending:?}");
+        fixture.helio("retry detect --all", &[]);
+    }
+    let count = fixture.waiting("review") as usize;
+    assert_eq!(String::from_utf8(fixture.received("review", count).concat()).unwrap(), "abcdeABDEF.");
 }

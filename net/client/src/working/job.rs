@@ -30,6 +30,8 @@ pub struct Job {
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,
+    /// See `may_have_outputs`.
+    pub(crate) may_have_outputs: bool,
     /// Identifies the image, in case a restore has put another at its place.
     pub(crate) proof: ImageProof,
     /// See `LeaseGrant::expiry_costs_no_attempt`.
@@ -51,6 +53,12 @@ impl Job {
     pub fn accepted_ms(&self) -> u64 {
         self.accepted_ms
     }
+}
+
+/// Whether an earlier attempt is known, which may have sent outputs. The present ones must then go one at a time: the
+/// cluster lets an output overtake a refused one if it has had an output of that number before.
+pub fn may_have_outputs(work: &WorkStatus) -> bool {
+    work.attempts > 1 || !work.reason.is_empty()
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.
@@ -128,6 +136,7 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_
     Job {
         head,
         is_suspect: work.as_ref().is_some_and(WorkStatus::is_suspect),
+        may_have_outputs: work.as_ref().is_some_and(may_have_outputs),
         attempt: work.map_or(1, |work| work.attempts),
         accepted_ms,
         lease,

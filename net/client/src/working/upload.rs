@@ -1,6 +1,6 @@
 //! Uploads the outputs and then the result of one job. Any number of uploads can share a sender.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
 
 use proto::description::Description;
@@ -11,19 +11,35 @@ use super::content_type::TYPE_BYTES;
 use super::lineage::{DescribeError, Inheritance, ResultChanges};
 use super::outcome::{Outcome, ResultBody, SharedSource};
 use crate::error::SendError;
+use crate::limits::{LARGE_OUTPUTS_AT_ONCE_MAX, OUTPUT_BYTES_AT_ONCE_MAX, OUTPUTS_AT_ONCE_MAX};
 use crate::sending::image::{Image, SealRule};
 use crate::sending::sender::AsyncSender;
 use crate::working::worker::{Fault, Job};
-
-/// Outputs of one job that are under way together.
-const OUTPUTS_AT_ONCE: usize = 16;
 
 /// The result and outputs of one job that are not accepted yet.
 #[derive(Debug)]
 pub(crate) struct OutcomeUpload {
     /// The outputs, by their numbers.
-    outputs: BTreeMap<usize, Image>,
+    outputs: BTreeMap<usize, OutputImage>,
+    window: OutputWindow,
     result: Option<Image>,
+}
+
+#[derive(Clone, Debug)]
+struct OutputImage {
+    image: Image,
+    length: u64,
+}
+
+/// Limits the outputs that are under way. After a refusal it begins again with one, as in TCP's slow start, so that a
+/// full receiver is not offered all outputs again and again.
+#[derive(Debug)]
+struct OutputWindow {
+    /// `1 <= size <= size_max`.
+    size: usize,
+    size_max: usize,
+    outputs: usize,
+    bytes: u64,
 }
 
 /// What an upload needs to know of its worker.
@@ -52,11 +68,12 @@ impl OutcomeUpload {
             let image = views
                 .describe(image, |input| input.output(&settings.pool, number, &output.changes, &first))
                 .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
-            outputs.insert(number, image.input_seen(job.proof));
+            outputs.insert(number, OutputImage { image: image.input_seen(job.proof), length: output.bytes.0.length() });
         }
+        let window = OutputWindow::new(if job.may_have_outputs { 1 } else { OUTPUTS_AT_ONCE_MAX });
         let changes = &outcome.changes;
         let result = match &outcome.body {
-            ResultBody::Nothing => return Ok(OutcomeUpload { outputs, result: None }),
+            ResultBody::Nothing => return Ok(OutcomeUpload { outputs, window, result: None }),
             ResultBody::Result(bytes) => {
                 let first = first_bytes(bytes, "result")?;
                 views.describe(Image::new(bytes.0.clone()).result_of(place), |input| input.result(changes, &first))
@@ -73,7 +90,7 @@ impl OutcomeUpload {
         };
         match result {
             Ok(image) => {
-                Ok(OutcomeUpload { outputs, result: Some(image.input_seen(job.proof).to(&settings.receivers)) })
+                Ok(OutcomeUpload { outputs, window, result: Some(image.input_seen(job.proof).to(&settings.receivers)) })
             }
             // The image's own labels already reach the limit, so another attempt cannot help.
             Err(error) if *changes == ResultChanges::default() => {
@@ -97,29 +114,75 @@ impl OutcomeUpload {
     /// is safe whatever became of this one: at worst it repeats a sealed output, and the input goes with the first
     /// result.
     pub(crate) async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
-        while !self.outputs.is_empty() {
-            self.send_some_outputs(sender).await?;
-        }
+        self.send_outputs(sender).await?;
         if let Some(result) = &self.result {
             sender.send(result.clone()).await?;
         }
         Ok(())
     }
 
-    async fn send_some_outputs(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
-        let mut started = Vec::new();
-        for (number, image) in self.outputs.iter().take(OUTPUTS_AT_ONCE) {
-            started.push((*number, sender.start(image.clone()).await));
-        }
-        // In a later attempt, those after a refused one may be accepted. Sent again, a sealed one would arrive twice.
+    /// Starts all outputs that the window admits before it waits for one, so that they can share frames and commits.
+    async fn send_outputs(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
+        let mut unsent = VecDeque::from_iter(self.outputs.keys().copied());
+        let mut started = VecDeque::new();
         let mut first_error = None;
-        for (number, pending) in started {
+        loop {
+            while self.window.has_room()
+                && let Some(number) = unsent.pop_front()
+            {
+                let OutputImage { image, length } = self.outputs[&number].clone();
+                let pending = sender.start(image).await;
+                if pending.is_err() {
+                    unsent.clear();
+                }
+                self.window.on_started(length);
+                started.push_back((number, length, pending));
+            }
+            // Those after a refused one may be accepted, too. Sent again, a sealed one would arrive twice.
+            let Some((number, length, pending)) = started.pop_front() else { break };
             match async { pending?.await }.await {
-                Ok(_) | Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => _ = self.outputs.remove(&number),
-                Err(error) => _ = first_error.get_or_insert(error),
+                Ok(_) | Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => {
+                    self.outputs.remove(&number);
+                    self.window.on_accepted(length);
+                }
+                Err(error) => {
+                    first_error.get_or_insert(error);
+                    unsent.clear();
+                    self.window.on_refused(length);
+                }
             }
         }
         first_error.map_or(Ok(()), Err)
+    }
+}
+
+impl OutputWindow {
+    fn new(size_max: usize) -> OutputWindow {
+        OutputWindow { size: size_max, size_max, outputs: 0, bytes: 0 }
+    }
+
+    fn has_room(&self) -> bool {
+        self.outputs < self.size && (self.bytes < OUTPUT_BYTES_AT_ONCE_MAX || self.outputs < LARGE_OUTPUTS_AT_ONCE_MAX)
+    }
+
+    fn on_started(&mut self, length: u64) {
+        self.outputs += 1;
+        self.bytes += length;
+    }
+
+    fn on_accepted(&mut self, length: u64) {
+        self.on_ended(length);
+        self.size = self.size_max.min(self.size + 1);
+    }
+
+    fn on_refused(&mut self, length: u64) {
+        self.on_ended(length);
+        self.size = 1;
+    }
+
+    fn on_ended(&mut self, length: u64) {
+        self.outputs -= 1;
+        self.bytes -= length;
     }
 }
 
@@ -148,4 +211,37 @@ fn first_bytes(SharedSource(source): &SharedSource, what: &str) -> Result<Vec<u8
     let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
     source.read_at(0, &mut first).map_err(|error| Fault::Failed(format!("its {what} cannot be read: {error}")))?;
     Ok(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts outputs of this length until the window is full, and returns how many.
+    fn fill(window: &mut OutputWindow, length: u64) -> usize {
+        while window.has_room() {
+            window.on_started(length);
+        }
+        window.outputs
+    }
+
+    #[test]
+    fn window_bounds_outputs_and_their_bytes() {
+        let counts =
+            [4 << 10, 64 << 10, 1 << 30].map(|length| fill(&mut OutputWindow::new(OUTPUTS_AT_ONCE_MAX), length));
+        assert_eq!(counts, [1024, 256, 16]);
+    }
+
+    #[test]
+    fn window_begins_with_one_after_a_refusal_and_doubles_in_each_round() {
+        let mut window = OutputWindow::new(6);
+        let counts = [false, true, true, true, true].map(|is_accepted| {
+            let count = fill(&mut window, 1);
+            for _ in 0..count {
+                if is_accepted { window.on_accepted(1) } else { window.on_refused(1) }
+            }
+            count
+        });
+        assert_eq!(counts, [6, 1, 2, 4, 6]);
+    }
 }

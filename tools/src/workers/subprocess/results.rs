@@ -22,6 +22,8 @@ pub const LABELS: &str = "result.labels";
 pub const OUTPUTS: &str = "result.outputs";
 /// An output's labels are in the file that has its name and this ending.
 const LABELS_ENDING: &str = ".labels";
+/// A job keeps small outputs in memory until they have so many bytes. Any other is opened and read three more times.
+const OUTPUT_MEMORY_BYTES: u64 = 16 << 20;
 
 /// What the flags of `helio work` say about results and outputs.
 pub struct ResultOptions<'a> {
@@ -84,13 +86,20 @@ pub fn outcome(
 
 /// A small result is read now, so that it can commit while the next command runs.
 fn result_of(file: FileSource) -> Outcome {
-    if file.length() <= CHUNK_BYTES_MAX as u64 {
-        let mut bytes = vec![0; file.length() as usize];
-        if file.read_at(0, &mut bytes).is_ok() {
-            return Outcome::result(bytes);
-        }
+    match read_small(&file) {
+        Some(bytes) => Outcome::result(bytes),
+        None => Outcome::result_from(Arc::new(file)),
     }
-    Outcome::result_from(Arc::new(file))
+}
+
+/// `None` if the file is large. Also if it cannot be read, which sending it will report.
+fn read_small(file: &FileSource) -> Option<Vec<u8>> {
+    if file.length() > CHUNK_BYTES_MAX as u64 {
+        return None;
+    }
+    let mut bytes = vec![0; file.length() as usize];
+    file.read_at(0, &mut bytes).ok()?;
+    Some(bytes)
 }
 
 /// The outputs in a folder, in the order of their names. The folder is about to be removed, so nothing in it is
@@ -98,6 +107,7 @@ fn result_of(file: FileSource) -> Outcome {
 fn outputs(folder: &Path, fixed: &ResultChanges) -> Result<Vec<Output>, String> {
     let names = names_in(folder).map_err(|error| error.to_string())?;
     let mut outputs = Vec::new();
+    let mut memory_bytes = 0;
     for name in &names {
         match name.strip_suffix(LABELS_ENDING) {
             Some(owner) if names.contains(owner) && !owner.ends_with(LABELS_ENDING) => continue,
@@ -105,7 +115,16 @@ fn outputs(folder: &Path, fixed: &ResultChanges) -> Result<Vec<Output>, String> 
             None => {}
         }
         let path = folder.join(name);
-        let length = FileSource::open(&path).map_err(|error| format!("{name:?}: {error}"))?.length();
+        let file = FileSource::open(&path).map_err(|error| format!("{name:?}: {error}"))?;
+        let length = file.length();
+        let output = if memory_bytes < OUTPUT_MEMORY_BYTES
+            && let Some(bytes) = read_small(&file)
+        {
+            memory_bytes += length;
+            Output::new(bytes)
+        } else {
+            Output::from_source(Arc::new(ClosedFile { path, length }))
+        };
         let mut changes = fixed.clone();
         changes.name = Some(name.clone());
         if let Some(file) = names.get(&format!("{name}{LABELS_ENDING}")) {
@@ -113,7 +132,7 @@ fn outputs(folder: &Path, fixed: &ResultChanges) -> Result<Vec<Output>, String> 
                 .and_then(|reported| labels::add(&reported, &mut changes))
                 .map_err(|error| format!("{file:?}: {error}"))?;
         }
-        outputs.push(Output::from_source(Arc::new(ClosedFile { path, length })).changes(changes));
+        outputs.push(output.changes(changes));
     }
     Ok(outputs)
 }

@@ -56,7 +56,7 @@ impl AsyncWorker {
     /// Begins to send a result, if that is all that `finish` would do. A file could change meanwhile, so it must be in
     /// memory.
     pub(super) async fn start_result(&mut self, job: &Job, outcome: &Outcome) -> Option<PendingImage> {
-        if !outcome.is_in_memory() || self.needs_copy(job, outcome) {
+        if !outcome.outputs.is_empty() || !outcome.is_in_memory() || self.needs_copy(job, outcome) {
             return None;
         }
         let result = self.upload_of(job, outcome).await.ok()?.into_result()?;
