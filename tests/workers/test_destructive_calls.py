@@ -44,7 +44,7 @@ HARMLESS = [
     r"PUT /v1/inboxes/\{name}",
     r"POST /v1/inboxes/\{name}/(claim|replay)",
     r"(PUT|POST) /v1/pools/\{name}/leases/\{lease}(/renew|/back)?",
-    r"POST /v1/pools/.*/(retry|results?|forward|outputs/\{number})(/described)?",
+    r"POST /v1/pools/.*/(retry|results?|forward|outputs(/\{number})?)(/described)?",
 ]
 OTHER_PROOF = "proof=3.0123456789abcdef"
 FILTERS = (

@@ -9,6 +9,7 @@ mod cluster;
 mod events;
 mod history;
 mod inboxes;
+mod output_bundle;
 mod pools;
 mod read;
 mod receivers;
@@ -36,6 +37,7 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
         .merge(workers::routes())
         .merge(results::routes())
         .merge(result_bundle::routes())
+        .merge(output_bundle::routes())
         .merge(send_bundle::routes())
         .merge(routing::routes())
         .merge(rules::routes())

@@ -17,8 +17,8 @@ use serde::Deserialize;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::bundle::{Answers, Bundle, uri_of};
-use crate::http::results::changes::parse_changes;
+use crate::http::bundle::{Answers, Bundle};
+use crate::http::results::changes::parse_item_changes;
 use crate::http::results::{ResultParams, first_bytes, invalid};
 use crate::http::send::Receipt;
 use crate::shared::description::ResolvedDescription;
@@ -145,7 +145,7 @@ impl BundleInputs {
         if self.address.seen.contradicts(image)? {
             return Err(alone("the place has another image"));
         }
-        let changes = parse_changes(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
+        let changes = parse_item_changes(&item.query)?;
         let lineage = Inheritance::new(image.image, &image.sender, &image.name, &image.details);
         let is_sealed = !self.pool.seal.is_empty() || image.name == seal::OUTER_NAME;
         let description = match &result {

@@ -14,7 +14,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use heliograph::Description;
-use heliograph::working::worker::{DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
+use heliograph::working::worker::{
+    DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES, may_have_outputs,
+};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -47,7 +49,7 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
         .routes(routes!(send_output))
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub struct ResultParams {
     pub from: String,
     pub to: String,
@@ -64,7 +66,7 @@ struct EarlierOutput {
 }
 
 /// An image of a pool that is about to get its result.
-struct ResultInput {
+pub struct ResultInput {
     view: InboxView,
     place: PoolPlace,
     image: WaitingImage,
@@ -185,14 +187,9 @@ async fn send_output(
     let input = ResultInput::find(caller, name, place, &address).await?;
     let changes = requested.with_body_type(&headers, &notes);
     let image = input.read_body(&gateway, &headers, body, &notes).await?;
-    let lineage = input.lineage();
     let sent = async {
-        let description =
-            lineage.output(&input.place.name, number, &changes, &first_bytes(&image).await?).map_err(invalid)?;
-        let mut submission = input.submission(address, &description, &changes).await?;
-        submission.hide_details(&image, &notes).await.map_err(as_image_failure)?;
-        let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
-        Ok(match submission.send_output(input.place.clone(), number, image).await? {
+        let (submission, description) = input.output(address, number, &changes, &image, &notes).await?;
+        Ok(match submission.send_output(image).await? {
             Some(receipt) => created(&receipt, &description, &notes).into_response(),
             None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
         })
@@ -227,7 +224,7 @@ fn gone(place: InboxSeq) -> Problem {
 }
 
 impl ResultInput {
-    async fn find(
+    pub async fn find(
         caller: Arc<KeyClient>,
         name: String,
         place: u64,
@@ -241,6 +238,28 @@ impl ResultInput {
             return Err(gone(InboxSeq(place)));
         }
         Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
+    }
+
+    /// Whether the cluster may have outputs of an earlier attempt.
+    pub fn may_have_outputs(&self) -> bool {
+        self.image.work.as_ref().is_some_and(may_have_outputs)
+    }
+
+    /// Prepares the output with this number, and describes it.
+    pub async fn output(
+        &self,
+        address: ResultParams,
+        number: usize,
+        changes: &ResultChanges,
+        image: &SpooledImage,
+        notes: &Notes,
+    ) -> Result<(Submission, Description), Problem> {
+        let first = first_bytes(image).await?;
+        let description = self.lineage().output(&self.place.name, number, changes, &first).map_err(invalid)?;
+        let mut submission = self.submission(address, &description, changes).await?;
+        submission.hide_details(image, notes).await.map_err(as_image_failure)?;
+        let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
+        Ok((submission.for_output(self.place.clone(), number), description))
     }
 
     /// Fails unless the image was leased. The cluster accepts new bytes only as the result of a leased image, and would

@@ -95,6 +95,11 @@ impl Submission {
         Submission { input: Some(input), key: None, ..self }
     }
 
+    /// Makes the image a further output of `input`.
+    pub fn for_output(self, input: PoolPlace, number: NonZeroU32) -> Submission {
+        Submission { output: Some(number), ..self.for_result(input) }
+    }
+
     /// Refuses early a path or labels that would be refused once the bytes are here.
     pub async fn check_details(&self) -> Result<(), Problem> {
         if !self.described.is_explicit {
@@ -147,22 +152,9 @@ impl Submission {
         }
     }
 
-    /// As `send`, for a worker's output. `None` if the same one was accepted before.
-    pub async fn send_output(
-        self,
-        input: PoolPlace,
-        number: NonZeroU32,
-        image: SpooledImage,
-    ) -> Result<Option<Receipt>, Problem> {
-        let submission = Submission { output: Some(number), ..self.for_result(input) };
-        match submission.submit(image).await? {
-            Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
-            Err(SendError::Refused { refusal: Refusal::Withdrawn, .. }) => Err(Problem::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "send outputs one by one, in the order of their numbers",
-            )),
-            outcome => Ok(Some(outcome?)),
-        }
+    /// As `send`, after `for_output`. `None` if the same output was accepted before.
+    pub async fn send_output(self, image: SpooledImage) -> Result<Option<Receipt>, Problem> {
+        output_receipt(self.submit(image).await?)
     }
 
     /// Makes an image of a pool its own result. `None` if its bytes must be copied for that.
@@ -264,6 +256,17 @@ impl Submission {
             image = image.input_seen(proof);
         }
         sender.start(image).await
+    }
+}
+
+/// Converts the cluster's answer to an output. `None` if the same one was accepted before.
+pub fn output_receipt(outcome: Result<Receipt, SendError>) -> Result<Option<Receipt>, Problem> {
+    match outcome {
+        Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
+        Err(SendError::Refused { refusal: Refusal::Withdrawn, .. }) => {
+            Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "send outputs in the order of their numbers"))
+        }
+        outcome => Ok(Some(outcome?)),
     }
 }
 

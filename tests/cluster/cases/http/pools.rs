@@ -269,6 +269,65 @@ fn many_images_are_sent_leased_read_and_finished_with_one_request_each() {
 }
 
 #[test]
+fn outputs_of_one_request_arrive_once_and_none_overtakes_a_refused_one() {
+    let cluster = cluster();
+    let gateways = [1, 2].map(|number| gateway(&cluster, number));
+    let turn = AtomicUsize::new(0);
+    let any = |line: &str, body: &[u8]| ask(&gateways[turn.fetch_add(1, Ordering::Relaxed) % 2], line, &[], body);
+    for name in ["pools/detect?retry_after_ms=1", "inboxes/out", "inboxes/out/rules?max_images=4"] {
+        assert!(any(&format!("PUT /v1/{name}"), b"").status < 300);
+    }
+    // The first route waits until the new cluster compares the contents of outputs.
+    cluster.client().change_route("sort", |route| _ = route.add(&RouteRule::to(["out"]))).unwrap();
+    any("POST /v1/images?from=camera&to=detect&name=cat.raw", b"cat");
+    let lease = any("PUT /v1/pools/detect/leases/0000000000000001", b"").json();
+    let inbox = lease["inbox"].as_str().unwrap();
+    let at = |path: &str, body: &[u8]| any(&format!("POST /v1/pools/detect/{path}&inbox={inbox}"), body);
+    let post = |first: u32, body: &[u8]| at(&format!("images/1/outputs?from=model&to=out&first={first}"), body);
+    let send = |first: u32, items: &[(Value, &[u8])]| column(&post(first, &bundle(items)).json()["answers"], "status");
+    let crop = |bytes: &'static str| (json!({}), bytes.as_bytes());
+    let astray = (json!({ "to": "nobody" }), &b"x"[..]);
+    let misnamed = (json!({ "query": "file_name=../x" }), &b"x"[..]);
+    let named = (json!({ "query": "file_name=ear.png&label=line=5", "to": "sort" }), &b"c"[..]);
+
+    post(1, b"crop").fails(400, "JSON list");
+    at("images/1/outputs?from=model&to=out", &bundle(&[crop("a")])).fails(400, "first");
+    for first in [0, 2, 10_001, u32::MAX] {
+        assert_eq!(send(first, &[crop("a"), crop("b")]), json!([422]), "{first}");
+    }
+    assert_eq!(send(1, &[crop("a"), astray.clone(), crop("x")]), json!([201, 404]));
+    assert_eq!(send(1, &[crop("a"), crop("b"), misnamed, crop("x")]), json!([208, 201, 422]));
+    let rest = [crop("b"), named, crop("d"), crop("e"), crop("f")];
+    let mut damaged = bundle(&rest);
+    let length = damaged.len();
+    damaged[length - 3] = b'?';
+    assert_eq!(column(&post(2, &damaged).json()["answers"], "status"), json!([208, 201, 400]));
+    assert_eq!(send(2, &rest[..3]), json!([208, 208, 201]));
+    let full = post(2, &bundle(&rest)).json();
+    assert_eq!(column(&full["answers"], "status"), json!([208, 208, 208, 507]));
+    assert!(full["answers"][3]["detail"].as_str().unwrap().starts_with("output 5: "), "{full}");
+    any("PUT /v1/inboxes/out/rules?max_images=0", b"");
+    assert_eq!(send(2, &rest), json!([208, 208, 208, 201, 201]));
+
+    // The cluster has had each of these numbers, so it would not hold the third back.
+    at("leases/0000000000000001/back?how=failed", b"");
+    let again = any("PUT /v1/pools/detect/leases/0000000000000002?wait_ms=20000", b"").json();
+    assert_eq!(again["image"]["work"]["attempts"], 2);
+    assert_eq!(send(1, &[crop("A"), astray, crop("C")]), json!([201, 404]));
+    assert_eq!(send(1, &[crop("A"), crop("b"), crop("C")]), json!([208, 208, 201]));
+
+    assert_eq!(at("images/1/forward?from=model&to=out", b"").status, 201);
+    assert_eq!(send(4, &[crop("x"), crop("x")]), json!([404]));
+    let images = &any("GET /v1/inboxes/out", b"").json()["images"];
+    let bytes =
+        (1..=images.as_array().unwrap().len()).map(|place| any(&format!("GET /v1/inboxes/out/{place}"), b"").body);
+    assert_eq!(Vec::from_iter(bytes).concat(), b"abcdefACcat");
+    let described =
+        [&images[1]["name"], &images[2]["name"], &images[2]["labels"]["line"], &images[2]["labels"]["output"]];
+    assert_eq!(json!(described), json!(["cat-2.raw", "ear.png", "5", "3"]));
+}
+
+#[test]
 fn no_image_of_a_request_overtakes_one_whose_receiver_is_full() {
     let cluster = cluster();
     let gateway = gateway(&cluster, 1);

@@ -175,6 +175,9 @@ fn pools() -> Vec<Route> {
         route(Sending, "POST /v1/pools/{name}/images/{place}/outputs/{number}")
             .sent_as("POST {pool}/images/4/outputs/1?{pool id}&{way}")
             .body("cat"),
+        route(Sending, "POST /v1/pools/{name}/images/{place}/outputs")
+            .sent_as("POST {pool}/images/4/outputs?{pool id}&{way}&first=2")
+            .body(concat!(r#"[{"bytes": 3, "checksum": "{checksum}"}]"#, "\ncat")),
         route(Sending, "POST /v1/pools/{name}/images/{place}/result")
             .sent_as("POST {pool}/images/4/result?{pool id}&{way}")
             .body("cat"),

@@ -9,6 +9,7 @@ use heliograph::working::worker::ResultChanges;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use crate::http::bundle::uri_of;
 use crate::shared::description::{FileHints, label_pairs};
 use crate::shared::problem::{Notes, Problem};
 
@@ -61,8 +62,13 @@ impl RequestedChanges {
     }
 }
 
+/// Parses the changes in the query of a bundle's item.
+pub fn parse_item_changes(query: &str) -> Result<ResultChanges, Problem> {
+    parse_changes(&uri_of(query, &["file_name", "content_type", "label"])?)
+}
+
 /// Parses the changes in a URI's query.
-pub fn parse_changes(uri: &Uri) -> Result<ResultChanges, Problem> {
+fn parse_changes(uri: &Uri) -> Result<ResultChanges, Problem> {
     let Query(naming) = Query::<NameParams>::try_from_uri(uri)?;
     let mut changes = ResultChanges::default();
     changes.name = naming.file_name;
