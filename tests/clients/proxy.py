@@ -58,7 +58,8 @@ class Exchange(http.server.BaseHTTPRequestHandler):
             self.body = self.rfile.read(self.length)
         return self.body
 
-    def ask(self, without=()):
+    def pass_on(self, body, without=(), length=None):
+        """Returns the connection. With `length`, the gateway waits for more than this body."""
         target = self.server.target
         if target.scheme == "https":
             text = Path(self.server.key_file).read_text()
@@ -68,8 +69,13 @@ class Exchange(http.server.BaseHTTPRequestHandler):
         else:
             link = http.client.HTTPConnection(target.netloc)
         headers = {name: value for name, value in self.headers.items() if name.lower() not in {*HOP_HEADERS, *without}}
-        link.request(self.command, target.path.rstrip("/") + self.path.removeprefix("/under/here"), self.read(), headers)
-        answer = link.getresponse()
+        if length is not None:
+            headers["Content-Length"] = length
+        link.request(self.command, target.path.rstrip("/") + self.path.removeprefix("/under/here"), body, headers)
+        return link
+
+    def ask(self, without=()):
+        answer = self.pass_on(self.read(), without).getresponse()
         return answer.status, {name: value for name, value in answer.getheaders() if name.lower() not in HOP_HEADERS}, answer
 
     def fetch(self, without=()):

@@ -115,6 +115,19 @@ def check_backlog(cluster):
             assert use(cluster, user, port, "drain", name="backlog") == {"result": [data.hex() for data in images]}
 
 
+def check_outputs(cluster):
+    """Each module sends the outputs of a job through each address."""
+    lengths = list(range(1, 21))
+    made = [*(f"{length:02x}" * length for length in lengths), b"end".hex()]
+    for name in "pools/frames", "inboxes/crops":
+        ask(cluster, NODE, "PUT", f"/v1/{name}")
+    for user in USERS:
+        for port in NODE, GATEWAY:
+            assert ask(cluster, NODE, "POST", "/v1/images?from=a&to=frames", {"Content-Type": "image/png"}, json.dumps(lengths).encode())[0] == 201
+            assert use(cluster, user, port, "work_crops", name="frames", to="crops") == {"result": 1}
+            assert use(cluster, user, port, "drain", name="crops") == {"result": made}
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_upgrade_loses_no_path_and_no_label(release, helio, folder, monkeypatch):
     released = require_release(release)
@@ -130,6 +143,7 @@ def test_upgrade_loses_no_path_and_no_label(release, helio, folder, monkeypatch)
             ask(cluster, NODE, "PUT", "/v1/inboxes/gallery")
             check_kept(cluster)
             check_backlog(cluster)
+            check_outputs(cluster)
         cluster.stop([1])
         cluster.helio = helio
         cluster.start()
@@ -137,3 +151,4 @@ def test_upgrade_loses_no_path_and_no_label(release, helio, folder, monkeypatch)
             cluster.run("cluster", "upgraded")
             check_kept(cluster)
             check_backlog(cluster)
+            check_outputs(cluster)

@@ -1,6 +1,6 @@
 // Sends the outcome of a job: its outputs, and then the result that finishes its image.
 
-import { Bundles, type Item } from "./bundles.js";
+import { BATCH_MAX, Bundles, type Item } from "./bundles.js";
 import { type Transport, isFinal } from "./transport.js";
 import { NotGatewayError, HeliographError, ours } from "./errors.js";
 import type { Input } from "./leasing.js";
@@ -10,7 +10,7 @@ import { poolPath } from "./pools.js";
 import { proofQuery } from "./proof.js";
 import { payloadOf } from "./source.js";
 import { pause } from "./time.js";
-import { uploadResult } from "./upload.js";
+import { checked, uploadResult } from "./upload.js";
 
 /** The pauses before a result is offered again. */
 const PAUSE_MS_MIN = 250;
@@ -35,6 +35,8 @@ export class Results {
   readonly #to: string;
   readonly #from: string | undefined;
   readonly #bundles = new Bundles();
+  /** A gateway of 0.6.0 refuses only these. */
+  readonly #outputBundles = new Bundles();
   #defaultFrom: string | undefined;
 
   constructor(pool: string, to: string, from?: string) {
@@ -53,13 +55,20 @@ export class Results {
       const path = poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox });
       await input.transport.json("POST", path + proofQuery(input.facts.proof), { expects: "images" });
     }
-    for (const part of parts) {
-      try {
-        if (!(await this.#send(input, part, stop))) return false;
-      } catch (error) {
-        const { status, message } = ours(error);
-        throw OF_IMAGE.includes(status) || (part.to !== undefined && OF_RECEIVERS.includes(status)) ? new HeliographError(422, message) : error;
+    let sent = 0;
+    let atOnce = BATCH_MAX;
+    while (sent < parts.length) {
+      const outputs = parts.slice(sent, Math.min(sent + atOnce, parts.length - 1));
+      const count = this.#outputBundles.countFitting(outputs.map(({ query, to = "", data }) => ({ query: query + to, data })));
+      if (count > 1) {
+        const accepted = await this.#sendOutputs(input, sent + 1, outputs.slice(0, count));
+        sent += accepted;
+        // As in TCP's slow start, so that a full receiver is not offered all outputs again and again.
+        atOnce = Math.max(2 * accepted, 2);
+        if (accepted === count) continue;
       }
+      if (!(await this.#sendAlone(input, parts[sent]!, stop))) return false;
+      sent++;
     }
     return true;
   }
@@ -97,6 +106,28 @@ export class Results {
     return answers.flatMap(({ status, checksum }, index) =>
       status === 201 && checksum === (checksums[index] ?? checksum) ? results[index]!.input : [],
     );
+  }
+
+  /** One try. Returns how many of the first are accepted; `#sendAlone` finds out what is wrong with the next. */
+  async #sendOutputs({ transport, inbox, facts }: Input, first: number, outputs: readonly Part[]): Promise<number> {
+    const path = poolPath(this.#pool, `/images/${facts.place}/outputs`, { inbox, first, from: await this.#sender(transport), to: this.#to });
+    const payloads = outputs.map(({ data }) => payloadOf(data!));
+    const items = outputs.map(({ query, data, to }, index): Item => ({ query, data, fields: { to, checksum: payloads[index]!.checksum } }));
+    const answers = (await this.#outputBundles.send(transport, path + proofQuery(facts.proof), items)) ?? [];
+    for (const [index, answer] of answers.entries()) {
+      if (answer.status === 201) checked(payloads[index]!, answer);
+      else if (answer.status !== 208) return index;
+    }
+    return answers.length;
+  }
+
+  async #sendAlone(input: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
+    try {
+      return await this.#send(input, part, stop);
+    } catch (error) {
+      const { status, message } = ours(error);
+      throw OF_IMAGE.includes(status) || (part.to !== undefined && OF_RECEIVERS.includes(status)) ? new HeliographError(422, message) : error;
+    }
   }
 
   async #sender(transport: Transport): Promise<string> {

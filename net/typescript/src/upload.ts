@@ -183,7 +183,8 @@ function bodyHeaders({ checksum }: Payload): Record<string, string> {
   };
 }
 
-function checked({ length, checksum }: Payload, receipt: Receipt): Receipt {
+/** Fails if the receipt is for other bytes. */
+export function checked({ length, checksum }: Payload, receipt: Receipt): Receipt {
   if (receipt.bytes === length && receipt.checksum === checksum) return receipt;
   throw new HeliographError(
     0,

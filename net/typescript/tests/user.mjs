@@ -242,6 +242,13 @@ function kindsOf(lastStep) {
 const receiveWith = (handle) => helio.receive(job.name, handle, { forever: false });
 const workWith = (handle, options) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false, ...options });
 
+/** An image is a JSON list of lengths. Each output is filled with its number, and `astray` has no receiver at first. */
+async function cut(image) {
+  const astray = image.attempt === 1 ? job.astray : undefined;
+  const crop = (length, index) => new Output(Buffer.alloc(length, index + 1), { to: index + 1 === astray ? "nobody" : undefined });
+  return new Result(Buffer.from("end"), { outputs: JSON.parse(Buffer.from(await image.bytes())).map(crop) });
+}
+
 async function workOutcomes() {
   const crops = (image) => {
     const buffer = Buffer.from(`1${image.attempt}`);
@@ -516,6 +523,7 @@ const jobs = {
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
   work_outcomes: workOutcomes,
+  work_crops: () => workWith(cut),
   work_by_position: workByPosition,
   work_kinds: workKinds,
   work_hung: workHung,

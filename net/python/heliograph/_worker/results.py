@@ -14,7 +14,7 @@ from .._sending.upload import checked, offer_result
 from .._shared.errors import NotGatewayError, HeliographError, StoppedError
 from .._shared.log import Reminder
 from .._shared.source import Payload, payload_of
-from .._transport.bundle import Bundles, Item
+from .._transport.bundle import ITEMS_MAX, Bundles, Item, Reply
 from .._transport.transport import Transport, is_key_refused
 from .._transport.outage import Outages
 from .job import Job
@@ -38,6 +38,7 @@ class Results:
         self._chosen_sender = sender
         self._sender = sender or pool
         self._bundles = Bundles()
+        self._output_bundles = Bundles()  # a gateway of 0.6.0 refuses only these
         self._full = Reminder()
 
     async def prepare(self, transport: Transport) -> None:
@@ -52,16 +53,21 @@ class Results:
         if not parts:
             path = job.lease.pool.path(f"images/{job.image.place}/done") + proof_of(job.image)
             await transport.json("POST", path, expects="images")
-        for part in parts:
-            try:
-                if not await self._send(transport, job, part, on_wait):
-                    return False
-            except StoppedError:
-                raise
-            except HeliographError as failure:
-                if failure.status in _OF_IMAGE or (part.to is not None and failure.status in _OF_RECEIVERS):
-                    raise HeliographError(422, str(failure)) from failure
-                raise
+        sent = 0
+        at_once = ITEMS_MAX
+        while sent < len(parts):
+            outputs = parts[sent : min(sent + at_once, len(parts) - 1)]
+            count = self._output_bundles.fitting((output.query + (output.to or ""), output.data) for output in outputs)
+            if count > 1:
+                accepted = await self._send_outputs(transport, job, sent + 1, outputs[:count])
+                sent += accepted
+                # As in TCP's slow start, so that a full receiver is not offered all outputs again and again.
+                at_once = max(2 * accepted, 2)
+                if accepted == count:
+                    continue
+            if not await self._send_alone(transport, job, parts[sent], on_wait):
+                return False
+            sent += 1
         return True
 
     def fitting(self, jobs: Sequence[Job]) -> int:
@@ -86,12 +92,26 @@ class Results:
             path = pool.path("batch/results", **{"from": self._sender, "to": self.receivers})
             path += proof_of(*(job.image for job in items))
             reply = await self._bundles.post(transport, path, list(items.values()))
-            for job, receipt in zip(items, reply.answers):
-                if receipt["status"] == 0:
-                    raise HeliographError(0, receipt["detail"])
-                if receipt["status"] == 201:
-                    finished.add(job)
+            finished.update(job for job, status in zip(items, _statuses_of(reply)) if status == 201)
         return finished
+
+    async def _send_outputs(self, transport: Transport, job: Job, first: int, outputs: Sequence[Part]) -> int:
+        """One attempt. Returns how many of the first are accepted; `_send_alone` finds out what is wrong with the next."""
+        route = {"first": first, "from": self._sender, "to": self.receivers}
+        path = job.lease.pool.path(f"images/{job.image.place}/outputs", **route) + proof_of(job.image)
+        items = [Item({"query": output.query, "to": output.to}, output.data) for output in outputs]
+        statuses = _statuses_of(await self._output_bundles.post(transport, path, items))
+        return len(list(takewhile(lambda status: status in (201, 208), statuses)))
+
+    async def _send_alone(self, transport: Transport, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
+        try:
+            return await self._send(transport, job, part, on_wait)
+        except StoppedError:
+            raise
+        except HeliographError as failure:
+            if failure.status in _OF_IMAGE or (part.to is not None and failure.status in _OF_RECEIVERS):
+                raise HeliographError(422, str(failure)) from failure
+            raise
 
     async def _send(self, transport: Transport, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
         if part.data is None:
@@ -147,6 +167,14 @@ class Results:
         allowed = [sender for sender in senders if _allows(rights["send_as"], sender)]
         self._sender = (allowed or senders)[0]
         return bool(allowed) and all(_allows(rights["send_to"], name) for name in to.split(","))
+
+
+def _statuses_of(reply: Reply) -> list[int]:
+    """Fails if a receipt is for other bytes than were sent."""
+    for answer in reply.answers:
+        if answer["status"] == 0:
+            raise HeliographError(0, answer["detail"])
+    return [answer["status"] for answer in reply.answers]
 
 
 def _allows(patterns: Iterable[str], name: str) -> bool:

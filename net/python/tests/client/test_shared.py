@@ -3,6 +3,7 @@
 # ruff: noqa: F403
 from clients.ahead import *
 from clients.history import *
+from clients.outputs import *
 from clients.receiving import *
 from clients.sending import *
 from clients.working import *

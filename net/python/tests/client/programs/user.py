@@ -405,6 +405,18 @@ def work_outcomes():
     return count, [image.origin for image in helio.find(job["to"], content_type="text/*")]
 
 
+def work_crops():
+    """An image is a JSON list of lengths. Each output is filled with its number, and `astray` has no receiver at first."""
+
+    def cut(image):
+        astray = job.get("astray") if image.attempt == 1 else None
+        numbered = enumerate(json.loads(image.read()), 1)
+        crops = [Output(bytes([number % 256]) * length, to="nobody" if number == astray else None) for number, length in numbered]
+        return Result(b"end", outputs=crops)
+
+    return work_with(cut)
+
+
 def work_kinds():
     def last_step(image):
         assert image.read() == b"good"
