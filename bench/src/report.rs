@@ -10,3 +10,4 @@ pub mod numbers;
 pub mod page;
 pub mod progress;
 pub mod shape;
+pub mod spread;

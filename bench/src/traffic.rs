@@ -3,6 +3,7 @@
 pub mod bulk_fill;
 
 pub mod audit;
+pub mod commits;
 pub mod gateway_connection;
 pub mod python;
 pub mod receiving;

@@ -5,9 +5,6 @@
 //! baseline gets the same one for as long: it shows what this machine's disk and scheduler do to any replicated log.
 
 mod baseline;
-mod generator;
-mod intervals;
-mod probes;
 mod report;
 
 use std::io;
@@ -25,8 +22,6 @@ use proto::client::NodeStatus;
 use proto::limits::PROBE_BYTES_MAX;
 
 use self::baseline::Baseline;
-use self::generator::{CommitPlan, CommitService};
-use self::probes::ProbeClient;
 use self::report::{CommitCosts, CommitMeasurement, CommitReport, CommitStep, RequestPath};
 use crate::failure::{BenchError, failed};
 use crate::harness::testbed::{Testbed, TestbedLayout};
@@ -34,6 +29,8 @@ use crate::measure::load::{self, CpuSnapshot};
 use crate::measure::loopback;
 use crate::report::numbers::{at_us, name_of};
 use crate::report::{incidents, output, progress, shape};
+use crate::traffic::commits::generator::{self, CommitPlan, CommitService};
+use crate::traffic::commits::probes::ProbeClient;
 
 /// Single flushes that are timed before and after the steps.
 const FLUSH_SAMPLES: usize = 1000;

@@ -22,9 +22,9 @@ use proto::limits::BLOCK_BYTES;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 
-use super::generator::{CommitReply, CommitService};
 use crate::measure::loopback;
 use crate::report::output::note;
+use crate::traffic::commits::generator::{CommitReply, CommitService};
 
 /// The most that one flush writes.
 const ROUND_BYTES_MAX: usize = 1 << 20;

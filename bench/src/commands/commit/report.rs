@@ -4,12 +4,12 @@ use cluster::Shape;
 use proto::ids::NodeId;
 use serde_json::{Value, json};
 
-use super::generator::{CommitOutcome, CommitPlan};
-use super::intervals;
 use crate::measure::load::CpuLoad;
 use crate::report::chart::{Axis, ChartLine, LineStyle};
 use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{page, shape};
+use crate::traffic::commits::generator::{CommitOutcome, CommitPlan};
+use crate::traffic::commits::intervals;
 
 /// Goals are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
 /// the physical costs.

@@ -18,7 +18,8 @@ use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, LeaderRole};
 use crate::measure::rounds;
 use crate::parallel;
-use crate::report::numbers::{measured_us, print_table, shown};
+use crate::report::numbers::{measured_us, print_table};
+use crate::report::spread::FigureSpread;
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, StreamOutcome, StreamPlan};
 
@@ -186,34 +187,6 @@ impl BuildsStep {
             })
         });
         json!({ "in_flight": self.in_flight, "builds": Value::from_iter(builds) })
-    }
-}
-
-/// The spread of one figure over all turns.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct FigureSpread {
-    median: f64,
-    min: f64,
-    max: f64,
-}
-
-impl FigureSpread {
-    fn new(values: impl Iterator<Item = f64>) -> Option<FigureSpread> {
-        let mut values = Vec::from_iter(values);
-        values.sort_by(f64::total_cmp);
-        let min = *values.first()?;
-        let max = *values.last()?;
-        Some(FigureSpread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
-    }
-
-    fn text(self, decimals: usize) -> String {
-        let [median, min, max] = [self.median, self.min, self.max].map(|value| shown(Some(value), decimals));
-        format!("{median} ({min}-{max})")
-    }
-
-    fn json(self) -> Value {
-        let [median, min, max] = [self.median, self.min, self.max].map(|value| (value * 1e3).round() / 1e3);
-        json!({ "median": median, "min": min, "max": max })
     }
 }
 
