@@ -5,6 +5,7 @@
 
 pub mod ageing;
 pub mod backlog;
+pub mod builds;
 pub mod ceiling;
 pub mod commit;
 pub mod copies;
@@ -17,6 +18,7 @@ pub mod gateway;
 pub mod history;
 pub mod http;
 pub mod images;
+pub mod interfaces;
 pub mod links;
 pub mod node;
 pub mod nodes;

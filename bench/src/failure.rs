@@ -10,7 +10,7 @@ type Cause = Box<dyn Error + Send + Sync>;
 pub enum BenchError {
     /// A library or the system has failed. `step` names the operation, unless the cause is clear without it.
     Step { step: Option<String>, cause: Cause },
-    /// A gateway has answered with neither 200 nor 201.
+    /// A gateway has answered with a status other than 2xx.
     Http { request: String, status_line: String, body: String },
     /// A Python script has ended without printing its result.
     Python { status: ExitStatus, stderr: String },

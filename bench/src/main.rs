@@ -22,8 +22,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
-    ageing, backlog, ceiling, commit, copies, cores, crowd, disk, failover, folders, gateway, history, http, images,
-    links, node, nodes, pipeline, placement, scaling, state, uploads, watch,
+    ageing, backlog, builds, ceiling, commit, copies, cores, crowd, disk, failover, folders, gateway, history, http,
+    images, interfaces, links, node, nodes, pipeline, placement, scaling, state, uploads, watch,
 };
 use crate::failure::{BenchError, failed};
 use crate::report::{output, progress};
@@ -62,6 +62,19 @@ Examples:
   bench images --pool --size 256K                                 16 workers, beside one receiver
   bench images --as-deployed --light-sender --beside old/helio    two builds in turns")]
     Images(images::ImagesArguments),
+    /// Measure every way in and out, as a share of the Rust client's rate
+    #[command(after_help = "\
+Examples:
+  bench interfaces --source .                          all rows, with the modules of this checkout
+  bench interfaces --rows send,inbox --size 4K
+  bench interfaces --rows pool --size 4K --no-share    this row alone, for a profiler")]
+    Interfaces(interfaces::InterfacesArguments),
+    /// Compare two builds with small images, outputs, large images and commits
+    #[command(after_help = "\
+Examples:
+  bench builds --beside old/helio --source . --beside-source old
+  bench builds --beside old/helio --rows 4Kx64,commit-64 --turns 15")]
+    Builds(builds::BuildsArguments),
     /// Measure how long writes stop when a node is killed, frozen or slow
     #[command(after_help = "\
 Examples:
@@ -233,6 +246,8 @@ fn main() -> ExitCode {
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Images(arguments) if arguments.has_turns() => images::builds::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
+        Command::Interfaces(arguments) => interfaces::run(&arguments),
+        Command::Builds(arguments) => builds::run(&arguments),
         Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),

@@ -5,6 +5,7 @@ pub mod bulk_fill;
 pub mod audit;
 pub mod commits;
 pub mod gateway_connection;
+pub mod interfaces;
 pub mod python;
 pub mod receiving;
 pub mod sending;

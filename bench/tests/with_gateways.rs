@@ -34,6 +34,65 @@ fn check_rows(list: &Value, rows: usize, keys: &[&str]) {
     }
 }
 
+/// The flags for the modules. `.ci/run` names a Python with all extras, and a checkout whose TypeScript is compiled.
+fn module_flags() -> Option<(String, String)> {
+    let source = std::env::var("HELIO_BENCH_SOURCE").ok()?;
+    Some((format!("--python {} --source {source}", std::env::var("HELIO_BENCH_PYTHON").ok()?), source))
+}
+
+fn names_in(list: &Value) -> Vec<&str> {
+    list.as_array().unwrap().iter().map(|row| row["row"].as_str().unwrap()).collect()
+}
+
+fn check_spread(spread: &Value) {
+    let [min, median, max] = ["min", "median", "max"].map(|key| spread[key].as_f64().unwrap());
+    assert!(0.0 < min && min <= median && median <= max, "{spread}");
+}
+
+#[test]
+fn images_arrive_through_every_interface() {
+    let flags = module_flags().map_or(String::new(), |(flags, _)| format!(" {flags}"));
+    let result = bench(&format!("interfaces --size 4K --images 5 --in-flight 2 --turns 1 --json{flags}"));
+    assert!(result["shape"]["keys"] == true && result["shape"]["history"] == true, "{result}");
+    let not_run = names_in(&result["not_run"]);
+    let may_be_missing = |row: &&str| ["ftp", "asyncio-", "typescript-"].iter().any(|start| row.starts_with(start));
+    assert!(not_run.iter().all(|row| flags.is_empty() && may_be_missing(row)), "{result}");
+    assert_eq!(names_in(&result["rows"]).len() + not_run.len(), 32);
+    for row in result["rows"].as_array().unwrap() {
+        check_spread(&row["images_per_second"]);
+        if row["row"] != "rust" {
+            check_spread(&row["percent_of_rust"]);
+        }
+    }
+}
+
+#[test]
+fn interface_is_measured_alone_and_one_without_its_interpreter_is_named() {
+    let rows = "--rows rust-outputs,python-send,typescript-work --no-share --python missing --node missing";
+    // So many outputs need a second frame, which has only one.
+    let text = printed(&format!("interfaces {rows} --size 1K --images 201 --turns 1"));
+    for part in ["not run: python-send: missing cannot", "not run: typescript-work: missing cannot", "\nrust-outputs "]
+    {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains("\nrust "), "{text}");
+}
+
+#[test]
+fn two_builds_are_compared_in_every_row() {
+    let helio = std::path::Path::new(env!("CARGO_BIN_EXE_bench")).with_file_name("helio");
+    let flags = module_flags().map_or(String::new(), |(flags, source)| format!(" {flags} --beside-source {source}"));
+    let result = bench(&format!("builds --beside {} --turns 1 --seconds 0.05 --json{flags}", helio.display()));
+    let not_run = names_in(&result["not_run"]);
+    assert_eq!(not_run, if flags.is_empty() { vec!["python-outputs", "typescript-outputs"] } else { Vec::new() });
+    assert_eq!(names_in(&result["rows"]).len() + not_run.len(), 10);
+    for row in result["rows"].as_array().unwrap() {
+        for key in ["ratio", "per_second", "beside_per_second"] {
+            check_spread(&row[key]);
+        }
+    }
+}
+
 #[test]
 fn full_store_turns_over_through_a_restart_and_a_lost_node() {
     let result = bench("ageing --in-memory --store 768M --turnovers 3 --json");

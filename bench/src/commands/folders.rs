@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -10,7 +10,7 @@ use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::{BenchError, failed};
-use crate::harness::programs;
+use crate::harness::programs::{self, finish};
 use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::comparison::RateComparison;
@@ -167,17 +167,6 @@ impl FolderTrials {
         let mut command = Command::new("sync");
         command.arg("--file-system").arg(self.testbed.cluster.folder());
         command
-    }
-}
-
-fn finish(command: &mut Command) -> Result<(), BenchError> {
-    let name = command.get_program().display().to_string();
-    let output = command.stdout(Stdio::null()).output().map_err(failed(&name))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(BenchError::Check(format!("{name} ended with {}: {said}", output.status)))
     }
 }
 

@@ -73,6 +73,7 @@ pub fn write_camera_files(beside: &Path, tokens: &[String]) -> Result<Vec<PathBu
     files.collect()
 }
 
-fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
+/// Writes a new file that only its owner can read.
+pub fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())
 }

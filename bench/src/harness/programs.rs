@@ -1,6 +1,7 @@
-//! Finds the builds of `helio` that a command runs.
+//! Finds the builds of `helio` that a command runs, and runs programs to their end.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use crate::failure::{BenchError, failed};
 
@@ -27,4 +28,20 @@ pub fn builds<'a>(
         return Err(BenchError::Check(format!("--beside: {} is not a file; name a build of `helio`", other.display())));
     }
     Ok([helio(named)?].into_iter().chain(beside).collect())
+}
+
+/// Runs a command, which must succeed, and discards what it prints.
+pub fn finish(command: &mut Command) -> Result<(), BenchError> {
+    output_of(command.stdout(Stdio::null())).map(drop)
+}
+
+/// Runs a command, which must succeed, and returns what it prints.
+pub fn output_of(command: &mut Command) -> Result<String, BenchError> {
+    let name = command.get_program().display().to_string();
+    let output = command.output().map_err(failed(&name))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    Err(BenchError::Check(format!("{name} ended with {}: {}", output.status, said.trim_end())))
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::threads::ThreadTimes;
 use crate::failure::{BenchError, failed};
-use crate::harness::names::RunNames;
+use crate::harness::names::{InboxKind, RunNames};
 use crate::report::numbers::round;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,6 +47,22 @@ pub fn receivers(
     } else {
         Ok(names)
     }
+}
+
+/// Registers `count` ordered inboxes for each of these roles of the leader. Builds that are compared use the same role.
+pub fn register_for_roles(
+    options: &Options,
+    count: usize,
+    roles: &[LeaderRole],
+) -> Result<Vec<Vec<String>>, BenchError> {
+    let names = RunNames::fixed(options)?;
+    let mut client = Client::new(options.clone()).map_err(failed("client"))?;
+    let of_role = |role: &LeaderRole| receivers(&mut client, &names, count, Some(*role));
+    let receivers: Vec<Vec<String>> = roles.iter().map(of_role).collect::<Result<_, _>>()?;
+    for name in receivers.iter().flatten() {
+        names.register(name, InboxKind::Ordered)?;
+    }
+    Ok(receivers)
 }
 
 /// The leader, and the frames between its core 0 and other nodes so far.

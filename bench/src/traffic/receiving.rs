@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use heliograph::{Inbox, Options, Worker};
+use heliograph::{Delivery, Inbox, Options, Worker};
 
 use super::audit::{ArrivalTally, DeliveryAudit};
 use super::sending::SendTotals;
@@ -28,9 +28,19 @@ impl InboxReader {
         timeout: Duration,
         on_image: impl FnOnce(&str, &[u8]) -> Result<T, BenchError>,
     ) -> Result<Option<T>, BenchError> {
+        self.next_delivery(timeout, |delivery| on_image(&delivery.head.name, &delivery.bytes))
+    }
+
+    /// As `next`, with the image's details.
+    pub fn next_delivery<T>(
+        &mut self,
+        timeout: Duration,
+        on_image: impl FnOnce(Delivery) -> Result<T, BenchError>,
+    ) -> Result<Option<T>, BenchError> {
         let Some(delivery) = self.inbox.receive(timeout).map_err(failed(&self.name))? else { return Ok(None) };
-        let found = on_image(&delivery.head.name, &delivery.bytes)?;
-        self.inbox.acknowledge(delivery.head.seq).map(|()| Some(found)).map_err(failed(&self.name))
+        let place = delivery.head.seq;
+        let found = on_image(delivery)?;
+        self.inbox.acknowledge(place).map(|()| Some(found)).map_err(failed(&self.name))
     }
 
     /// Takes this many images. `is_right` also gets the number of each, from 0.

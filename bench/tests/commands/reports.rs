@@ -88,6 +88,11 @@ fn bad_arguments_are_refused_before_a_node_starts() {
     check_failure(&mut bench(dir.path(), "commit --html a --interval-log missing/b"), 1, "missing/b");
     assert!(!dir.path().join("a").exists());
     for (words, text) in [
+        ("interfaces --size 4K,0", "--size"),
+        ("interfaces --size 5M --images 1000", "at most 409 images"),
+        ("interfaces --seconds 1m", "raise --turns"),
+        ("interfaces --source missing", "name the top of a checkout"),
+        ("builds --beside missing", "missing is not a file"),
         ("scaling --size 0", "--size"),
         ("uploads --size 1K,0", "--size"),
         ("scaling --bandwidth 20Mbit --seconds 0", "--seconds 1 or more"),

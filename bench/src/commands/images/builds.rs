@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::counts::KernelCounters;
 use super::{ImagesArguments, plan, read_images, start};
 use crate::failure::{BenchError, failed};
-use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, LeaderRole};
@@ -100,14 +99,8 @@ fn light_plan(heavy: &StreamPlan, receiver: &str) -> StreamPlan {
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, BenchError> {
         let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
-        let names = RunNames::fixed(&testbed.options)?;
-        let mut client = testbed.client()?;
         let roles = arguments.leader.map_or_else(|| LeaderRole::value_variants().to_vec(), |role| vec![role]);
-        let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
-        let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
-        for name in receivers.iter().flatten() {
-            names.register(name, InboxKind::Ordered)?;
-        }
+        let receivers = leader::register_for_roles(&testbed.options, arguments.receivers.max(1) + 1, &roles)?;
         Ok(Build { program, testbed, receivers })
     }
 
