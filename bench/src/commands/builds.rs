@@ -30,8 +30,8 @@ const RECORD_BYTES: usize = 150;
 const OUTPUTS_MIN: u64 = 10;
 const OUTPUTS_MAX: u64 = 100_000;
 const FRAMES_IN_FLIGHT: usize = 64;
-/// Added to a turn in which no image was sent.
-const CONNECT_TIME: Duration = Duration::from_secs(3);
+/// For a second try of a turn in which no image was accepted.
+const LONG_WARM_UP: Duration = Duration::from_secs(3);
 
 /// `bench builds`. Starts three nodes of each build, with keys and history. Exit code 1 if an image was lost, changed,
 /// or came twice.
@@ -231,16 +231,19 @@ impl Build {
         Ok(Build { program: program.to_owned(), interfaces, inboxes: inboxes.concat() })
     }
 
+    /// The warm-up is part of the same stream, so that the senders connect before the measurement.
     fn images(&self, plan: &StreamPlan) -> Result<f64, BenchError> {
-        let options = &self.interfaces.site.testbed.options;
-        stream::warm_up(options, plan)?.check()?;
-        let outcome = stream::run(options, plan)?;
-        outcome.audit.check()?;
-        match outcome.rate() {
-            Some(rate) => Ok(rate),
-            // On a busy machine, a short turn may end before its senders have connected.
-            None => stream::rate(options, &StreamPlan { duration: plan.duration + CONNECT_TIME, ..plan.clone() }),
+        // On a busy machine, a short turn may end before its senders have connected.
+        for warm_up in [plan.duration / 4, LONG_WARM_UP] {
+            let longer = StreamPlan { duration: warm_up + plan.duration, ..plan.clone() };
+            let outcome = stream::run(&self.interfaces.site.testbed.options, &longer)?;
+            outcome.audit.check()?;
+            let measured = &outcome.times[outcome.times.partition_point(|time| *time <= warm_up)..];
+            if let Some(last) = measured.last() {
+                return Ok(measured.len() as f64 / (*last - warm_up).as_secs_f64());
+            }
         }
+        Err("no image was accepted in a turn: raise --seconds".into())
     }
 
     /// The first turn finds the `count` of outputs that this build makes in `duration`.
