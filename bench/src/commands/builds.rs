@@ -180,7 +180,7 @@ fn measure(arguments: &BuildsArguments, builds: &mut [Build; 2], row: BuildsRow)
             let rate = match row.load() {
                 RowLoad::Images { bytes, in_flight, senders } => {
                     let plan = StreamPlan::new(stream::noise(16, bytes), &[&inbox], in_flight, duration);
-                    build.images(&StreamPlan { senders, ..plan })
+                    build.images(&StreamPlan { senders, connects_first: true, ..plan })
                 }
                 RowLoad::Outputs(interface) => build.outputs(interface, &inbox, duration, &mut outputs[at]),
                 RowLoad::Commits { in_flight } => build.commits(CommitPlan { in_flight, rate: None, duration }),
@@ -231,9 +231,9 @@ impl Build {
         Ok(Build { program: program.to_owned(), interfaces, inboxes: inboxes.concat() })
     }
 
-    /// The warm-up is part of the same stream, so that the senders connect before the measurement.
+    /// The warm-up is part of the same stream, so that it opens the sessions that are measured.
     fn images(&self, plan: &StreamPlan) -> Result<f64, BenchError> {
-        // On a busy machine, a short turn may end before its senders have connected.
+        // On a busy machine, a short turn may end before its first image.
         for warm_up in [plan.duration / 4, LONG_WARM_UP] {
             let longer = StreamPlan { duration: warm_up + plan.duration, ..plan.clone() };
             let outcome = stream::run(&self.interfaces.site.testbed.options, &longer)?;

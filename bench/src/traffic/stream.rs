@@ -61,6 +61,8 @@ pub struct StreamPlan {
     /// Senders pause while this many images are not received yet, beyond twice those in flight. Waiting images take
     /// space from the history of a cluster's users.
     pub backlog_max: Option<usize>,
+    /// Whether the clock starts only when all senders have connected. Many of them can take longer than a short turn.
+    pub connects_first: bool,
 }
 
 impl StreamPlan {
@@ -76,6 +78,7 @@ impl StreamPlan {
             keys: None,
             remote: None,
             backlog_max: None,
+            connects_first: false,
         }
     }
 }
@@ -208,10 +211,17 @@ pub fn run_addressed(
     timed: Duration,
     address: Addressing<'_>,
 ) -> Result<StreamOutcome, BenchError> {
+    let connect_early = |number| if plan.connects_first { connect(options, number).map(Some) } else { Ok(None) };
+    let senders = parallel::map(0..plan.senders, connect_early)?;
     let stream = StreamState { options, plan, address, backlog: BacklogLimit::new(plan), begin: Instant::now(), timed };
     let receive = |is_over: &AtomicBool| parallel::map(&plan.receivers, |name| stream.receive(name, is_over));
-    let (received, sent) = parallel::beside(receive, || parallel::map(0..plan.senders, |number| stream.send(number)))?;
+    let send = || parallel::map(senders.into_iter().enumerate(), |(number, sender)| stream.send(number, sender));
+    let (received, sent) = parallel::beside(receive, send)?;
     Ok(judge(sent, &received))
+}
+
+fn connect(options: &Options, number: usize) -> Result<Sender, BenchError> {
+    Sender::connect(options.clone(), &format!("bench-{number}")).map_err(BenchError::from_cause)
 }
 
 fn judge(sent: Vec<SenderResult>, received: &[ReceiverResult]) -> StreamOutcome {
@@ -241,10 +251,9 @@ fn judge(sent: Vec<SenderResult>, received: &[ReceiverResult]) -> StreamOutcome 
 }
 
 impl StreamState<'_> {
-    fn send(&self, number: usize) -> Result<SenderResult, BenchError> {
+    fn send(&self, number: usize, connected: Option<Sender>) -> Result<SenderResult, BenchError> {
         let plan = self.plan;
-        let sender =
-            Sender::connect(self.options.clone(), &format!("bench-{number}")).map_err(BenchError::from_cause)?;
+        let sender = connected.map_or_else(|| connect(self.options, number), Ok)?;
         let mut submissions = (0u64..).map_while(|turn| Some((turn, self.wait_until_due(turn)?))).map(|(turn, due)| {
             let content = (turn as usize + number) % plan.contents.len();
             let receiver = (turn as usize + number) % plan.receivers.len();
