@@ -3232,6 +3232,7 @@ impl<'a> WaitingImage<'a> {
   pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 16;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
   pub const VT_WORK: ::flatbuffers::VOffsetT = 20;
+  pub const VT_LAST_OUTPUT: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3245,6 +3246,7 @@ impl<'a> WaitingImage<'a> {
     let mut builder = WaitingImageBuilder::new(_fbb);
     builder.add_accepted_ms(args.accepted_ms);
     builder.add_seq(args.seq);
+    if let Some(x) = args.last_output { builder.add_last_output(x); }
     if let Some(x) = args.work { builder.add_work(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.name { builder.add_name(x); }
@@ -3319,6 +3321,13 @@ impl<'a> WaitingImage<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Work>>(WaitingImage::VT_WORK, None)}
   }
+  #[inline]
+  pub fn last_output(&self) -> Option<u32> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(WaitingImage::VT_LAST_OUTPUT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WaitingImage<'_> {
@@ -3336,6 +3345,7 @@ impl ::flatbuffers::Verifiable for WaitingImage<'_> {
      .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Work>>("work", Self::VT_WORK, false)?
+     .visit_field::<u32>("last_output", Self::VT_LAST_OUTPUT, false)?
      .finish();
     Ok(())
   }
@@ -3350,6 +3360,7 @@ pub struct WaitingImageArgs<'a> {
     pub damaged: bool,
     pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
     pub work: Option<::flatbuffers::WIPOffset<Work<'a>>>,
+    pub last_output: Option<u32>,
 }
 impl<'a> Default for WaitingImageArgs<'a> {
   #[inline]
@@ -3364,6 +3375,7 @@ impl<'a> Default for WaitingImageArgs<'a> {
       damaged: false,
       details: None,
       work: None,
+      last_output: None,
     }
   }
 }
@@ -3410,6 +3422,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingImageBuilder<'a, 'b, A
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Work>>(WaitingImage::VT_WORK, work);
   }
   #[inline]
+  pub fn add_last_output(&mut self, last_output: u32) {
+    self.fbb_.push_slot_always::<u32>(WaitingImage::VT_LAST_OUTPUT, last_output);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingImageBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WaitingImageBuilder {
@@ -3440,6 +3456,7 @@ impl ::core::fmt::Debug for WaitingImage<'_> {
       ds.field("damaged", &self.damaged());
       ds.field("details", &self.details());
       ds.field("work", &self.work());
+      ds.field("last_output", &self.last_output());
       ds.finish()
   }
 }

@@ -235,6 +235,30 @@ fn outputs_wait_in_order_for_a_receiver_that_is_full_again_and_again() {
     assert_eq!(received.concat(), Vec::from_iter(0..=40));
 }
 
+/// Giving an image back untouched counts no attempt, so only the cluster knows of its outputs.
+#[test]
+fn no_output_overtakes_a_refused_one_after_a_worker_was_stopped() {
+    let fixture = Fixture::new();
+    fixture.route("line", "review");
+    fixture.shoot("detect");
+    let mut worker = fixture.worker("detect", "review");
+    let job = worker.take(TIMEOUT).unwrap().unwrap();
+    let sender = heliograph::Sender::connect(fixture.options(), "stopped").unwrap();
+    let place = proto::pools::PoolPlace { name: "detect".to_owned(), inbox: job.head.inbox, place: job.head.seq };
+    for (crop, number) in "abc".bytes().zip(1..) {
+        let output = heliograph::Image::from_bytes(vec![crop], "crop").to(["review"]);
+        sender.send(output.output_of(place.clone(), number.try_into().unwrap())).unwrap();
+    }
+    worker.give_back(&job).unwrap();
+    let job = worker.take(TIMEOUT).unwrap().unwrap();
+    assert_eq!(job.attempt, 1);
+    let output = |crop| Output::new(vec![crop]).to([if crop == b'B' { "nobody" } else { "review" }]);
+    let outcome = "ABCDE".bytes().map(output).fold(Outcome::result(b".".to_vec()), Outcome::output);
+    assert_ne!(worker.finish(&job, outcome).unwrap(), Ending::Done);
+    let count = fixture.waiting("review") as usize;
+    assert_eq!(fixture.received("review", count).concat(), b"abcA");
+}
+
 /// In the last attempts the cluster has had the number of each output, so the worker itself must hold them back.
 #[test]
 fn no_output_overtakes_a_refused_one_in_any_attempt() {

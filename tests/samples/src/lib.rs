@@ -633,6 +633,7 @@ fn waiting_image() -> WaitingImage {
         accepted_ms: 1_763_803_380_000,
         is_damaged: true,
         work: None,
+        last_output: None,
     }
 }
 

@@ -556,6 +556,7 @@ fn piece(seq: u64) -> PeekedChunk {
         accepted_ms: 0,
         is_damaged: false,
         work: None,
+        last_output: None,
     };
     PeekedChunk { offset: 0, entry, placed: PlacedImage { inbox: InboxId(1), image }, next: None }
 }

@@ -30,8 +30,8 @@ pub struct Job {
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,
-    /// See `may_have_outputs`.
-    pub(crate) may_have_outputs: bool,
+    /// See `outputs_in_doubt`.
+    pub(crate) outputs_in_doubt: u32,
     /// Identifies the image, in case a restore has put another at its place.
     pub(crate) proof: ImageProof,
     /// See `LeaseGrant::expiry_costs_no_attempt`.
@@ -55,10 +55,11 @@ impl Job {
     }
 }
 
-/// Whether an earlier attempt is known, which may have sent outputs. The present ones must then go one at a time: the
-/// cluster lets an output overtake a refused one if it has had an output of that number before.
-pub fn may_have_outputs(work: &WorkStatus) -> bool {
-    work.attempts > 1 || !work.reason.is_empty()
+/// No output may be sent while one up to this number is under way. The cluster holds outputs back behind a refused one
+/// only if it has had none of that number, which an earlier attempt may have sent.
+pub fn outputs_in_doubt(image: &WaitingImage) -> u32 {
+    let has_failed = image.work.as_ref().is_some_and(|work| work.attempts > 1 || !work.reason.is_empty());
+    image.last_output.unwrap_or(if has_failed { u32::MAX } else { 0 })
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.
@@ -128,7 +129,8 @@ pub(super) fn jobs_of(pool: PoolId, grant: LeaseGrant) -> Vec<Job> {
 
 fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_no_attempt: bool) -> Job {
     let proof = ImageProof::from_image(&image);
-    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
+    let outputs_in_doubt = outputs_in_doubt(&image);
+    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work, .. } = image;
     let inbox = pool.inbox;
     let receivers = Vec::new();
     let index = LogIndex(0);
@@ -136,7 +138,7 @@ fn job_of(pool: PoolId, LeasedImage { lease, image }: LeasedImage, expiry_costs_
     Job {
         head,
         is_suspect: work.as_ref().is_some_and(WorkStatus::is_suspect),
-        may_have_outputs: work.as_ref().is_some_and(may_have_outputs),
+        outputs_in_doubt,
         attempt: work.map_or(1, |work| work.attempts),
         accepted_ms,
         lease,

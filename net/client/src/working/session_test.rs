@@ -26,6 +26,7 @@ fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> LeaseGrant {
         accepted_ms: 0,
         is_damaged: false,
         work: None,
+        last_output: None,
     };
     let images = leases.into_iter().map(|lease| LeasedImage { lease, image: image(lease) }).collect();
     LeaseGrant { images, lease_ms, is_over: false, expiry_costs_no_attempt: true }

@@ -21,6 +21,8 @@ use crate::working::worker::{Fault, Job};
 pub(crate) struct OutcomeUpload {
     /// The outputs, by their numbers.
     outputs: BTreeMap<usize, OutputImage>,
+    /// See `outputs_in_doubt`.
+    outputs_in_doubt: u32,
     window: OutputWindow,
     result: Option<Image>,
 }
@@ -70,10 +72,11 @@ impl OutcomeUpload {
                 .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
             outputs.insert(number, OutputImage { image: image.input_seen(job.proof), length: output.bytes.0.length() });
         }
-        let window = OutputWindow::new(if job.may_have_outputs { 1 } else { OUTPUTS_AT_ONCE_MAX });
+        let window = OutputWindow::new(OUTPUTS_AT_ONCE_MAX);
+        let outputs_in_doubt = job.outputs_in_doubt;
         let changes = &outcome.changes;
         let result = match &outcome.body {
-            ResultBody::Nothing => return Ok(OutcomeUpload { outputs, window, result: None }),
+            ResultBody::Nothing => return Ok(OutcomeUpload { outputs, outputs_in_doubt, window, result: None }),
             ResultBody::Result(bytes) => {
                 let first = first_bytes(bytes, "result")?;
                 views.describe(Image::new(bytes.0.clone()).result_of(place), |input| input.result(changes, &first))
@@ -89,9 +92,12 @@ impl OutcomeUpload {
             }
         };
         match result {
-            Ok(image) => {
-                Ok(OutcomeUpload { outputs, window, result: Some(image.input_seen(job.proof).to(&settings.receivers)) })
-            }
+            Ok(image) => Ok(OutcomeUpload {
+                outputs,
+                outputs_in_doubt,
+                window,
+                result: Some(image.input_seen(job.proof).to(&settings.receivers)),
+            }),
             // The image's own labels already reach the limit, so another attempt cannot help.
             Err(error) if *changes == ResultChanges::default() => {
                 Err(Fault::Rejected(format!("its result has no room for the label `input`: {error}")))
@@ -128,6 +134,7 @@ impl OutcomeUpload {
         let mut first_error = None;
         loop {
             while self.window.has_room()
+                && started.front().is_none_or(|(first, _, _)| *first > self.outputs_in_doubt as usize)
                 && let Some(number) = unsent.pop_front()
             {
                 let OutputImage { image, length } = self.outputs[&number].clone();

@@ -29,7 +29,7 @@ use crate::sending::sender::{AsyncSender, PendingImage};
 use crate::working::background::SharedSession;
 pub use crate::working::content_type::{TYPE_BYTES, content_type_of};
 use crate::working::job::LeaseGrant;
-pub use crate::working::job::{Ending, Fault, Job, may_have_outputs};
+pub use crate::working::job::{Ending, Fault, Job, outputs_in_doubt};
 use crate::working::job_guard::JobGuard;
 pub use crate::working::lineage::{DescribeError, INPUT_LABEL, Inheritance, OUTPUTS_MAX, REMOVE_KEY, ResultChanges};
 pub use crate::working::outcome::{Outcome, Output};

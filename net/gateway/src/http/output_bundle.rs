@@ -118,9 +118,11 @@ async fn send_outputs(
 impl OutputUpload {
     /// Sends at least the first item. An error is that of the first one without an answer.
     async fn send(&mut self, items: &[OutputItem]) -> Result<(), Problem> {
-        let at_once = if self.input.may_have_outputs() { 1 } else { items.len() };
+        let in_doubt =
+            (self.next_number()..).zip(items).filter(|(number, _)| *number <= self.input.outputs_in_doubt() as usize);
+        let (alone, rest) = items.split_at(in_doubt.count());
         let until = Instant::now() + BUNDLE_IMAGE_TIMEOUT;
-        for together in items.chunks(at_once) {
+        for together in alone.chunks(1).chain([rest]) {
             let sent = self.send_together(together).await;
             sent.map_err(|problem| problem.context(&format!("output {}", self.next_number())))?;
             if self.bundle.has_spilled || Instant::now() > until {

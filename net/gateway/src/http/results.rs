@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use heliograph::Description;
 use heliograph::working::worker::{
-    DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES, may_have_outputs,
+    DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES, outputs_in_doubt,
 };
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
@@ -240,9 +240,9 @@ impl ResultInput {
         Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
-    /// Whether the cluster may have outputs of an earlier attempt.
-    pub fn may_have_outputs(&self) -> bool {
-        self.image.work.as_ref().is_some_and(may_have_outputs)
+    /// Outputs up to this number must be sent one at a time.
+    pub fn outputs_in_doubt(&self) -> u32 {
+        outputs_in_doubt(&self.image)
     }
 
     /// Prepares the output with this number, and describes it.

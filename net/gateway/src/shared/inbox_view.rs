@@ -317,6 +317,7 @@ pub fn to_waiting_image(found: &FoundImage) -> WaitingImage {
         accepted_ms: found.accepted_ms,
         is_damaged: found.is_damaged,
         work,
+        last_output: None,
     }
 }
 

@@ -299,6 +299,7 @@ impl State {
             accepted_ms: u64::from(entry.accepted_s) * 1000,
             is_damaged: self.images.is_damaged(entry.owner),
             work: self.leases.work_at((inbox, seq)),
+            last_output: self.leases.get((inbox, seq)).map(|attempted| attempted.outputs),
         }
     }
 
