@@ -219,6 +219,8 @@ impl<'a> Family<'a> {
 
     /// Returns what to look up for the members that this round has taken.
     fn end_round(&mut self) -> Vec<LookupKey> {
+        // With more than `KEYS_MAX` keys, the next round reads all rows. So does every round in files of 0.4.0, whose
+        // filter has no keys.
         let mut keys = BTreeSet::new();
         for member in self.members.iter().filter(|it| it.taken_in == Some(self.round)) {
             if self.taken_keys.add(member) && keys.len() <= KEYS_MAX {

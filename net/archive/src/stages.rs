@@ -73,6 +73,8 @@ pub fn pictures(stages: &[PictureStage]) -> Vec<usize> {
                 union(&mut roots, at, original);
             }
         }
+        // Rows without an original are joined by the label `input`, but only if exactly one earlier row has that id and
+        // these bytes. If a restore has left two, the label could mean either.
         let inputs = earlier(stages, stage, stage.input);
         if inputs.len() == 1
             && stages[inputs.start].modified == stage.modified
@@ -99,6 +101,7 @@ pub fn newest(stages: &[PictureStage], pictures: &[usize], may_count: impl Fn(us
             }
         }
     }
+    // If two stages of one second were not made from each other, the higher place is the later one.
     let rank = |at: usize| (stages[at].accepted_s, !is_source[at], stages[at].place);
     let mut newest = vec![None; stages.len()];
     for at in candidates {

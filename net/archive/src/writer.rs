@@ -82,6 +82,7 @@ impl BatchWriter {
         let refused = wanted.iter().filter(|(row, _)| is_refused(&answered, row));
         note_present(store, &Vec::from_iter(refused.copied()), &mut answered)?;
         if wanted.iter().any(|(row, _)| is_refused(&answered, row)) {
+            // The listing has shown that the refused images have no object, so their rows are removed.
             let rest = index_of(wanted.iter().map(|(row, _)| row).filter(|row| !is_refused(&answered, row)), digest, 1);
             let first = index.map(|file| file.name);
             outcome = outcome.and(store.put(rest.as_slice()).and_then(|()| store.delete(first.as_slice())));
@@ -114,6 +115,9 @@ impl BatchWriter {
             if failures.is_empty() {
                 return Ok(());
             }
+            // Without a canary, even a single bad image counts as an outage, and waits in its pool. The archiver's next
+            // batch is larger and tries the new images first, so that one of them can become the canary. Index files
+            // and erasure lists have no canary.
             if !self.canary_passes(store) {
                 return Err(failures.swap_remove(0).1);
             }
@@ -165,6 +169,7 @@ impl BatchWriter {
                 return Ok(false);
             }
             store.put(index_of([&image.0].into_iter(), digest, 0).as_slice())?;
+            // A bucket with versions keeps each of these uploads as a further version of the image.
             store.put(&[object_of(&image)])?;
             self.remove_erased(store, slice::from_ref(&image)).map(|_| true)
         };

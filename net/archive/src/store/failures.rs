@@ -33,6 +33,9 @@ const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSI
 const STORE: &str = "check the store, and any proxy before it";
 const TOO_LARGE: &str = "raise the size limit of the store or its proxy, such as nginx's client_max_body_size";
 
+// The rows for Amazon S3, Ceph and Garage follow their documentation. A command that gives up exits with 4 after an
+// outage, and with 3 after a fault of the set-up; an archiver that already runs with --follow waits out both. A refusal
+// fails or skips that one image, and makes merges smaller.
 /// The first row that matches the response's error code, its status, or the status's first digit applies.
 #[rustfmt::skip]
 const TABLE: &[(&str, &[StoreVerb], FailureClass, &str)] = &[

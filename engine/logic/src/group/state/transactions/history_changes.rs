@@ -107,6 +107,7 @@ impl HistoryTransaction<'_> {
             }
             HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
                 let owners = self.owners_of(originals, takes_derived)?;
+                // The client still names every member that it knows, since `salvage` may have only the records.
                 // Derived images are erased before their source, so that a repeated request still finds what is left.
                 for &owner in owners.iter().rev() {
                     if self.steps_left() > 0 && self.state.images.get(owner).is_some() {

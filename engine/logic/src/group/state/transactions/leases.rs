@@ -1,6 +1,10 @@
 //! Applies the records about pools: leases images to workers, renews leases, and finishes images. `pools` describes the
 //! stages of an image.
 
+// A record changes at most `PLACES_MAX` images, or one request would stall every node. `Done` finishes an image that
+// was leased, even if another worker has it by now, but never a fresh one, which would delete unseen work. Failed and
+// dispatched images count towards the limits like fresh ones, so broken workers cause backpressure.
+
 use std::time::Duration;
 
 use proto::audit::Author;

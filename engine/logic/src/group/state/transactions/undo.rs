@@ -42,6 +42,7 @@ pub(super) fn has_returned(state: &State, at: InboxPlace) -> bool {
     }
     let waiting = state.inboxes.places().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
     let retained = state.history.table().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
+    // A repetition that comes too late to be found here is refused.
     let newest = waiting.rev().take(REPETITION_SEARCH_MAX).chain(retained.rev().take(REPETITION_SEARCH_MAX));
     newest.map(LogIndex).any(|record| state.images.at(record).id == returned_image_id(record, place))
 }
@@ -84,6 +85,8 @@ pub(super) fn untouched_result(
     let decided_at = state.history.received_at(place);
     let results = images.results_of(input).map(|record| (record, images.at(record)));
     let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.accepted_at) == decided_at);
+    // The cluster forgets a result that no inbox has any more. An undo that names none then only returns the image, as
+    // a replay would.
     let Some((record, result)) = own.max_by_key(|(record, _)| *record) else {
         return named.map_or(Ok(None), |_| Err(too_late("what was sent on has been received or deleted")));
     };

@@ -93,6 +93,8 @@ impl State {
         let length = self.images.length_of(record);
         let seals = self.seals_to_share(name, receivers)?;
         for receiver in receivers {
+            // If a route has the receiver's name, a replay still reaches only the inbox. That bypasses the route, which
+            // only an administrator may do, or a replay from that same inbox.
             if forward.is_send_only && receiver != &**name {
                 self.check_replay_target(&self.sessions.sender_of(session), receiver)?;
             }
@@ -339,6 +341,8 @@ impl State {
 
     /// The digest of the receivers' public keys, if they all have the same key as the inbox `name`.
     fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, Rejection> {
+        // The keys are compared as they are now. An image that is older than its inbox's key is forwarded as it was
+        // accepted.
         let seal = self.inboxes.seal_of(name);
         if let Some(other) =
             receivers.iter().find(|other| self.inboxes.inbox_of(other).is_some() && self.inboxes.seal_of(other) != seal)
