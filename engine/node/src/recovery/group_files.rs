@@ -1,5 +1,9 @@
 //! Reads the files of the consensus group, for a start and for the forecast of a start.
 
+// A start loads a row for each stored image. A node reads most of its chunk files only after it has joined the others
+// again. On hard disks that costs seeks for each file of the fullest drive, so several small drives start sooner than
+// one large one. `bench backlog --starts` measures a start.
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};

@@ -3,6 +3,8 @@
 //!
 //! If none answers, the node tries to form the cluster. That is safe: an existing cluster would not admit the node.
 
+// An existing, empty data directory may be an unmounted volume, so even this start refuses it without `--new`.
+
 use std::thread;
 use std::time::{Duration, Instant};
 

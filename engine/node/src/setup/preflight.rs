@@ -1,6 +1,9 @@
 //! Preflight checks of a configuration against this machine, for a start and for `helio doctor`. They do not read the
 //! log.
 
+// If an address is already in use, stop the program that has the port, or change `client`, `peer` or `http`. Unlike the
+// number of cores, `flush` and the CPUs in `cpus` may change at any start.
+
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 

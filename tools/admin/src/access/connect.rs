@@ -1,5 +1,9 @@
 //! Builds client options from the flags of a command, and monitors the command for stalls.
 
+// Once a session is open, it learns the other nodes from the ring, and so outlives the nodes at the user's addresses.
+// New sessions and the next start still need one of those. Likewise, a link that was given only removed addresses fails
+// at the latest when its own cluster restarts.
+
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};

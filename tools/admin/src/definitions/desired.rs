@@ -1,5 +1,10 @@
 //! Parses a file of definitions. It refuses every mistake that shows without a cluster.
 
+// `[route.NAME]` has `default`, a list of inboxes. A rule has `to` and the conditions of `helio route add`; its times
+// should name a time zone. A rule without a `number` is added unless the route has an equal one. The name of a table
+// needs quotes if it contains `.` or `@`. A `[[key]]` only changes a key that was made before: the file cannot make
+// one.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 

@@ -2,6 +2,10 @@
 //!
 //! No secret may get here: a link's `key` and `access` are such. A key's id is a hash, which admits nobody.
 
+// A revoked client key is left out, unless a file has revoked it. A new cluster refuses it either way. If a file gives
+// rights to a revoked key, it stays revoked and all else is applied. The command warns until the file says `revoked =
+// true`, and also ends with code 3 if the cluster no longer lists the key.
+
 use std::fmt::Write;
 
 use heliograph::files::file_name::printable;

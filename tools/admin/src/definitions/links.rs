@@ -2,6 +2,9 @@
 //!
 //! An export has all that a link needs but its key file. So a rebuild does not wait for a cluster that is away.
 
+// Only a new link needs its key file. A known link that should get another cluster or key file stays as it is until
+// `helio link reset`.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,6 +5,13 @@
 //! `session_idle_seconds`, so a journal also records what was accepted. That leaves the image that was under way when a
 //! run ended, if the next run comes after its key is forgotten: see `has_arrived`.
 
+// Each image costs a connection, two commits, and a session that stays for `session_idle_seconds`. If the journal is
+// lost, `--append` continues, and the images that the cluster still remembers do not arrive twice.
+//
+// Images keep their sender and name, and in a salvage also their origin, path, time and labels. A salvage registers a
+// missing inbox with its public key, and a pool with its rules for leases and attempts. Leased and failed images get
+// all their attempts again. A migration seals the images of a receiver that has a public key in the new cluster.
+
 use std::path::Path;
 use std::sync::Arc;
 

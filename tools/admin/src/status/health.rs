@@ -1,5 +1,17 @@
 //! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `heliograph::health` judges it.
 
+// Rust programs get the same verdict from `heliograph::health`. Each of `troubles` has a `state`, a `kind`, a `node` or
+// null, a `reason` and a `remedy`.
+//
+// `refused` also counts receivers with a bad key. Its kind `busy` means too many connections, or a 503 from HTTP or S3.
+// A node that restarts forgets its counts.
+//
+// `survives` is about stored images only. With three nodes and three copies they survive the loss of one node, although
+// new images are then refused.
+//
+// `can_stop` ignores space if the cluster is full already, so that a node can be restarted to enlarge it. `history`
+// covers only the inboxes that the asker's key may read.
+
 use heliograph::health::{HealthIssue, RefusalCount, StopBlocker};
 use heliograph::{Histories, Options};
 use proto::refusal::Refusal;

@@ -1,5 +1,8 @@
 //! How much a cluster still has to repair, and how long that will take.
 
+// The estimate divides the bytes that are left by the rate of the last 30 s. A repair runs at the rate of the slowest
+// disk or network connection, and takes much longer beside senders. `bench copies` measures it.
+
 use proto::condition::RepairProgress;
 use serde_json::{Value, json};
 

@@ -1,5 +1,11 @@
 //! Asks the given nodes and every member they name for their status, all at once, and judges the answers.
 
+// A node's `room` is the largest image that fits, and one image must fit into the files of one core. So on a nearly
+// full node it can drop suddenly: with 10 MB free in each of four cores it is 10 MB, although four such images would be
+// accepted.
+//
+// A failed drive stays in the status until its node restarts, even after `helio cluster give-up`.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
@@ -61,6 +67,8 @@ pub fn collect_bounded(options: &Options) -> Survey {
     collect(&Options { deadline: options.deadline.map(|timeout| timeout.min(STATUS_TIMEOUT)), ..options.clone() })
 }
 
+// A scrape waits `QUICK_TIMEOUT` for a silent node. A node that loses large packets can be silent to some askers only,
+// so `/v1/can-stop` may refuse what the command allows.
 /// A survey of bounded cost that begins with one node's answer, and writes nothing to the log.
 pub fn collect_from(options: &Options, address: &str, report: NodeReport) -> Survey {
     // A leader resigns when it loses its majority.

@@ -13,6 +13,9 @@
 //! fields      integers and flatbuffers
 //! ```
 
+// A node that was killed needs no repair before a migration. But the directories must be as the nodes left them, since
+// a backup from an earlier day lacks images.
+
 mod chunks;
 mod directory;
 mod fields;
@@ -95,6 +98,8 @@ impl OldCluster {
     }
 }
 
+// A directory does not count if it has no identity file, if its log has lost its end, or if its node has rejoined with
+// another one. Its images are still used.
 /// Reports a gap unless the logs of a majority of the voters are here. Any majority has every committed entry at least
 /// once.
 fn minority(

@@ -1,5 +1,9 @@
 //! The names of clients, by the ids in records. They come from the records that assigned the ids, or from snapshots.
 
+// Once the `register` entry is gone, `helio log dump` ends a line with the name from a snapshot, as in `b6 is
+// "gallery"`. In JSON each entry has `inbox_names`. A sender's name is unknown only if its session began before the
+// first segment and ended before the first snapshot.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

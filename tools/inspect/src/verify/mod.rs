@@ -3,6 +3,10 @@
 //! `group` has the log, the snapshots and the small files, and `images` the chunks. A running node changes its files
 //! meanwhile, so there a finding counts only if it stays.
 
+// Damage that the node can do without, as in an old snapshot or in entries that a snapshot covers, is named, but the
+// exit code stays 0. A missing file that the node does not need is not reported, since the node may have removed it
+// itself. In JSON, `faults` has the files, and `images.missing` the ids of the images.
+
 pub mod group;
 pub mod images;
 
