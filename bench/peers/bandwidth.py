@@ -66,8 +66,11 @@ class Turn(NamedTuple):
     # Bytes that all nodes received, divided by those of the delivered images.
     entries: float
     # The share of its bandwidth that a node used in its busier direction: the mean of the nodes, and the highest.
+    # If even the highest is far below 100 %, something else was the limit.
     use_mean: float
     use_max: float
+    # Images lost, duplicated and out of order, for each camera and including the warm-up. Order does not count with one
+    # queue.
     faults: tuple[int, int, int]
 
 

@@ -234,6 +234,7 @@ def run_case(case: Case, ours: Servers, theirs: Servers, folder: Path, arguments
     result = Result(case, [], [], [])
     order = [(ours, result.ours), (theirs, result.theirs)]
     for _ in range(arguments.rounds):
+        # The ceiling needs the program `bench` beside `helio`.
         if arguments.bench.is_file() and not arguments.workers and not arguments.no_ceiling:
             result.ceilings.append(ceiling(arguments.bench, folder, *case))
             time.sleep(SETTLE_SECONDS)

@@ -16,6 +16,7 @@ use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
 
 /// Images that all receivers together may hold unacknowledged.
+/// RabbitMQ's manual advises a high number, so that consumers do not wait for their acknowledgements.
 const PREFETCH: u16 = 64;
 /// AMQP's delivery mode for messages that are stored on disk.
 const PERSISTENT: u8 = 2;

@@ -9,6 +9,9 @@
 //! - At most `IO_UNITS_MAX` reads and as many writes are under way on each drive; further ones wait in order. So reads
 //!   that never end hold up no write.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
+//!
+//! Data blocks are not zeroed in advance, so the first write to each costs a journal commit. A start reads 128 bytes
+//! for each chunk of a closed file, and all 64 MiB of an open one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,6 +3,9 @@
 //!
 //! Such a file is left as it is until a later attempt has read it: a table written from a part of it would lose the
 //! other chunks. A file that the `inventory` names and the drive lacks is waited for in the same way.
+//!
+//! So one bad sector hides its whole file, until an operator gives up. The file is then read without its bad blocks. A
+//! core serves while it reads its closed files, but never says that it lacks a chunk before it has read them all.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -6,6 +6,9 @@
 //! ```
 //! Each file has two numbers of 20 digits and the CRC-32 of both. It is overwritten in place, which needs no space. All
 //! functions here are blocking.
+//!
+//! The generation rises each second while the drive is written. A data directory without `inventory` counts as older
+//! than any generation.
 
 use std::fs::File;
 use std::io::{self, Read};

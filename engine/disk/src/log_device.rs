@@ -8,6 +8,9 @@
 //! - At most one flush is under way (asserted). All its writes belong together: they are durable when it returns.
 //! - After an `Err` of `flush` or `prepare` nothing more is confirmed: the caller ends the process.
 //! - A segment appears under its name only when it is complete: full length, zeros, header, durable.
+//!
+//! Both methods write the same bytes, so a node can change its method at any start. On a disk without FUA, each O_DSYNC
+//! write costs further flush commands, which is why `mmap` may win there.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,6 +5,11 @@
 //! ```
 //! The node keeps replacing the stamp by a new file that names itself. So the text in a backup names a file that is
 //! gone, whether a restore overwrites the stamp or replaces it. All functions here are blocking.
+//!
+//! The stamp is replaced at each start, and each second while the node writes. It survives a power cut, `mv`, `chown`
+//! and `chmod`, except that `chown` looks like a copy on a filesystem with neither birth times nor inode generations.
+//! If neither the backup nor the directory has a stamp, two kinds of restore pass as an upgrade: one that drops the
+//! files' times, and one that overwrites files which their group may write.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};

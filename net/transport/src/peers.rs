@@ -8,6 +8,9 @@
 //! A message may be lost: when its queue is full, when its connection breaks or stalls, or when the dial fails. A
 //! sender that needs an answer asks again. A failed dial drops the queue, so that no buffer waits for a dead node, and
 //! a node that comes back does not receive outdated messages.
+//!
+//! Chunks from an ingest to a holder, and those from a holder to a core that lacks them, have separate lanes. So
+//! neither kind can hold the credit that the other needs, and they never wait in a circle.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};

@@ -2,6 +2,9 @@
 //!
 //! glommio must never have more than 256 timers. It then changes to a timing wheel for good, which first steps through
 //! every millisecond since the executor began, and fires timers up to a millisecond early.
+//!
+//! Timers also limit the rate with one image in flight: glommio sets and cancels its own in two rings around each
+//! sleep.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -3,6 +3,9 @@
 //! Images that are read or sent in one go share their wake-ups, disk flushes and Raft commits. So a task may go on
 //! up to `YIELD_BYTES_MAX`. On a slow or crowded core that would delay heartbeats, so all its tasks together get only
 //! `OVERTIME` between two polls. After that, each stops at `YIELD_BYTES`.
+//!
+//! Both readers and writers need the long runs: throughput fell when only one side had them, and with an `OVERTIME` of
+//! 1 or 4 ms. Turns of 2 ms, and other steps for acknowledgements, credit or TLS records, made no difference.
 
 use std::cell::Cell;
 use std::time::Instant;

@@ -8,6 +8,9 @@
 //! Only a difference at equal indexes counts, so that a node can return after a long absence. A node that returns after
 //! more than 32 terms, and after a snapshot has replaced its entries, has nothing to compare. A log that differs only
 //! in a restarted node's very last entries is replaced as if they were uncommitted.
+//!
+//! If the majority's log is the shorter one, a node with the other may follow nobody until that has grown, and ends
+//! only then.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

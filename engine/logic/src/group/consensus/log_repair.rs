@@ -17,6 +17,10 @@
 //! not have finished, and were ever committed, they are on the disk of another voter, as long as at most a minority is
 //! damaged. So once every voter has answered, this node votes for logs that go at least as far as the furthest of them,
 //! and campaigns if its own does.
+//!
+//! The node's own log cannot say how far it must catch up, since its last entries may be lost together with their
+//! proof. Log repair cannot help if both copies of the vote are damaged, or if the log has neither segments nor
+//! identifiers. The operator must then decide, and can let the node rejoin.
 
 use std::collections::BTreeSet;
 

@@ -404,6 +404,7 @@ impl RaftManager {
     }
 
     /// Whether entries wait that not even the reserve of the log has space for.
+    /// A follower then sends its clients to other nodes.
     pub fn is_log_exhausted(&self) -> bool {
         self.log_space() != LogSpace::Enough && self.log().free_bytes() < self.log().waiting_bytes()
     }

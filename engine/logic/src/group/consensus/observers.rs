@@ -7,6 +7,9 @@
 //! ```
 //! The leader computes who follows whom: a tree whose root it is. It passes the log on to two observers only. The other
 //! voters, and then the observers themselves, have up to `CHILDREN_MAX` each. `fan_out` is about parents and children.
+//!
+//! The members that are up take their places in a fixed order. So when one fails, only one in sixteen of those after it
+//! gets another parent.
 
 use std::collections::BTreeSet;
 

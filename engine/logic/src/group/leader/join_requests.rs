@@ -1,4 +1,12 @@
 //! Admits a node, for the first time or again, or says why not. `membership::rejoin` is the other side.
+//!
+//! A request says whether its node is new, so a new node with a wrong id cannot end another node's incarnation. The
+//! state remembers the last incarnation of a removed node, so that no old record takes a new node with that id for a
+//! holder.
+//!
+//! Last copies are judged only here, for the place at which the record enters the log. Applying it needs no second
+//! judgement, so every version applies it alike. Of two nodes that rejoin, the other one counts for the first only if
+//! its former process is up and has just answered. For the second, the first one's former copies count no more.
 
 use proto::codec::decode_record;
 use proto::copies::LastCopies;

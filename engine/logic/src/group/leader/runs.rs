@@ -3,6 +3,9 @@
 //!
 //! This is only an optimization: a doubtful run is admitted image by image, and so is an image whose record was
 //! ignored. The state checks each record again.
+//!
+//! A run is judged once, as if all its images were as long as the longest. Routed images, results, images from another
+//! cluster and those that must follow another session's image, as with idempotency keys, are always judged one by one.
 
 use std::sync::Arc;
 

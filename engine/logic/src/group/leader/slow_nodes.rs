@@ -6,7 +6,8 @@
 //! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once
 //! they get none. So each relapse doubles the probation. Only a minority is ever marked.
 //!
-//! Only the verdicts are records. A new leader restarts every probation.
+//! Only the verdicts are records. A new leader restarts every probation, and forgets the relapses. A slow node is
+//! still used whenever no other node can be.
 
 use std::time::Duration;
 

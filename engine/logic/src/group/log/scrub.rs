@@ -12,6 +12,9 @@
 //!
 //! Damage in the last entries is repaired only after the next record; a restart before that begins a log repair. Bytes
 //! that are in the page cache are read from there, not from the disk.
+//!
+//! Until the repair, the status says `rot`. The node hands leadership over, but still votes, since it lacks no entries.
+//! A start that cannot read what it needs refuses, and changes nothing.
 
 use proto::ids::LogIndex;
 

@@ -323,6 +323,7 @@ impl Segments {
 
     /// See `LogStore::reserve_bytes`.
     pub fn reserve_bytes(&self) -> u64 {
+        // With segments of a few KiB, some elections can use this up.
         u64::from(self.config.segment_bytes) / 4
     }
 

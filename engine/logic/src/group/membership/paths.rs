@@ -3,6 +3,9 @@
 //! One stall makes all cores reconnect their idle connections to that node, since each would take seconds to find out.
 //! It also starts a packet-size test on separate connections. Packets get small only if that test shows a need, and
 //! large again when it passes.
+//!
+//! Connections on which bytes were just acknowledged are spared, such as one that carries a snapshot over a slow
+//! network. A wrong MTU shows only when images are sent over it.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! Queues alone prove nothing, since all connections of a busy node share its interface. Neither does a peak from
 //! clients alone: the network between all nodes may be slow. A node with a high round-trip time (RTT) to the others is
 //! not judged, since TCP's throughput then says little about the interface.
+//!
+//! The bytes of HTTP and S3 clients count, too. Peers tell their peaks in the answer to each ping, for a port that was
+//! never fast. Such a port is noticed only once those peers have carried four times as much since their own start.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -2,6 +2,10 @@
 //! cluster is idle, so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
 //!
 //! In a small cluster each node pings all others. In a large one it pings only those that it suspects.
+//!
+//! A node that cannot place all copies sends its senders elsewhere. An observer that is cut off from its parent follows
+//! the leader. A node that reaches no possible leader stays down, and sends its clients elsewhere. A node whose bytes
+//! arrive slowly counts as answering, or each leader would hand over before its append has arrived.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

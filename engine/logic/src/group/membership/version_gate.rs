@@ -10,6 +10,10 @@
 //!
 //! A node that goes back to the older program during the second step keeps the gate closed, and others may have raised
 //! their minimum by then.
+//!
+//! The base version passes no gate, so it can be enabled while a member is missing. Every log begins under the rules of
+//! version 7, and clients hear "not ready" until their node has applied the base. A member that returns with an older
+//! program is refused, and would stop at that record.
 
 use proto::ids::NodeId;
 use proto::peer::{LeaderRequest, PeerMessage};

@@ -1,5 +1,7 @@
 //! Replies that wait until descriptions of images have been read from disk. Each keeps the descriptions that it already
 //! has, so it completes however small the cache is.
+//!
+//! A reply that has waited checks the image and the requester's rights again.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,6 @@
 //! Reads a snapshot as its bytes arrive, from a file or from another node: checks it, or builds a state from it.
+//!
+//! A start loads all rows, but no descriptions.
 
 use std::collections::{BTreeSet, VecDeque};
 

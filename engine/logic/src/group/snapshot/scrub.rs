@@ -6,6 +6,8 @@
 //! ```
 //! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the
 //! snapshots.
+//!
+//! A running node has its rows in memory, so only this scrub notices a damaged page of rows before the next start.
 
 use std::time::Duration;
 
