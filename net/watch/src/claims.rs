@@ -4,6 +4,9 @@
 //! process, and does not meet the `flock` of a receiver. Claims that last are on `/`, since an open directory keeps its
 //! drive from being unmounted.
 
+// Overlayfs gives a directory other numbers when it copies it up. That changes its claims, so two watchers that overlap
+// may both send a file that waits for its removal.
+
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;

@@ -46,6 +46,9 @@ pub struct ReceiverLookup<'a> {
 }
 
 impl ResolvedReceivers {
+    // If `--to` has a pool, a route, or an inbox that the key may not read, the images could reach any inbox. The
+    // subdirectory of every receiver of this cluster is then left out. The watched directory itself is refused only if
+    // it receives for a name in `--to`, or for a possible target of a route there.
     /// Whether what this receiver gets may stem from the files that are sent.
     pub fn feeds(&self, cluster: ClusterId, receiver: &str, through_workers: bool) -> bool {
         let mut inboxes = self.inboxes.0.iter().filter(|inbox| inbox.cluster == cluster);

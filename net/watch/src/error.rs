@@ -1,5 +1,10 @@
 //! The errors of a watcher.
 
+// `helio send --watch` exits with 5 if the journal is damaged or in use, or another watcher empties the directory, and
+// with 10 if the journal cannot be written. SIGINT and SIGTERM end it with 0 within 3 s. An outage, a full inbox, an
+// unknown receiver or a refused or missing key does not end it: it says so each minute, reads the key again, and
+// continues with the oldest file.
+
 use std::io;
 use std::path::PathBuf;
 

@@ -2,6 +2,9 @@
 //!
 //! A source may change, as cards do: that is reported, and each file needs its own proof anyway. A target may not.
 
+// If the drive of `--move-to` is unmounted, or another mount or link takes its place, sent files stay until it is back.
+// At the start that ends the command with code 10, and its message says how to accept the new directory.
+
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;

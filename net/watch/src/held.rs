@@ -3,6 +3,17 @@
 //! Backlog and journal know one file for each name. So the files of one name form a queue, and while it has any, the
 //! backlog's entry stands for the oldest.
 
+// A file that has lost its name lives only as long as it is held, and never reaches `--move-to`. Its loss is reported,
+// unless the watcher is killed. Only unique names outlast a restart or a long outage. The rules have these reasons:
+// - At the limit, a file that still has its name is closed first. Otherwise a backlog of unique names would leave no
+//   place for the files that need one.
+// - A file that is deleted or moved away is closed. Otherwise it would be sent against the user's will, or after
+//   another watcher has sent it.
+// - A file that is written to after its rename must settle, or a writer that opens it again would have parts sent.
+// - A file keeps the sidecar that was closest in time, or after an outage all images would get the newest labels.
+// - An image and its sidecar wait as long as they were apart, but at most `--settle`. Otherwise the image could take
+//   the sidecar of the shot before or after it.
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
 use std::fs::Metadata;

@@ -1,5 +1,8 @@
 //! The set of inboxes that got a file, and whether it proves delivery to the present cluster and receivers.
 
+// Proof depends only on the cluster and the names in `--to` with their inboxes. So a change of `--from`, or of a
+// route's rules, sends nothing again. A file that went only to another cluster is sent, and then removed.
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -277,6 +277,7 @@ impl<'a> FileInspector<'a> {
             let why = "it was there alone, long before this image; write it anew, or touch it";
             return Err(sidecar::unusable(&reading.path, why).into());
         }
+        // Lengths and times may come from a cache here, so two readings must give the same bytes, `--settle` apart.
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(FileVerdict::Wait(rest));
         }
@@ -299,6 +300,7 @@ impl<'a> FileInspector<'a> {
         self.prepare_upload(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(FileVerdict::Send)
     }
 
+    // Events say nothing of a file that was opened before the watcher started, which is one reason for `removal_wait`.
     /// Opens the file that is to be inspected, if nobody writes to it.
     fn open(
         &self,
@@ -478,6 +480,8 @@ impl<'a> FileInspector<'a> {
         time
     }
 
+    // If a hidden writer stalls and continues within this wait, the receivers get the incomplete file and then the
+    // whole one. The wait begins anew when the watcher restarts. A `--remove-after` that is given applies to all files.
     fn removal_wait(&self, are_writers_hidden: bool) -> Duration {
         if !are_writers_hidden || self.claims.is_none() || self.settings.remove_after.is_some() {
             return self.settings.remove_after.unwrap_or_default();

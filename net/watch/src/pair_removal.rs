@@ -19,6 +19,8 @@ use crate::stamp::FileStamp;
 /// Striped locks. Images that share a sidecar are removed one at a time, or each would leave the sidecar to the other.
 static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 
+// So a shared sidecar stays while one of its images is left out. If a name is taken in `--move-to`, the sidecar and all
+// its images get the same number.
 /// As `Removal::remove`. A shared sidecar goes with the last of its images.
 pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, entry: &FileEntry) -> io::Result<bool> {
     let image = root.join(name);

@@ -75,6 +75,9 @@ impl FromStr for PathLabels {
 }
 
 impl PathLabels {
+    // A field or wildcard matches within one name, and a plain field takes at least one character. `A7_FAIL.JPG` fits
+    // `{serial}_{verdict:pass|fail}.jpg`: the serial keeps the file's letters, and the verdict gets the pattern's. If
+    // `--label` or a sidecar says `verdict=FAIL`, all labels keep the path's spelling instead.
     /// Adds the labels of a relative path. Fails unless its last parts fit the pattern in exactly one way.
     pub fn add_to(&self, details: Details, path: &str) -> Result<Details, LabelError> {
         let added = self.add(details.clone(), path, Spelling::OfPattern);

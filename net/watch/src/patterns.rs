@@ -98,6 +98,8 @@ fn items_of<'v>(flag: &str, value: &'v str) -> Vec<&'v str> {
     if start > 0 && !items.is_empty() && items.iter().all(is_item) { items } else { vec![value] }
 }
 
+// Case is ignored in every alphabet, and so is how accents are stored. A pattern such as `scans [old]` also matches the
+// name that is spelled exactly so. Below `/srv/camera`, the pattern `/srv/camera/private` means `/private`.
 /// Regular expressions for folded paths below the directory.
 fn interpretations_of(text: &str, directory: &Path) -> Result<Vec<String>, String> {
     let text = text.trim_end_matches('/');

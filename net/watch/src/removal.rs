@@ -33,6 +33,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// nobody holds the lock.
 static WORKING: RwLock<()> = RwLock::new(());
 
+// Directories stay even when they are empty, since a writer may be about to use them.
 /// What happens to a file that was sent.
 #[derive(Clone, Debug)]
 pub enum Removal {
@@ -66,6 +67,7 @@ impl Removal {
         };
         let tag = tag_of(&metadata);
         let aside = OsString::from_iter([OsStr::new(ASIDE), OsStr::new(&tag), path.file_name().unwrap_or_default()]);
+        // A name of over 218 bytes leaves no room for the prefix, so that file is only compared just before it goes.
         let finished = if aside.len() > NAME_BYTES_MAX {
             finish(&own, &tag, version, moving)
         } else {

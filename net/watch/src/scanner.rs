@@ -1,5 +1,8 @@
 //! Finds the files of the watched folder: quickly by inotify events, and reliably by periodic scans.
 
+// A share gives no events for what other machines write, so only scans find those files. To measure the memory, the
+// time of a scan and the idle load, run `bench watch --staying 100000 --rounds 3 --scans 1`.
+
 use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

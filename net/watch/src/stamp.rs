@@ -1,5 +1,10 @@
 //! Identifies a version of a file by its length, time, inode and checksum.
 
+// Attributes alone cannot identify a file: inodes are not stable on FAT and FUSE, and a camera without a clock gives
+// all its files one time. So a file whose stamp differs is read, and is the same image if its time and checksum are.
+// Overlayfs may change inode and device numbers when it copies a file up or is mounted again, which costs one reading
+// and sends nothing again.
+
 use std::ffi::OsStr;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;

@@ -4,6 +4,16 @@
 //! under way or in doubt. Only tracks that this process opened become free again: a copy of the journal on another
 //! machine must never use the same id for another file.
 
+// A watcher has one track for each image in flight, and closes them when it ends or starts again. These rules keep a
+// file from being lost or repeated:
+// - An id is durable before its image is sent, and stands for one version of one file. Otherwise the answer about it
+//   could be taken for another file, which would then be removed.
+// - After a failure the file keeps its id, and the cluster is asked first. Otherwise an image that was accepted after a
+//   timeout would arrive twice.
+// - An id that is still undecided is used again for its file, or the old and the new attempt could both be accepted. If
+//   the receivers have changed, it proves acceptance only for those that both attempts name, unless its receipt
+//   arrives.
+
 use std::collections::BTreeSet;
 
 use heliograph::{ClientError, SendError, Sender, Track};

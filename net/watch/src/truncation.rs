@@ -4,6 +4,8 @@
 //! question: where the next frame of a stream begins, with all bytes in memory. A plain `send` makes no such check,
 //! since its user has said that the files are done.
 
+// Padding after an image's end does no harm. A file that needs more than about eight million reads is sent unchecked.
+
 mod jpeg;
 mod reader;
 mod tiff;

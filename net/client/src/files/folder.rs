@@ -4,6 +4,13 @@
 //! [`FolderLocation`], which [`KnownFolders`] stores elsewhere: a drive that is not mounted cannot say that it is
 //! missing. Nothing is written into the folder, so it may be read-only.
 
+// The notes must lie on another drive than the images. Each machine needs its own, and a container needs them on a
+// volume. If none can be written, a change is noticed only while the program runs. A container has no
+// `/dev/disk/by-uuid`, so there one XFS is not told from another.
+//
+// A receiver whose directory is replaced, deleted or renamed stops with code 10. After a deletion or rename, its next
+// start creates the directory again.
+
 mod location;
 mod location_file;
 

@@ -93,6 +93,7 @@ impl Sidecar {
         }
         let text = text_file::decode(&bytes).map_err(refusal)?;
         let text = unwrapped(&text);
+        // `NaN` and `Infinity` are no JSON, so they spoil the sidecar even in a field that is not picked.
         let members = JsonMembers::parse(text).map_err(refusal)?;
         if members.has("heliograph") {
             let unknown =
@@ -135,6 +136,8 @@ impl Sidecar {
 }
 
 impl Archived<JsonMembers<'_>> {
+    // The details are restored wherever the file now lies. `image`, `place` and `accepted` are not sent, and `sender`
+    // becomes the origin only if there is none.
     fn into_sidecar(self) -> Result<Sidecar, SidecarError> {
         if self.heliograph != FORMAT {
             return Err(refusal("a newer version has written it: upgrade this program"));

@@ -4,6 +4,9 @@
 //! `wait_until_closed` only asks the kernel, by a read lease. `helio send` also takes other programs' files, so
 //! `WriterCheck` first waits until the file is quiet, and searches `/proc` where the kernel does not answer.
 
+// A container lacks `CAP_LEASE` by default, even as root. With it, or as the file's owner, a program there also sees
+// writers on the host and in other containers.
+
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};

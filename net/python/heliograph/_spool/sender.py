@@ -91,6 +91,7 @@ class SpoolSender:
         # This also makes it durable that the former frames of these keys are deleted.
         self._folder.sync_names()
         if await (self._send_bundle(batch) if len(batch) > 1 else self._send_one(batch[0])):
+            # A request carries frames of one sender, up to twice as many as its last one.
             queue.count_max = min(2 * count, ITEMS_MAX)
             queue.is_refused = False
         elif len(batch) == 1 and self._sending.has_left:
@@ -208,6 +209,8 @@ class SpoolSender:
         self._on_accepted(frame, receipt)
         return True
 
+    # A frame is set aside for an unknown receiver, a route without a matching rule, a name that the key does not allow,
+    # an invalid label, or its size. An outage, a full receiver or a revoked key makes all frames wait.
     async def _concerns_frame(self, failure: HeliographError) -> bool:
         """Whether other frames may fare better. Otherwise all wait, and keep their order."""
         if isinstance(failure, NotGatewayError):

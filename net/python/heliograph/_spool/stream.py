@@ -1,5 +1,10 @@
 """A stream with a spool: what its caller sees, and its two threads, which send frames and sync them."""
 
+# Unless the caller gives its own, a frame from memory gets the time of the call, the content type that its bytes show,
+# and a name such as `image.jpg`. A full disk raises `SpoolFullError`, too. Ctrl-C leaves the block without waiting. The
+# logger `heliograph` warns of outages, refusals and frames that are left. bench/spool.py shows how far a disk's syncs
+# lag.
+
 from __future__ import annotations
 
 import contextlib

@@ -1,5 +1,16 @@
 """Handles one camera's uploads, and chooses the replies. Its connections share this state; cameras share none."""
 
+# The replies to an upload are:
+# - 226: the cluster has accepted the image, or it is synced here, in the spool or under a temporary name.
+# - 425: no data connection came. The log names the port to open.
+# - 426: the upload broke off.
+# - 451: the file is truncated or empty, the spool is full, or the cluster is away, is full or refuses it. A retry with
+#   the same path and bytes makes no duplicate, even after a restart of the server.
+# - 452: this machine's disk is full.
+# - 552: the file is too large for the server or the cluster.
+# - 553: the name is too long, or has control characters.
+# - 554: the upload cannot be resumed. `APPE` with nothing to resume makes a new image if the check proves it whole.
+
 from __future__ import annotations
 
 import contextlib

@@ -110,6 +110,7 @@ def read_config(file: Path) -> Config:
 
     server = _Section(parser, "server")
     has_spool = server.take("spool", _boolean, False)
+    # systemd sets this for the service. A probe needs it too, unless the file sets `folder`.
     of_systemd = os.environ.get("STATE_DIRECTORY", "")
     folder = server.take("folder", path, Path(of_systemd))
     if written := server.literally("folder"):

@@ -162,6 +162,7 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
 
     # Data ports. The library calls the first two once it has checked PORT, EPRT, PASV or EPSV.
 
+    # The library has refused a data connection to another host than the camera, or to a port below 1024.
     def active_dtp(self, host: str, port: int, _: object) -> None:
         self._set_port(ActivePort(self._own, (host, port)))
         self.respond("200 PORT command successful.")

@@ -128,6 +128,7 @@ class Handover:
             self._unheard[identity] = (digest, time.monotonic())
         return True
 
+    # An image has the camera as its sender, and the path and time of its upload.
     def _head(self, path: str, modified_ns: int, content_type: str | None) -> Head:
         return Head(self._own.name, self._own.to, "", Details(path, modified_ns, content_type, None).query, "")
 

@@ -6,6 +6,10 @@ A file is a frame of a spool, and each step is one rename. So after a kill an im
 goes without a rename leaves an empty file in `released/`, by which a late rename is known.
 """
 
+# A held upload goes through the spool even with `spool = no`, and counts towards `spool_bytes`. It takes its place in
+# the camera's order at its rename. A restart, a later upload or `DELE` does not remove it, and a late rename sends
+# nothing again. A temporary prefix, such as lftp's `.in.`, is not recognised.
+
 from __future__ import annotations
 
 import contextlib

@@ -31,6 +31,7 @@ class Maintenance:
         self._admission = admission
         self._reminders = {camera.name: Reminder() for camera in cameras}
         self._checked_at = time.monotonic()
+        # If the cluster refuses only some cameras, or does not answer, the server starts, says so, and keeps asking.
         refusals = self._check(cameras)
         if len(refusals) == len(cameras):
             raise ConfigError(refusals[0])

@@ -3,6 +3,12 @@
 A decoder cannot do this job: it stops at the last pixel, and fails alike for half a file and for a rare encoding.
 """
 
+# The first bytes decide the format, not the name. The check misses wrong or missing bytes in the middle, and a cut in
+# other data that follows a whole image.
+#
+# Where the structure does not fix the number of pixels, they are counted. A PNG is inflated here, which makes it the
+# costliest of the usual formats. A compressed BMP, and a TIFF without the lengths of its strips, go to `_decoder.py`.
+
 from __future__ import annotations
 
 import re

@@ -6,6 +6,10 @@
 //! It follows the lengths of segments, so a thumbnail inside one never ends an image. Like libjpeg, it skips
 //! stray bytes, markers without a length, and lengths below 2. `None` from any function means that it needs more bytes.
 
+// Since no pixels are decoded, missing bytes are noticed only if they break the structure. Without boundaries, a gap
+// that takes one frame's end and the next one's start may leave one valid JPEG. So may a frame that is cut two bytes
+// before the end of a metadata segment, if the next frame begins with another kind of segment.
+
 use std::cmp::Ordering;
 use std::ops::Range;
 

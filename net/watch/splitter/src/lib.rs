@@ -121,6 +121,12 @@ impl Splitter {
         }
     }
 
+    // What stands between frames is treated like this by `helio send --frames`:
+    // - White space and the bytes 00 and FF are padding, and are left out without a message.
+    // - Repeated end markers, a preamble, an epilogue, and parts of text, XML or JSON are counted, and are no failure.
+    // - Other bytes, such as a part with sound or a motion photo's video, are counted, and make the exit code 10. The
+    //   stream goes on, even if that is its first part.
+    // - A stream without boundaries that begins inside a frame is refused with code 10, like any other format.
     /// One step between frames.
     fn pass_gap(&mut self) -> Option<Option<StreamPiece>> {
         let arrived = StreamView { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
@@ -190,6 +196,9 @@ impl Splitter {
         Some(None)
     }
 
+    // An image that follows a damaged frame is skipped if it evidently belongs to that: the frame has announced it, its
+    // metadata calls it a gain map or a further view, or the frame's next segment follows it. Any other preview looks
+    // like a frame and is sent as one, and so is a gain map whose main image is lost entirely.
     fn pass_frame(&mut self) -> Option<Option<StreamPiece>> {
         let arrived = StreamView { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
         let input = self.multipart.boundaries.part(arrived, self.offset);

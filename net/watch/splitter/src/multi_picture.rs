@@ -3,6 +3,9 @@
 //! An editor may have removed those. So the next image belongs to it only if it has the announced length, or says
 //! so itself. Otherwise it may be the next frame.
 
+// If an announced image is missing or cut, the main image is sent alone, once the next frame has come. An image that
+// only a damaged index announces becomes a frame of its own.
+
 use crate::embedded::{EmbeddedImages, SecondaryImage};
 use crate::jpeg::JpegScanner;
 use crate::stream::{JPEG_START, PADDING, PNG_START, ScanResult, StreamView};

@@ -2,6 +2,9 @@
 //!
 //! Cameras leave out `Content-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
 
+// All that RFC 2046 allows is taken: a preamble, nested parts, base64, and headers in any encoding. The boundary
+// decides first, so a damaged part costs no other.
+
 use memchr::{memchr2, memchr2_iter, memmem};
 
 use crate::boundaries::Boundaries;

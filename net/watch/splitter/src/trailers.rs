@@ -2,6 +2,8 @@
 
 use crate::stream::{SkipReason, SkippedRun, StreamView};
 
+// Up to so many bytes after a frame are a trailer if the frame before or after has about as many. From then on, shorter
+// ones count too. Trailers are left out of the images with one warning, and are no failure.
 const TRAILER_BYTES_MAX: u64 = 4096;
 /// The lengths of two trailers may differ by this much, since numbers in a text grow longer.
 pub const TRAILER_GROWTH_BYTES_MAX: u64 = 8;

@@ -7,6 +7,10 @@
 //! A stem has as many numbers for new images as the command has images with it. If all of those stand for something
 //! else, a file was changed or the key was used for other files, and the image is refused.
 
+// So if one file of a stem was removed since the first run, a new file with that stem may be refused. A second run
+// tries the images that were refused again, and keeps their order. For an image that was accepted before, the time and
+// content type of that attempt count.
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 

@@ -3,6 +3,9 @@
 //! Paths are those that `cp -r` would make in a new directory. A file has its name. A directory that is the only
 //! argument stands for its contents; beside other arguments it keeps its name, unless it is written as `DIR/.`.
 
+// Standard input has no path, unless `--name` gives one. For a single file, `--name` replaces its name and path. A
+// sidecar is read even if `--include` does not name it.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
 use std::io::{self, BufRead, BufReader, IsTerminal};
