@@ -1,5 +1,8 @@
 //! No command loses a key or another file, whatever is in its folder, and whatever runs beside it.
 
+// No command overwrites the key of another holder. `keys client` keeps it as `FILE.~1~`, while `keys node` and `keys
+// renew` leave it, ask the user to move it away, and exit with 10. To replace a damaged key, empty its file first.
+
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};

@@ -1,5 +1,9 @@
 //! Sealed images: only their receiver sees the image and its name.
 
+// Keys are classic X25519, because the `age` of Debian 12 cannot read post-quantum ones, and each of those would add
+// 1.6 KB to an image. The console's WebAssembly is kept in the repository, so that building a node needs no further
+// tools.
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,8 @@
 //! History needs the right to its inbox, and a sender learns only the fate of its own images.
 
+// A replay needs the right to receive for its source, and the rights to send under its name to its receivers. To replay
+// into the same inbox under the key's own name, the right to receive is enough.
+
 use std::fs;
 
 use cluster::{Problem, problem};

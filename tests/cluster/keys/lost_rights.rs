@@ -4,6 +4,9 @@
 //! The routes come from `/openapi.json` and from the S3 endpoint's `Operation`, so a new one fails this test until
 //! `table` has it. A key that keeps its rights makes the same requests, and each must succeed.
 
+// The unfinished uploads of such a key are deleted only when they have been idle for the usual time. A narrowed key
+// that repeats an image which was already accepted may still get its receipt.
+
 mod key_owner;
 mod request;
 mod signing;

@@ -1,5 +1,8 @@
 //! A key that was made with `--no-manage` receives and works, and changes nothing about its receivers.
 
+// A request that names a rule, a retention or a public key is refused even if it would change nothing: `--attempts 5`
+// fails although the pool has five attempts already.
+
 use std::fs;
 use std::time::Duration;
 

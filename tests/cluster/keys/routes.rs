@@ -1,5 +1,9 @@
 //! A sender needs the right to a route, and gains none to its targets. Only administrators change routes.
 
+// The right to receive for a route's name shows its rules and senders, but no images of other inboxes. If a route has
+// taken the name of an inbox, a key that may send to that name may replay into the inbox only if the route would send
+// all of that key's images there anyway.
+
 use std::fs;
 
 use cluster::{Problem, problem};

@@ -1,5 +1,9 @@
 //! DeleteObject and DeleteObjects: at most one image for each key leaves its pool, as if a worker had finished it.
 
+// If a route has taken the name of an inbox, lists, downloads and deletes act on that inbox alone. A sender therefore
+// cannot take an image back from the route's other targets. Deleting an image that a worker has leased gets
+// `OperationAborted`.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -6,6 +6,10 @@
 //! Within 10 minutes of a delete under a key, a further one may be a retry. So it removes nothing, unless the client
 //! has since listed, inspected or uploaded that key.
 
+// Without any evidence, even a key's only image stays: it may have come after the one that the client read. A gateway
+// forgets its lists and downloads when it restarts, and does not tell other gateways of them. A consumer that sends
+// `If-Match` does not depend on them, and may change servers.
+
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::timelines::ImageProof;

@@ -76,6 +76,7 @@ impl S3Error {
             }
             StatusCode::INTERNAL_SERVER_ERROR => S3Error::new(status, "InternalError", detail),
             _ if status.is_server_error() => S3Error::unavailable(detail),
+            // This includes an upload that a route refuses, and one for a sealed receiver. SDKs do not retry it.
             _ => S3Error::bad("InvalidRequest", detail),
         }
     }

@@ -1,5 +1,8 @@
 //! GetObject and HeadObject.
 
+// Only waiting images are served, not retained or erased ones. A sealed image is served as its sealed bytes. Of the
+// checksums that came with the upload, only CRC64NVME is stored, so a download has no other.
+
 use std::ops::Range;
 
 use axum::body::Body;

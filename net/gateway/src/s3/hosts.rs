@@ -1,6 +1,8 @@
 //! Refuses a virtual-hosted-style request whose domain is not configured. Its path begins with the object's key, whose
 //! first part could be mistaken for another bucket.
 
+// The gateway notices this only if the client may send to the bucket in the host.
+
 use std::net::IpAddr;
 use std::time::Instant;
 

@@ -1,5 +1,8 @@
 //! ListObjects, in both versions.
 
+// Each key is listed once. An image without a path has its name as its key. A pool of over 4,096 images is not reread
+// for every list, so for some seconds its list may show images that have left.
+
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,5 +1,9 @@
 //! Looks up the metadata of the object under a key, for HeadObject and CopyObject.
 
+// A sender sees the length and ETag of its last upload for as long as the dedup record is kept, which is 15 minutes.
+// That time shrinks above about 1,100 uploads a second, since the cluster keeps a million records. An upload under a
+// key that was used before takes up to three of them, because the image before it is remembered, too.
+
 use heliograph::Details;
 use proto::dedup::DedupRecord;
 use proto::ids::Fingerprint;

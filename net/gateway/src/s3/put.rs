@@ -1,5 +1,9 @@
 //! PutObject, and what it shares with multipart uploads.
 
+// The ETag is the MD5 of the image, or after a multipart upload the MD5 of the parts' MD5s. Other headers than the type
+// and `x-amz-meta-*`, such as `Cache-Control`, are not kept. The labels `atime` and `ctime`, also inside `s3cmd-attrs`
+// and `mc-attrs`, are delivered, but do not count when the cluster looks for a repetition.
+
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};

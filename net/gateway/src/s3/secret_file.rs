@@ -1,5 +1,7 @@
 //! Holds the S3 secret in use, and reloads it when its file changes.
 
+// A new secret ends all credentials and presigned URLs within a second. Downloads that have begun go on.
+
 use std::sync::{Arc, PoisonError, RwLock};
 
 use tokio::time::sleep;

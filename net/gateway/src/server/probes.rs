@@ -3,6 +3,9 @@
 //! A probe needs no key, no TLS and no header. The gateway of a node asks only that node, which answers without asking others. So a silent
 //! node fails no probe but its own.
 
+// The S3 endpoint serves the probes too, so `readyz` and `livez` cannot be buckets. If the bucket is in the host name,
+// they cannot be object keys either.
+
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -37,6 +37,8 @@ pub struct UploadSpec {
     pub checksum: Option<u64>,
     /// `Upload-Metadata`, as it came.
     pub metadata: Option<HeaderValue>,
+    // A finished upload normally stays, for a client whose last answer was lost. For Uppy, a rare duplicate is better
+    // than an image that is reported as sent and is not.
     /// Whether the upload is forgotten once its client has heard of the acceptance.
     ///
     /// Uppy remembers the address of a finished upload by file and endpoint, whatever the metadata. Given the same file for another

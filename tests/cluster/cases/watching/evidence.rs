@@ -251,6 +251,7 @@ fn nothing_is_moved_into_a_folder_that_took_the_place_of_the_target() {
     assert_eq!(fixture.left("bare"), NOTHING);
 }
 
+// If the watched directory is replaced, a file there is removed only with proof about that directory's bytes.
 #[test]
 fn source_behind_a_changed_link_is_reported_and_its_files_need_their_own_proof() {
     let mut fixture = Fixture::of_one_node();

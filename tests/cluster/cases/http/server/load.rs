@@ -36,6 +36,7 @@ fn flood(endpoint: SocketAddr, start: &str, piece: &[u8]) -> Answer {
     answer(&mut stream)
 }
 
+// With `--nocapture`, this also serves to measure the memory that stalled clients take in a gateway.
 #[test]
 fn thousand_stalled_clients_and_endless_requests_keep_nobody_from_sending() {
     allow_files(4 * CROWD as u64).unwrap();
