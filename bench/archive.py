@@ -12,6 +12,8 @@ medians count, with the faster rclone. The index then gets made-up rows from the
 for one path, which scans all rows; a relay counts the bytes of the store's answers. Memory is a process's peak resident size.
 """
 
+# `pytest tests/archive -k uplink -s` prints the share of a slow uplink that the images' bytes take.
+
 from __future__ import annotations
 
 import argparse

@@ -28,6 +28,7 @@ PAGE = HERE / "README.md"
 RECORD = "build.json"
 #: Every file counts as code, except the documents and what this script writes.
 CODE = [".", ":!*.md", ":!bench/*.svg"]
+# Cargo's configuration files outside the repository are not checked.
 #: With these variables, `--release` would not mean the profile of Cargo.toml, or would write to another folder.
 BUILD_SETTINGS = (
     "RUSTFLAGS",

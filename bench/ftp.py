@@ -5,6 +5,9 @@
 It needs pyftpdlib and Pillow, and starts its own cluster, with keys, on loopback.
 """
 
+# Cameras, server and nodes share the CPUs, which also encrypt and store each copy, so on a small machine they are the
+# limit. Compare PyPI's libraries with Debian's, which lack `awscrt` and leave the checksums to Python.
+
 from __future__ import annotations
 
 import argparse

@@ -8,6 +8,8 @@
 tests/cluster/src/shape.rs reads the same for the tests in Rust.
 """
 
+# `helio demo` and `bench` ignore HELIO_SHAPE.
+
 import os
 import sys
 from pathlib import Path

@@ -2,6 +2,8 @@
 //!
 //! The child gets a folder of its own in `--dir`, and one as its `TMPDIR`. Its orphans become children of this process.
 
+// Only SIGKILL of this process leaves the directories `helio-bench-*` behind.
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

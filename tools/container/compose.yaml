@@ -13,7 +13,7 @@ x-client: &client
   environment:
     HELIO_NODES: n1:7400,n2:7400,n3:7400
     HELIO_KEY: /keys/heliograph-keys/admin.pem
-  # Docker forbids io_uring. This profile allows it, and little else.
+  # Docker forbids io_uring. This profile allows it, and what ordinary programs such as shells and Python need.
   # Podman 4 cannot take it from Compose, and fails at `opening seccomp profile`: remove it here, and set `seccomp_profile` in
   # containers.conf.
   security_opt: ["seccomp=seccomp.json", "no-new-privileges"]

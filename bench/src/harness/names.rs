@@ -3,6 +3,10 @@
 //! There the names share a random prefix, which proves that they are this run's. They retain nothing, since their
 //! images would evict the default history. They are removed at the end, also after a failure or a signal.
 
+// A key with `--no-manage`, or with only single names, cannot make temporary inboxes. Its run is refused if the cluster
+// has a default history. `--rules` needs an administrator's key. The names stay if the cluster does not answer within
+// `TIMEOUT` at the end.
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};

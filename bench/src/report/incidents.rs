@@ -4,6 +4,9 @@
 //! The nodes count terms and refusals themselves. They are asked between the stages of a run, so no measurement pays
 //! for that.
 
+// With `--nodes`, the refusals include those of other clients. In JSON, a run that fails without a result has `error`
+// beside `incidents`.
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,7 @@
 //! Histograms of durations, and how numbers are printed.
 
+// In JSON, latencies that were not measured stay numbers, with a `count` of 0.
+
 use std::time::Duration;
 
 use clap::ValueEnum;

@@ -1,4 +1,6 @@
 // Decides the ticked images of a gallery, one after the other, as the viewer would.
+//
+// Each image costs two commits. Those that somebody else holds are skipped.
 
 import { mayFinish } from "./decisions.js";
 import { Hold, Taken } from "./hold.js";

@@ -39,6 +39,7 @@ export async function dropped(transfer) {
  * @param {Found[]} found Those without a path keep their order.
  */
 function inOrder(found) {
+  // This is the order of `helio send -r`: a directory's files by name, and then its directories.
   // Both marks sort before any letter, and that of a file before that of a folder.
   const rank = (/** @type {Found} */ { path }) => path.replace(/\/([^/]*)$/, "\0$1").replaceAll("/", "\x01");
   return found.sort((one, other) => Number(rank(one) > rank(other)) - Number(rank(one) < rank(other)));

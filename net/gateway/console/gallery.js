@@ -11,6 +11,7 @@ import { Selection, loadOf } from "./selection.js";
 import { undo, undoControl } from "./undo.js";
 import { counted, press, redraw, refill, refusal, sentence, timely } from "./widgets.js";
 
+// The page polls, since an event stream would not report removals.
 const EVERY_MS = 1000;
 /** One lease may replace another while all counts stay the same. */
 const STAGES_MS = 5000;

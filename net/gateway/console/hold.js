@@ -1,4 +1,6 @@
 // A person's lease on one image of a pool. Only one of two people gets it, and the other is told who has it.
+//
+// The viewer leases by place. Asking for the next image, as workers do, would ignore the filter and the order.
 
 import { json } from "./parts.js";
 import { reviewerName } from "./review-settings.js";

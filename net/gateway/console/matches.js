@@ -1,4 +1,6 @@
 // "12 matches": how many images a gallery's filter admits, or would admit in the history.
+//
+// A count that ends with a plus was cut short: more images may match.
 
 import { count, el, pause } from "./parts.js";
 import { REST } from "./position.js";

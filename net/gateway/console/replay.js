@@ -1,4 +1,6 @@
 // Sends images of an inbox's history again. The cluster copies no bytes, and forwards each image once for each idempotency key.
+//
+// A replay stops if the tab is closed or the receiver is full.
 
 import { senderName } from "./keys.js";
 import { bytes, count, el, json, say, warn } from "./parts.js";

@@ -33,6 +33,7 @@ export function reviewPanel(selection, rights, onDecision) {
     return { element: panel(received), offer: (stage) => void (received.disabled = stage === undefined), clear: () => () => undefined, mayLeave: () => true };
   }
   const name = rights.name ? undefined : nameField(rights);
+  // No shortcut, button or link discards typed labels or a typed reason. Only the browser's own Back and reload do.
   /** @type {(uses?: string) => boolean} */
   const dropsNothing = (uses) => (uses === "labels" || !sending || sending.mayIgnore()) && (uses === "reason" || rejection.hidden || !reason.value.trim()
     || refuse(reason, "Nothing was done: only “Set aside” saves the typed reason. Set the image aside, or clear the reason."));

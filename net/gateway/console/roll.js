@@ -2,6 +2,8 @@
 //
 // One step serves scrolling, jumping and changes of the inbox alike: ask for the images around the first visible one, replace the
 // tiles, and scroll so that what the user sees stays where it is.
+//
+// Positions are places, not offsets, so removals elsewhere shift nothing, and the grid never waits for a count.
 
 import { el } from "./parts.js";
 import { Tiles } from "./tiles.js";

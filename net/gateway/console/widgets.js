@@ -134,6 +134,7 @@ export function press(root, event) {
   trigger(control);
 }
 
+// A pause after each decision would do as well, but would slow down fast reviewers.
 /** A double click or a held Enter decides once: by then, the same button may stand for an unseen image. */
 export function decideOnceForEachGesture() {
   let last = { timeStamp: -Infinity, clientX: 0, clientY: 0 };

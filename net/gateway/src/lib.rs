@@ -9,6 +9,8 @@
 //! `server` limits connections and their idle time, `spool` the memory for bodies, and `callers` the keys in use.
 //! `sizes` says how these limits grow with the machine.
 
+// Serving HTTP in the node's event loop would have to do without axum's well-tested extractors.
+
 #![warn(missing_docs)]
 
 mod console;

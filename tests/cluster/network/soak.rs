@@ -9,6 +9,9 @@
 //! The losses come first because a node that starts again hides what it has leaked. The three nodes have their default
 //! settings. The other end of their links is a cluster of one node.
 
+// No client may get an error that it should not retry. Time in which a client's own node is down does not count towards
+// a step, except for making new copies.
+
 mod backlogs;
 mod flows;
 mod meter;

@@ -232,6 +232,7 @@ fn json_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> s
     if let Some(object) = source.object() {
         line["object"] = json!(object);
         line["state"] = json!(archived_state(image));
+        // An archived image has no log index, and a row of 0.4.0 has no original.
         line["index"] = json!(null);
         line["original"] = json!(source.knows_original().then(|| image.original.to_string()));
     }

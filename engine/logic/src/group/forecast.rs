@@ -95,8 +95,7 @@ pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
 }
 
 /// The record of each image that the node holds according to these files. Empty if they are unusable, or have no
-/// timelines.
-/// If the log is unusable, there are none, so a rejoin cannot count the images that the cluster has lost.
+/// timelines. A rejoin then cannot count the images that the cluster has lost.
 pub fn held_images(start: GroupOnDisk<'_>) -> Vec<TimelinePosition> {
     let Some(Ok(identity)) = start.identity.as_deref().map(NodeIdentity::decode) else { return Vec::new() };
     let node = identity.node;

@@ -4,6 +4,9 @@
 //! needs are up. What is named again and again at the same progress is stalled. Entries outlast retries and
 //! connections. Time is counted in checks, so a pause of the process proves nothing.
 
+// A receiver that core 0 never tells of its images is not noticed here; the alert `HeliographInboxStuck` shows it. The
+// watchdog relies on no other detector, so it also shows when a remedy fails.
+
 use std::collections::BTreeMap;
 
 use crate::io::limits::{STALL_CHECKS, STALL_EXPIRY_CHECKS, STALLS_MAX};

@@ -3,6 +3,9 @@
 //! The core of a name gets its first two connections: a lone camera and its receiver then need no hop between cores.
 //! Each further one goes to the data core that has the fewest of that name.
 
+// A handshake does not tell a sender from a receiver, so any core of the home can deliver, and two senders without a
+// connected receiver share one core.
+
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

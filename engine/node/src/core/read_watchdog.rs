@@ -7,6 +7,8 @@
 //! A late read is reported to logic as failed, which does not mean that the bytes are corrupt. The kernel keeps its
 //! buffer until the read ends. Its result is then dropped, since the extent may have been reused for another chunk.
 
+// A late read of the log or a snapshot is only repeated, since an error there would count as damage.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

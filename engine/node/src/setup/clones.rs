@@ -1,9 +1,8 @@
 //! Keeps a copy of a node from displacing the original. A copy looks like a node that has moved, except that the
 //! original still answers. See `docs/design/storage.md#outdated-drives-and-clones`.
 
-// A test cluster made of clones must be isolated from production's network, since a clone replaces an original that is
-// down. Copying the files of all nodes to other disks at once is harmless, but looks like a restore: HTTP receivers end
-// once with 409, and nothing is lost.
+// Copying the files of all nodes to other disks at once is harmless, but looks like a restore: HTTP receivers end once
+// with 409, and nothing is lost.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};

@@ -3,6 +3,8 @@
 //! Notepad and PowerShell write UTF-8 with a byte order mark, or UTF-16 with one, and end lines with CR LF. Parsers see
 //! none of that. Text in any other encoding is refused, since a guess could change a name or a path.
 
+// A mixture of encodings, which `>>` in Windows PowerShell can cause, is refused too.
+
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;

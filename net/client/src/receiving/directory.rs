@@ -81,6 +81,7 @@ impl RenameTarget<'_> {
 #[derive(Debug)]
 pub(super) struct LockedDirectory {
     path: PathBuf,
+    // On a share, machines may not see each other's locks. One receiver may then make the other stop with an error.
     /// Holds the lock.
     top: folder::OpenFolder,
     drafts: DraftPermissions,

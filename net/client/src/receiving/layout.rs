@@ -99,6 +99,7 @@ impl Layout {
     pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<DateTime>) -> String {
         let path = self.fill(head, accepted, &unhidden(&own_path(head)), |value| {
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
+            // A leading dot becomes `_` too, so that no value hides its file.
             visible_name(&value)
         });
         path.split('/').map(|part| with_suffix(part, "", FILE_NAME_BYTES_MAX)).collect::<Vec<_>>().join("/")

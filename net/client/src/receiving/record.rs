@@ -16,6 +16,8 @@
 //! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no space
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
+// Skipped places are not fetched from the history, since another receiver may have taken them on purpose.
+
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};

@@ -8,6 +8,9 @@
 //! Losing a shared lease costs no attempt. Any other image runs with nothing ahead or deferred, so only its own crash
 //! can cost it one.
 
+// The modules for Python and TypeScript pace themselves in a similar way. Under faults,
+// tests/sim/src/users/pipeline/ledger.rs judges this session's requests.
+
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;

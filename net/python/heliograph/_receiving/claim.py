@@ -22,6 +22,7 @@ from .._transport.outage import POLL_SECONDS, Outages
 _CONFIRMED_SECONDS = 2.5
 #: After this silence the claim is made again, at the next address.
 _SILENT_SECONDS = 10.0
+# A takeover repeats only the image that is in a handler, and any whose acknowledgement takes longer than this.
 #: Time for the former receiver to acknowledge what it has, and for events that queued up in a freeze to be read.
 _SETTLE_SECONDS = 0.3
 #: A proxy that holds back streams passes the claim on, and shows the answer only when the claim ends.

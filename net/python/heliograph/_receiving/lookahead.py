@@ -22,6 +22,8 @@ from .bulk_read import ask_for_bytes, read_end, take_bytes
 from .image import BaseImage
 
 _IMAGES_MAX = 64
+# If one image takes over half of this, as on a very distant connection, no batch begins. Images over 1 MiB are fetched
+# singly.
 _AHEAD_SECONDS = 0.5
 #: A batch is given up so long after its request, since its images may have been erased meanwhile.
 _FRESH_SECONDS = 2.0

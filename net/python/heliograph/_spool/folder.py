@@ -6,8 +6,7 @@
 """
 
 # A frame whose `send` is killed arrives whole or not at all. One that a power cut has left partly written is never
-# sent, and joins the refused ones. The code is also written for Windows and macOS, but their syncs promise less, so a
-# power cut there may repeat the last frames.
+# sent, and joins the refused ones.
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ When a request hears nothing, its gateway is probed over another connection. A b
 the probes of other gateways, too. So a gateway is silent only if another one answers, and it takes far longer itself.
 """
 
+# A short timeout would not do: a gateway may wait 30 s for its cluster, and slow uploads would restart for ever. Every
+# release answers `/livez`. A wrong guess only repeats a request under the same idempotency key or lease.
+
 from __future__ import annotations
 
 import math

@@ -51,6 +51,7 @@ class Attempts:
             # A panic of an extension in Rust is no `Exception`, and has no class that could be imported.
             if isinstance(error, Exception) or type(error).__name__ == "PanicException":
                 return is_settled
+            # `SystemExit` costs the image an attempt, and also ends the worker. Ctrl-C costs none.
             raise
         for job, value, outcome in zip(jobs, values, outcomes):
             job.image._is_late = not isinstance(outcome, BaseException)

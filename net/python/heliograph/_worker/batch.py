@@ -20,6 +20,7 @@ async def collect_batch(handler: Handler, images: Sequence[object]) -> Sequence[
     def refuse(_: object) -> None:
         raise MisuseError(f"a function for batches yields nothing, so the images stay: {_REMEDY}")
 
+    # The function gets a list of its own, so it may sort, pad or empty it.
     returned = await handler.run(list(images), refuse)
     if returned is None or returned is NO_RESULT:
         return [returned] * len(images)

@@ -49,6 +49,8 @@ pub fn with_archives<E: From<Error>>(
         check_id(&all, &query)?;
     }
     let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.distinct_images());
+    // All stages of an image that the cluster still knows count as one. Each stage that only an archive knows counts
+    // separately, and so does every stage with --archive-only.
     let images = in_cluster + (all.len() - known) as u64;
     confirm(images, &overturned)?;
     if !request.dry_run {

@@ -3,6 +3,8 @@
 //! While too much is in flight nothing is read, which gives the writer backpressure. Every frame that was read gets a
 //! result.
 
+// A silent camera is waited for without end, so the program that reads it needs a timeout.
+
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;

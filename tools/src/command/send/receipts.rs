@@ -37,6 +37,8 @@ pub fn wait(
     let mut checked = 0; // the connection on which the cluster last proved to have these receipts
     for (subject, receipt) in receipts {
         let left = until.saturating_duration_since(Instant::now());
+        // If images are deleted, and the node then restarts or deletes very many more, it may no longer know whether
+        // this one was received, unless every receiver retains it.
         let Settled { missing, deleted } = client.wait_settled(&receipt.records, left).map_err(|error| {
             let text = format!("{subject}: accepted, but it is not known whether it was received: {error}");
             Failure::new(Cause::Unreceived, text)

@@ -3,6 +3,10 @@
 //! A `Done` or a result need not name its worker, and the state has forgotten the lease by then. So this keeps its own
 //! list of who has which image.
 
+// If a worker finishes an image after its lease ran out, the image counts for whoever has it then. Images that fail,
+// expire or are dropped do not count as finished. An archiver that cannot reach its store gives its images back, so it
+// shows no failures; its log has the error.
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;

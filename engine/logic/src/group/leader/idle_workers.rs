@@ -6,6 +6,9 @@
 //!
 //! A request that a node repeats to the leader never begins a lease: its worker may have heard "no image" and exited.
 
+// A request that a stalled node or connection delivers late can still lease an image after its worker has stopped. That
+// costs the image one attempt, as a killed worker does.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -13,6 +13,9 @@
 //!
 //! A retired drive waits for the next start, and a file that cannot be written for the next pass.
 
+// An undo causes no pass. The bookmark needs no record or protocol version, so a start also overwrites what release
+// 0.6.0 erased.
+
 use proto::ids::LogIndex;
 use proto::time::Timestamp;
 

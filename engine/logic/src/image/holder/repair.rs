@@ -9,6 +9,9 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
+// A holder that is silent, lags or cannot read is asked again for ever. A sender's retry cannot repair a damaged image,
+// because the image already has its place.
+
 use proto::cluster_change::LeaveMode;
 use proto::copies::MISSING_PAGE;
 use proto::discards::DiscardReason;

@@ -3,6 +3,8 @@
 //!
 //! The id of a chunk file tells its drive. Reservations and birth numbers belong to the whole store.
 
+// Stored images are not rebalanced: they move only off a drive that fails, and off the data directory.
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 

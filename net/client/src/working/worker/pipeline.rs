@@ -64,6 +64,7 @@ impl AsyncWorker {
         Ok(self.advance(goal).await?.unwrap_or_default())
     }
 
+    // A result that was refused in the background is offered again only here, between two jobs.
     pub(super) async fn pursue_confirming(&mut self, goal: Goal, on_end: OnEnd<'_>) -> Result<Vec<Job>, SendError> {
         self.session.step(|session, now| session.pursue(now, goal));
         loop {

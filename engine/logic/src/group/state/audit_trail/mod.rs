@@ -1,5 +1,8 @@
 //! The audit trail: the newest events, by their first record, and how many are forgotten.
 
+// In a cluster that is less than a second old, the trail may not have begun. A program's own erasure of single images
+// has no detail.
+
 use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::audit::{AuditAction, AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_MAX, EVENTS_PAGE};

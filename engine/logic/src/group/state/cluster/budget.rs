@@ -3,6 +3,8 @@
 //!
 //! Over budget, only requests that grow the state are refused, and only the default history is deleted to free memory.
 
+// A state that is above its budget still opens.
+
 use proto::capacity::{ITEM_COST_BYTES, MemoryUsage, NodeCapacity};
 use proto::limits::CHUNK_BYTES_MAX;
 
