@@ -5,6 +5,9 @@
                           +--- resend/ <--- refused/
 """
 
+# A frame whose `send` is killed arrives whole or not at all. One that a power cut has left partly written is never
+# sent, and joins the refused ones.
+
 from __future__ import annotations
 
 import contextlib
