@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use super::counts::KernelCounters;
 use super::{ImagesArguments, plan, read_images, start};
 use crate::failure::{BenchError, failed};
-use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, LeaderRole};
 use crate::measure::rounds;
 use crate::parallel;
-use crate::report::numbers::{measured_us, print_table, shown};
+use crate::report::numbers::{measured_us, print_table};
+use crate::report::spread::FigureSpread;
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, StreamOutcome, StreamPlan};
 
@@ -99,14 +99,8 @@ fn light_plan(heavy: &StreamPlan, receiver: &str) -> StreamPlan {
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, BenchError> {
         let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
-        let names = RunNames::fixed(&testbed.options)?;
-        let mut client = testbed.client()?;
         let roles = arguments.leader.map_or_else(|| LeaderRole::value_variants().to_vec(), |role| vec![role]);
-        let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
-        let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
-        for name in receivers.iter().flatten() {
-            names.register(name, InboxKind::Ordered)?;
-        }
+        let receivers = leader::register_for_roles(&testbed.options, arguments.receivers.max(1) + 1, &roles)?;
         Ok(Build { program, testbed, receivers })
     }
 
@@ -186,34 +180,6 @@ impl BuildsStep {
             })
         });
         json!({ "in_flight": self.in_flight, "builds": Value::from_iter(builds) })
-    }
-}
-
-/// The spread of one figure over all turns.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct FigureSpread {
-    median: f64,
-    min: f64,
-    max: f64,
-}
-
-impl FigureSpread {
-    fn new(values: impl Iterator<Item = f64>) -> Option<FigureSpread> {
-        let mut values = Vec::from_iter(values);
-        values.sort_by(f64::total_cmp);
-        let min = *values.first()?;
-        let max = *values.last()?;
-        Some(FigureSpread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
-    }
-
-    fn text(self, decimals: usize) -> String {
-        let [median, min, max] = [self.median, self.min, self.max].map(|value| shown(Some(value), decimals));
-        format!("{median} ({min}-{max})")
-    }
-
-    fn json(self) -> Value {
-        let [median, min, max] = [self.median, self.min, self.max].map(|value| (value * 1e3).round() / 1e3);
-        json!({ "median": median, "min": min, "max": max })
     }
 }
 
