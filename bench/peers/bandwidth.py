@@ -19,9 +19,13 @@ from results import FAULTS, Case
 from servers import Servers
 
 PEERS = {"rabbit": "RabbitMQ", "nats": "NATS"}
+# The measured traffic includes headers. With three copies, 20 Mbit/s allow 38 such images a second on three nodes and
+# twice that on six, but only 19 through the leader of a peer's single queue.
 CASE = Case(64 << 10, 4)
 CAMERAS_PER_NODE = 4
 WORKERS_PER_NODE = 2
+# The warm-up is this long, plus twice the time for which images queue. At 20 Mbit/s that is about 10 s on three nodes
+# and 15 s on six. The rate counts only the images that reach a receiver after it.
 WARM_UP_SECONDS_MIN = 5
 # A quarter of the load generator's timeouts.
 QUEUEING_SECONDS_MAX = 30

@@ -46,6 +46,7 @@ TARGETS = {
     "--against rabbit --pools 3": {Case(256 << 10, 64): Target(ratio=6)},
     "--against nats": {Case(4 << 10, 64): Target(ratio=2), Case(256 << 10, 64): Target()},
     "--against s3 --door": {Case(64 << 10, 16): Target(ratio=5), Case(1 << 20, 16): Target(ratio=2.5)},
+    # etcd's values have 150 bytes by default. Building its load generator needs `protoc`, from libprotobuf.
     "--against etcd": {Case(150, count): Target() for count in (1, 16, 64, 256)},
 }
 

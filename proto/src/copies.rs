@@ -7,6 +7,8 @@
 //! late, unless that of the node to stop is late too. With images on more than 256 sets of nodes, it assumes that any
 //! nodes share some.
 
+// A scrub can also be late because it waited for many new copies. That doubt lasts at most until its next pass ends.
+
 use std::collections::BTreeSet;
 
 use wire_derive::Wire;

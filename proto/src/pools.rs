@@ -9,6 +9,7 @@ pub use crate::pool_stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkSt
 use crate::rules::Rules;
 
 /// Places in one change, and images that one record moves or deletes.
+// With more, one request could stall every node.
 pub const PLACES_MAX: usize = 256;
 /// Bytes of the reason for a failed attempt.
 pub const REASON_BYTES_MAX: usize = 512;

@@ -244,6 +244,8 @@ impl RouteRule {
 
     /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
     /// route tells the two spellings apart.
+    // So a rule for `defect=true` also matches `defect=True`, but if a route has a rule for each spelling, an image
+    // follows only its own.
     fn overrides_spelling(&self, other: &RouteRule) -> bool {
         other.labels.labels().any(|(key, value)| match self.labels.label(key) {
             Some(own) => !is_same_value(own, value),

@@ -45,6 +45,7 @@ def play(seed, world, draw, count):
         step(world, random)
         pause(seconds)
     world.finish()
+    # A seed also fails if a program cannot parse its command line, or a node logs an unexpected discard.
     check_command_lines()
     if found := discards(Path("logs").glob("*-node*.log")):
         raise Failure("\n".join(found))

@@ -40,6 +40,7 @@ HERE = Path(__file__).resolve().parent
 # The seed is process 1 of its namespaces, so its processes, mounts and ports end with it.
 ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc"]
 SEED_TIMEOUT = 15 * TIMEOUT
+# A seed with time travel draws its shape from these, so one in eight has five nodes.
 TRAVEL_SHAPES = {
     "cores": (1, 1, 2),
     "keys": (True, False),

@@ -161,6 +161,7 @@ enum Command {
     #[cfg(feature = "engine")]
     Thumbnail(command::thumbnail::ThumbnailArguments),
     /// Mount the disks of a service, and wait for them
+    // Only units run this command, so the help does not list it.
     #[command(hide = true)]
     #[cfg(feature = "engine")]
     MountDisks(command::mount_disks::MountDisksArguments),

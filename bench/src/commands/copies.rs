@@ -7,6 +7,8 @@
 //! ```
 //! The turns are short and alternate, since many disks become much slower after some gigabytes.
 
+// To size a cluster, measure its repairs with this command, and its starts with `bench backlog --starts`.
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;

@@ -499,6 +499,8 @@ impl ImagesReport<'_> {
         let steps = self.steps.iter().map(|step| {
             let [cpu, client, writes, flushes, packets] = step.costs().map(round);
             // Programs rely on these fields being numbers.
+            // So `unmeasured` lists the costs that could not be measured. Latencies with a `count` of 0 also stay
+            // numbers, and every other unmeasured figure is null.
             let costs = COST_KEYS.into_iter().zip(self.measured_costs(step));
             let unmeasured = Vec::from_iter(costs.filter(|(_, cost)| cost.is_none()).map(|(key, _)| key));
             json!({

@@ -41,6 +41,7 @@ pub fn record(dir: &DataDirView, has_rejoin: bool) {
 /// node writes to them.
 #[must_use]
 pub fn detect_copy(dir: &DataDirView) -> u64 {
+    // A directory also counts as a copy if its `LOCK` was replaced.
     let path = path_of_original(dir);
     let original = if stamp::provenance(dir) == Provenance::Original {
         let text = fs::read_to_string(&path).unwrap_or_default();

@@ -84,6 +84,8 @@ pub fn check_memlock(cores: u16) -> Option<MachineIssue> {
             return Some(MachineIssue::warning(what, "check that `ulimit -l` says at least 8192"));
         }
     };
+    // All nodes of one user share the limit, and a node raises its soft limit to the hard one. With the usual 8 MiB, a
+    // new node takes at most 16 cores.
     let wanted = MEMLOCK_BYTES_MIN.max(u64::from(cores) * MEMLOCK_PER_CORE_BYTES);
     if limit >= wanted || limit < MEMLOCK_BYTES_MIN {
         // Below the minimum no executor starts, and the probe says so.

@@ -11,6 +11,8 @@
 //! If neither the backup nor the directory has a stamp, two kinds of restore pass as an upgrade: one that drops the
 //! files' times, and one that overwrites files which their group may write.
 
+// IDENTITY names the stamp's own file by its birth time, or by its inode and that inode's generation.
+
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;

@@ -181,7 +181,8 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>, help_heading = "Disks")]
     #[serde(deserialize_with = "proto::units::size_key")]
     pub copy_bytes_per_second: u64,
-    /// Maximum client connections at a time; 0 for 512 for each core, and at least 4096 [default: 0]
+    /// Maximum client connections at a time; 0 for 512 for each core, within an eighth of the limit of open files, and
+    /// at least 4096 [default: 0]
     #[arg(long, value_name = "N", help_heading = "Network")]
     pub connections_max: u32,
     /// The share of the connections and of the upload memory that one client may take, in a cluster with keys [default:

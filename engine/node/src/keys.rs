@@ -1,5 +1,8 @@
 //! A node's TLS key file: loaded at the start, and reloaded whenever it changes.
 
+// While the file is incomplete, expired or not valid yet, the node keeps its former key. It does not start with such a
+// file, and exits with 5.
+
 use std::fs;
 use std::future;
 use std::path::{Path, PathBuf};

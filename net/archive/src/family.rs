@@ -3,6 +3,8 @@
 //! This is a breadth-first search. Each round looks up the rows that refer to the previous round's images, or that
 //! those refer to. A row whose relation is proven is *taken*: marked for erasure.
 
+// Results are followed in one direction only: erasing a crop never erases the frame that it came from.
+
 mod members;
 
 use std::collections::{BTreeSet, HashMap, HashSet};

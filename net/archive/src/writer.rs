@@ -4,6 +4,9 @@
 //! failure, an image that was stored a moment ago is written again, as a canary. An image is refused only if it fails,
 //! the canary passes, it fails again, and the canary passes again.
 
+// Without a canary from the last hour, even a single bad image counts as an outage, and waits. In a versioned bucket,
+// each rewrite of the canary leaves a further version of that image.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -41,6 +41,7 @@ export async function done(hold) {
  */
 export async function reject(hold, text) {
   const name = reviewerName(hold.rights);
+  // The image stays in the pool as failed, and programs see the reason `rejected by NAME: TEXT`.
   const reason = [`rejected${name && ` by ${name}`}`, text].filter(Boolean).join(": ");
   await hold.decide(async (lease) => (await changePool(hold.selection, `leases/${lease}/back`, { how: "rejected", reason })).images, "failed");
   return { text: `${titleOf(hold.image)} is set aside.`, kind: "Set aside", takeBack: ofRejected(hold, reason) };
@@ -65,6 +66,7 @@ export async function sendOn(hold, to, labels) {
     if (pairs.length) checkLabels(Object.entries(all));
     return { ...file, labels: all };
   });
+  // Without a client's key, the name typed into "Your name" becomes the sender of the results.
   const reviewer = senderName(rights, reviewerName(rights) || "console");
   const address = [["from", reviewer], ["to", to]];
   // A gateway that would drop the labels refuses the longer route.

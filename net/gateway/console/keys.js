@@ -54,6 +54,7 @@ export const mayReadFrom = (rights, name) => !name.includes("@") && (mayReceiveF
  * @param {string} wanted
  */
 export function senderName(rights, wanted) {
+  // If the wanted name is not allowed, it is the first that the key's `--send-as` allows.
   return fits(rights.send_as, wanted) ? wanted : rights.send_as[0]?.replaceAll("*", wanted) ?? ((!rights.administer && rights.name) || wanted);
 }
 

@@ -53,5 +53,6 @@ export class Matches {
 /** @param {{ count: number, hasMore: boolean }} found */
 function matchesOf(found) {
   const noun = found.count === 1 && !found.hasMore ? "match" : "matches";
+  // A plus means that the console stopped counting there, so more images may match.
   return `${count(found.count)}${found.hasMore ? "+" : ""} ${noun}`;
 }

@@ -68,6 +68,7 @@ export class Picks {
   box(image) {
     const click = (/** @type {MouseEvent} */ event) => {
       const current = this.#images.get(/** @type {Element} */ (event.target)) ?? image;
+      // Shift ticks a range. "Select all" takes the images that match the filter.
       this.#run(() => this.#toggle(current, event.shiftKey));
     };
     return el("input", { type: "checkbox", class: "pick", value: image.place, "aria-label": `Select ${titleOf(image)}`, click });

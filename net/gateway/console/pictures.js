@@ -54,6 +54,7 @@ export async function pictureOf(receiver, image, size, signal) {
   loads++;
   try {
     if (isShownWhole(image)) {
+      // A sealed image is opened in the browser. So it is loaded whole, and a sealed PNG of 16 bits is not brightened.
       const { blob, ...inside } = await original(receiver, image, signal);
       return { image: inside, element: await decoded(blob, inside) ?? placeholder("No preview", "this browser cannot show it") };
     }

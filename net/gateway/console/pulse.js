@@ -34,6 +34,8 @@ export async function report(signal, patienceMs = PATIENCE_MS) {
     if (signal.aborted || isShutOut(refusal(error))) throw error;
     state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer, or reaches no node") };
   }
+  // The `Date` of the gateway's answers corrects the browser's clock. The leader's time, which is `now_ms` of
+  // `/v1/cluster`, corrects the gateway's.
   if (state.now_ms) setClusterNow(state.now_ms);
   const ms = Date.now();
   samples.push({ ms, nodes: new Map(state.nodes?.flatMap(({ node, accepted }) => (accepted ? [[node, accepted]] : []))) });

@@ -7,6 +7,7 @@ import { reviewerName, setReviewerName } from "./review-settings.js";
 import { SendingOn } from "./sending-on.js";
 import { button, enters, refill, refuse } from "./widgets.js";
 
+// The reason for setting an image aside has at most this many characters. It is stored with the reviewer's name.
 const REASON_LETTERS_MAX = 120;
 
 /**

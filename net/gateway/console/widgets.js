@@ -4,10 +4,12 @@ import { clusterNow, count, el, pause, warn } from "./parts.js";
 
 const AGAIN_MS = 2000;
 const AGAIN_MS_MAX = 30_000;
+// After this long without an answer, a notice replaces the figures, until the node answers again.
 /** A gateway needs two seconds if most nodes hang. */
 const LATE_MS = 5000;
 /** What decides about images, or takes a decision back. */
 const DECIDING = ".review button, .undo button, dialog .danger";
+// Two taps at one spot within this time are one gesture.
 /** Not every browser counts taps. */
 const DOUBLE_TAP_MS = 400;
 const DOUBLE_TAP_PIXELS = 32;

@@ -63,6 +63,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The routes, and their background task, which never ends. Each part of an upload may keep a file open, hence
 /// `parts_max`.
+// A server keeps as many parts as it may have connections.
 pub fn routes(
     gateway: Arc<Gateway>,
     secret: Option<S3Secret>,

@@ -16,6 +16,8 @@ interface Finishing {
 
 /** The final value of what a function has returned. */
 export async function finish(returned: unknown, finishing: Finishing = {}): Promise<unknown> {
+  // So `receive` also waits for a returned write-only stream, and for each member of a returned array, set or plain
+  // object.
   const value = await finishOne(returned, finishing);
   const isPlain = value instanceof Object && Object.getPrototypeOf(value) === Object.prototype;
   const members: unknown[] = Array.isArray(value) || value instanceof Set ? [...value] : isPlain ? Object.values(value) : [];

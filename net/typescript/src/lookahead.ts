@@ -14,6 +14,8 @@ import { type Fetched, fetchAll } from "./prefetch.js";
 
 const IMAGES_MAX = 64;
 const BYTES_MAX = 8 << 20;
+// A batch needs two images, so none begins if one image takes over a quarter of a second, as on a very distant
+// connection.
 const AHEAD_MS = 500;
 /** A batch is given up so long after its request, since its images may have been erased meanwhile. */
 const FRESH_MS = 2000;

@@ -122,6 +122,7 @@ export async function collectEach<T>(
     throw new MisuseError(`the function did not say which outcome belongs to which image, so the images stay: ${remedy}`);
   };
   const value = (await finishOne(returned, { onYield: refuse, signal })) ?? undefined;
+  // A batch function may return NO_RESULT instead of the Map, or nothing if there is no `resultTo`.
   const byImage = value === undefined || value === NO_RESULT ? new Map(images.map((image) => [image, value])) : value;
   if (!(byImage instanceof Map)) {
     // A rejection that nobody handles would end the process.

@@ -15,6 +15,7 @@ pub fn describe(
 ) -> Result<Description, DetailsError> {
     let mut details = given.clone();
     if let Some(path) = path {
+        // A file whose path has over 1,024 bytes is still sent, under its file name alone.
         match details.clone().with_path(path) {
             Ok(with_path) => details = with_path,
             Err(error) => warn(&format!("sent without its directories: {error}")),

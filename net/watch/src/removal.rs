@@ -176,6 +176,8 @@ pub fn tag_of(metadata: &Metadata) -> String {
 pub fn names_for(wanted: &Path, metadata: &Metadata) -> impl Iterator<Item = PathBuf> {
     let stem = wanted.file_stem().unwrap_or_default().as_bytes();
     let end = wanted.extension().map_or_else(Vec::new, |end| [b".", end.as_bytes()].concat());
+    // If the name is taken, the file gets a number that begins at its modification time in seconds, as in
+    // `cat~1798303722.png`.
     let numbered = (metadata.mtime()..).take(10_000).map(move |number| {
         let number = format!("~{number}");
         let stem = &stem[..stem.len().min(NAME_BYTES_MAX.saturating_sub(number.len() + end.len()))];

@@ -432,6 +432,7 @@ impl<'a> FolderUploader<'a> {
     }
 
     /// Handles a file that a route has refused. `revisions` are those that the routes had when it was sent.
+    // The file is passed over, and tried again as soon as the route changes, or else every five minutes.
     fn on_unrouted(&mut self, name: &RelativePath, revisions: &[LogIndex], reason: &str) {
         self.resume();
         self.has_unrouted = true;

@@ -15,6 +15,7 @@ use crate::siblings::final_name;
 const STEP_ENTRIES: usize = 256;
 /// At most this many paths are reported, each once.
 const REPORTED_MAX: usize = 1000;
+// A watcher leaves out these names, in upper or lower case, since systems leave them behind.
 const SYSTEM_NAMES: [&str; 6] =
     ["lost+found", "System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", "@eaDir"];
 
@@ -89,6 +90,7 @@ impl FolderWalk {
                     self.report(shared, &path, "left out: it is a directory; add --recursive to send what is in it");
                 }
                 Ok(metadata) if !metadata.is_dir() && filter.allow(&path, false) => {
+                    // Symbolic links, pipes and devices are left out, and each is reported once.
                     self.report(shared, &path, "left out: it is not a regular file");
                 }
                 Ok(_) => {}

@@ -52,6 +52,7 @@ pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(POLL_INTERVAL);
     }
+    // Stopping the command also ends the sign-in of its link. With `--url`, the command has ended already.
     // The sign-in outlasts a command that is killed, or whose cluster has no leader now.
     if has_code { sign_out(&arguments.nodes, signer, &code) } else { Ok(()) }
 }

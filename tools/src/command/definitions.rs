@@ -53,7 +53,8 @@ pub struct ExportArguments {
 #[command(after_help = "\
 The command checks the whole file, prints the changes, and makes them. What the file does not name stays, unless \
 you add --prune. It asks before it deletes images, replaces a public key, or prunes keys or routes that are in \
-use; a script needs --yes for that.
+use; a script needs --yes for that. It also asks before a route that is in use would refuse more images, or leave \
+the inbox of its name without any. If it is interrupted, run it again.
 
 The file's tables are [settings], [inbox.NAME], [route.NAME], [[route.NAME.rule]], [link.NAME] and [[key]]; an \
 export shows their fields. Limits change at once. --prune never removes settings, public keys or receivers in \

@@ -52,6 +52,7 @@ pub struct FindArguments {
     pub archive: Option<PathBuf>,
     /// Take each archived image once, at its last stage. --label then tests the newest stage that set the label. With
     /// --latest=review,verdict, a filter on either label tests `review` if any stage set it, and otherwise `verdict`.
+    /// Write the labels after `=`, without a space.
     #[arg(long, requires = "archive", conflicts_with_all = ["name", "everywhere"])]
     #[arg(value_name = "LABEL,...", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = parse_label_key)]
     pub latest: Option<Vec<String>>,
@@ -229,6 +230,7 @@ fn row_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> Ve
 
 fn json_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
     let mut line = history::add_image_to_json(history::json_of_fate(at), image);
+    // A search in an archive also prints `object`, the name of the image's object.
     if let Some(object) = source.object() {
         line["object"] = json!(object);
         line["state"] = json!(archived_state(image));

@@ -126,6 +126,8 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
         (false, false) => RegisterOutcome { inbox: client.register(name)?, ..RegisterOutcome::default() },
     };
     let mut fields = json!({ "name": name, "inbox": inbox.0 });
+    // `deletes` and `deletes_retained` count the waiting and the retained images that the change deletes. `postponed`
+    // has a change that begins later.
     if arguments.has_rules() {
         fields["deletes"] = json!(loss.images);
         fields["postponed"] = json!(postponed.as_ref().map(rules::json_of_postponed));

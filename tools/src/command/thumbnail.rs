@@ -11,6 +11,7 @@ use crate::terminal::exit::{Cause, Failure};
 
 /// Bytes of memory: for the file and its pixels, each of which a decoder may copy once.
 const MEMORY_BYTES_MAX: u64 = 1280 << 20;
+// The kernel ends a decoder after this much processor time.
 const PROCESSOR_SECONDS_MAX: u64 = 10;
 /// Bytes of a file that show its format.
 const HEAD_BYTES: u64 = 64;

@@ -12,6 +12,8 @@ pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
     if !report.directories.is_empty() {
         printed(print::print(arguments, &report))?;
     }
+    // Like `dump` and `stat`, it shows what is still readable, and names on standard error each file that it expected
+    // and could not use.
     for fault in report.directories.iter().flat_map(|directory| &directory.source.faults) {
         fault.warn();
     }

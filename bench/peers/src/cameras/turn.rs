@@ -14,6 +14,7 @@ use crate::load::Load;
 /// The timeout of every call. An image waits for seconds when all cameras share the bandwidth of one server.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
 /// Images that a peer's receiver may hold unacknowledged.
+// RabbitMQ's manual advises a high prefetch, so that consumers do not wait for their acknowledgements.
 pub const PREFETCH: u16 = 64;
 
 /// A camera or a receiver: its queue, and the server to which it connects.

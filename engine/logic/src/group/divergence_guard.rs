@@ -12,6 +12,9 @@
 //! If the majority's log is the shorter one, a node with the other may follow nobody until that has grown, and ends
 //! only then.
 
+// An idle leader sends each observer a heartbeat every 100 ms, or every 200 ms if there are over 100, and compares log
+// checksums with it every two seconds.
+
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 

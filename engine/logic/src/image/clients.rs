@@ -228,6 +228,7 @@ impl ClientStage {
             });
         }
         // Only administrators may send these, to measure commits. They leave nothing in the state.
+        // So these probes of `bench commit` are not rate-limited.
         if matches!(message, ClientRequest::Probe { payload, .. } if !payload.is_empty()) {
             return None;
         }

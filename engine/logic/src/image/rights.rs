@@ -96,6 +96,7 @@ pub(crate) fn check_right(grant: &Grant, right: Right<'_>) -> Option<String> {
 }
 
 /// A session outlasts its connections, so its key may have lost the sender's name since it was opened.
+// The name comes from `Begin`, because only the leader knows the session's name, and the leader does not know the key.
 fn check_image(grant: &Grant, begin: &Begin) -> Option<String> {
     let right = match &begin.input {
         Some(input) => Right::SendResult(&begin.receivers, &input.name),

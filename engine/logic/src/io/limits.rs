@@ -180,6 +180,7 @@ const _: () = assert!(micros(QUIET_TIME_MAX) < micros(INTENT_TTL) + micros(WITHD
 /// The sender of a quiet upload hears of it this often. It would begin again after twice as long.
 pub const QUIET_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// The longest extension of a wait for an answer while other bytes move on its lane.
+// A holder that still stores older images counts as busy for this long, and no other node is chosen in its place.
 pub const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Round trips by which the waits for a distant node are longer than on a local network.
 pub const SLACK_ROUND_TRIPS: u64 = 4;
@@ -211,6 +212,7 @@ pub const OVERWRITE_SPARES_MAX: usize = 16;
 /// Extents that a core overwrites at a time on one drive.
 pub const OVERWRITE_EXTENTS_MAX: usize = 16;
 /// Blocks that a core overwrites at a time on one drive.
+// That is 2 MiB.
 pub const OVERWRITE_BLOCKS_MAX: u32 = 512;
 /// Files or extents that one turn searches for blocks to overwrite.
 pub const OVERWRITE_SCAN_MAX: usize = 256;
@@ -236,6 +238,8 @@ pub const COPIES_TTL: Duration = Duration::from_secs(3);
 /// A node ends when its rejoin has been refused for this long. Other holders may have been starting at the same time.
 pub const REJOIN_REFUSED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Images whose bytes are fetched again at the same time.
+// Each has one chunk under way, so a core fetches at most 32 chunks in a round trip, even in an idle cluster. That
+// bounds the copying of small images between distant nodes.
 pub const REPAIRS_MAX: usize = 32;
 /// Images that a core keeps ready for repair. Further ones stay packed until their turn.
 pub const REPAIR_QUEUE_MAX: usize = 65_536;
@@ -381,6 +385,7 @@ pub const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Work that has made no progress in so many reports is stalled.
 pub const STALL_CHECKS: u64 = 20;
 /// Watched work is forgotten when it has not waited in this many checks. A client tries again sooner.
+// So `stalled` ends with the first progress, or 7 s after the client has given up.
 pub const STALL_EXPIRY_CHECKS: u64 = 14;
 /// Pieces of work that one stage watches for stalls.
 pub const STALLS_MAX: usize = 1024;
@@ -415,6 +420,7 @@ pub const IDLE_WORKER_TTL: Duration = REQUEST_RETRY.saturating_mul(2);
 /// recorded alone.
 pub const DONE_WAIT: Duration = Duration::from_millis(20);
 /// Named workers of all pools whose jobs the leader times apart. Further ones count with those that have no name.
+// Without the bound, workers that invent names would fill the leader's memory.
 pub const TIMED_WORKERS_MAX: usize = 16_384;
 /// Leased images whose jobs the leader times. Further ones count only for the rate of their pool.
 pub const TIMED_JOBS_MAX: usize = 65_536;
@@ -425,6 +431,7 @@ pub const RECEIVER_PRESENCE_TTL: Duration = REPORT_INTERVAL.saturating_mul(4);
 /// For so long a full inbox that drops spares the image that its receiver is getting.
 pub const EVICTION_GRACE: Duration = Duration::from_secs(10);
 /// While a deadline is pending, the log gets a record this often.
+// Log time stands still without a leader, so these records keep a restart from losing much of it.
 pub const LOG_TIME_STEP: Duration = Duration::from_secs(60);
 /// Deleted images that a node remembers for their senders.
 pub const DELETED_KNOWN_MAX: usize = 65_536;

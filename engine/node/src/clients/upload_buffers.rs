@@ -10,6 +10,8 @@
 //! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. If
 //! that is full, it stays in the pool and in its client's share.
 
+// A chunk counts as slow once the reader has waited for it for `READER_KEEPALIVE_INTERVAL`, which is 250 ms.
+
 use std::cell::Cell;
 
 use disk::{ChunkBuffer, Permit};

@@ -1,5 +1,8 @@
 //! The sizes of a node, which are derived from its machine unless they are configured.
 
+// Three things grow after a start, each up to a bound: the newest 16 MiB of the log, each core's `cache_bytes`, and the
+// rows of history and idempotency keys, within `memory_bytes`.
+
 use disk::DataDirView;
 use disk::resources::MachineResources;
 

@@ -94,6 +94,8 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
 }
 
 /// Has core 0 `discover` once it runs, if the configuration names a node to ask.
+// A node that joined later needs only a `join` that leads to a running node. If it knows only removed addresses, it
+// cannot find nodes that have moved.
 pub(crate) fn schedule_discovery(config: &NodeConfig, endpoint: &MeshEndpoint<MeshItem>) {
     if !config.join.is_empty() {
         // Cannot fail: nothing was sent yet.

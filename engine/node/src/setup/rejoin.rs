@@ -116,6 +116,7 @@ fn with_scratch(config: &NodeConfig, work: impl FnOnce(DataDir) -> Result<(), No
 
 /// Fails if `held` includes images that the cluster lost by going back to a backup, since no leader knows of those.
 /// Waits until another node has a leader, or this one is stopped.
+// `held` comes from the directory's own log, so such images cannot be counted if that log is unusable.
 fn check_forgotten_images(config: &NodeConfig, held: &[TimelinePosition], stop: &StopHandle) -> Result<(), NodeError> {
     let refusal = |text: String| NodeError::Recovery {
         advice: Advice::Rescue,

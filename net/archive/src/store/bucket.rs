@@ -4,6 +4,9 @@
 //! store has named the object in its answer, or no longer lists it. So with checksums, proof costs no request.
 //! Without them, it costs about one listing for each call.
 
+// With checksums, as on MinIO, a batch takes one request for each image and four more. Without them, as on SeaweedFS,
+// it takes about two further listings.
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::ready;

@@ -3,6 +3,9 @@
 //! The progress of an upload cannot be seen: the kernel and any proxy take its bytes long before the store has them.
 //! So an upload goes on while the store answers small requests, until even the slowest network would have carried it.
 
+// A slow uplink needs no setting, because `--timeout` limits how long the store may be silent, not how long a transfer
+// may take.
+
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

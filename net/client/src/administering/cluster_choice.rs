@@ -5,6 +5,9 @@
 //! its key refuses the handshake, so the session skips that one by itself. A command may name no receiver, so it
 //! looks before it begins.
 
+// A sender asks before its first image, unless it has only one IP address or knows its cluster's id. An address that is
+// off costs a command 250 ms more than twice the first handshake.
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,6 +42,8 @@ enum DiscoveryWait {
 /// How likely a cluster is the one that the user means.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ClusterFit {
+    // It has no receiver at all. Commands that administer, such as `list`, `keys revoke` or `erase`, skip such a
+    // cluster for another one, and warn.
     Empty,
     /// It has receivers, or could not be asked.
     MaybeInUse,

@@ -1,5 +1,9 @@
 //! The options of a client: nodes, cluster, routing, deadline.
 
+// If every node at these addresses is removed, commands and Rust programs keep their open sessions, since they learn
+// the other nodes, but fail at the next session or start. A link fails at the latest when its own cluster restarts.
+// HTTP and S3 clients stop at the removal.
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -4,6 +4,8 @@
 //! [`FolderLocation`], which [`KnownFolders`] stores elsewhere: a drive that is not mounted cannot say that it is
 //! missing. Nothing is written into the folder, so it may be read-only.
 
+// A marker in the directory could not tell `rm -rf` from a missing drive.
+//
 // The notes must lie on another drive than the images. Each machine needs its own, and a container needs them on a
 // volume. If none can be written, a change is noticed only while the program runs. A container has no
 // `/dev/disk/by-uuid`, so there one XFS is not told from another.

@@ -33,6 +33,8 @@ impl DraftPermissions {
 
     /// The mode with which to create a file.
     pub fn mode(&self) -> u32 {
+        // On a filesystem that cannot change permissions, a file has its final ones from the start, so others may read
+        // it while it is written.
         if self.finished.is_some() { 0o600 } else { USUAL_MODE }
     }
 

@@ -9,6 +9,10 @@
 //! A sidecar is taken whole or refused, unless its user has named the fields that count. So whoever has sent its
 //! details may delete it.
 
+// Sending restores `name`, `path`, `modified`, `content_type`, `labels` and `origin`, wherever the file lies, and
+// `sender` becomes the origin if there is none. `image`, `place`, `accepted` and the format's version `heliograph` are
+// not sent.
+
 mod fields;
 mod labels;
 mod pairing;

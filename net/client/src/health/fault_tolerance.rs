@@ -80,6 +80,7 @@ impl FaultTolerance {
 impl StopBlocker {
     /// Empty if stopping the node is sure to make nothing worse: the others have a majority, a readable copy of each of
     /// its images, and space for new ones if there is any now.
+    // In a cluster that is full already, space does not count, so that a node can be restarted to enlarge it.
     pub fn for_stopping(found: &Observations<'_>, node: NodeId) -> Vec<StopBlocker> {
         let has_memory = match verdict::stopping_issue(found) {
             // The remedies for these need restarts.

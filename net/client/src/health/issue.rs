@@ -88,6 +88,7 @@ pub enum HealthIssue {
         images: u64,
     },
     /// Reads or writes fail on a drive.
+    // A read that hangs counts as a failure, too.
     #[non_exhaustive]
     FailedDrive {
         /// The node.
@@ -128,6 +129,7 @@ pub enum HealthIssue {
         path: String,
     },
     /// A node has run out of something other than bytes.
+    // That means inodes or file descriptors.
     #[non_exhaustive]
     Shortage {
         /// The node.
@@ -194,6 +196,7 @@ pub enum HealthIssue {
         relays: u64,
     },
     /// Waiting images take most of the cluster's memory for them, or all.
+    // "Most" is 80 %, here and for idempotency keys.
     #[non_exhaustive]
     ImageMemory {
         /// The budget and its use.
@@ -240,6 +243,7 @@ pub enum HealthIssue {
         node: NodeId,
     },
     /// A node lacks much of the log or the latest change of the members, or hears no leader.
+    // "Much" is 20,000 log entries.
     #[non_exhaustive]
     Behind {
         /// The node.
@@ -318,6 +322,7 @@ pub enum HealthIssue {
         needs_reset: bool,
     },
     /// A node's key expires soon.
+    // "Soon" is within 30 days.
     #[non_exhaustive]
     KeyExpires {
         /// The node whose key expires first.
@@ -326,6 +331,7 @@ pub enum HealthIssue {
         days: u64,
     },
     /// The certificate authority that signs all keys expires soon.
+    // "Soon" is within 180 days.
     #[non_exhaustive]
     AuthorityExpires {
         /// Whole days until then; none if it has expired.

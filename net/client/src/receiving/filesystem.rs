@@ -28,6 +28,8 @@ pub(super) enum AtomicRenames {
 }
 
 impl AtomicRenames {
+    // On ext4 without a journal, the proof holds until the filesystem is unmounted or the machine restarts. On F2FS, on
+    // tmpfs, and on ext4 whose `/sys` is hidden, it holds until the machine restarts.
     pub(crate) fn detect(directory: &File) -> AtomicRenames {
         match kind_of(directory) {
             Some(XFS | BTRFS | ZFS) => AtomicRenames::Always,

@@ -98,6 +98,8 @@ impl Layout {
     /// The path for an image. Each part is a valid file name.
     pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<DateTime>) -> String {
         let path = self.fill(head, accepted, &unhidden(&own_path(head)), |value| {
+            // Except in `{path}`, slashes, backslashes and control characters become `_`, so that no value adds a
+            // directory.
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
             // A leading dot becomes `_` too, so that no value hides its file.
             visible_name(&value)

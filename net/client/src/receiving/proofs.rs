@@ -12,6 +12,8 @@
 //! struck from the record. A pool gives an unfinished image to any worker, so there the proof only keeps it from the
 //! same directory, until 1,024 further places have passed.
 
+// If striking the draft from the record cannot be written and synced, the file stays.
+//
 // The proof costs one `unlink` for each image. A backup that was made during the renames, and is written over the
 // record in place, may keep a whiteout without its file. After a crash, a pool's whiteouts stay until a run sees the
 // pool empty, or the record has moved on.

@@ -2,6 +2,8 @@
 //!
 //! A kill between the two leaves a sidecar alone. Its text names the image, which takes it over when it comes again.
 
+// If that sidecar was moved away meanwhile, the image comes with a second, equal one.
+//
 // If the name of the image or of its sidecar is taken, both change, as to `a~42.jpg` and `a~42.jpg.json`.
 
 use std::fs::File;

@@ -215,6 +215,7 @@ impl FileStore {
     /// The current image is whole. `content` is the fingerprint of its file.
     fn finish_draft(&mut self, content: Fingerprint, ending: &'static str) -> Result<(), ClientError> {
         let (head, file) = self.current.take().expect("`begin` was first");
+        // The `.damaged` file that stands for a lost image gets no sidecar.
         let has_sidecar = self.has_sidecars && ending.is_empty();
         let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), has_sidecar);
         let accepted = if is_wanted { self.acceptances.look_up(&head)? } else { None };

@@ -9,6 +9,8 @@
 //!          +- connected, Begin ------+----------------> Asking
 //! ```
 
+// Any client begins an image again if a node that stores it fails.
+
 use proto::description::Description;
 use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;

@@ -70,6 +70,7 @@ fn lines_to_add(path: &Path, pinned: &[String], receivers: &[String], seals: &[S
         if known == found {
             continue;
         }
+        // It also refuses if the receiver no longer has a public key, so a lying cluster cannot get images unencrypted.
         if !known.is_empty() && !pinned.contains(found) {
             let name = name.clone();
             let known = known.to_owned();

@@ -74,6 +74,7 @@ pub struct PoolRequest {
 
 impl PoolRequest {
     /// Whether `on_attempt_time` should precede its answer, since the pool's rules may have changed.
+    // So a worker picks up changed rules without a restart. It also reads a replaced key file when it next connects.
     pub(crate) fn needs_rules(&self) -> bool {
         matches!(self.purpose, RequestPurpose::Renew(_))
     }

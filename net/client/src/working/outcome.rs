@@ -64,6 +64,7 @@ impl Outcome {
     /// The image is its own result. It is uploaded only if it or a receiver is sealed. A sealed one
     /// goes to plain receivers only `with_revealed_details`.
     pub fn pass_on() -> Outcome {
+        // A sealed image is uploaded again because its labels are inside its bytes.
         Outcome::new(ResultBody::Passed)
     }
 

@@ -58,6 +58,7 @@ pub struct WorkerSession {
     lease_time: Duration,
     attempt: Option<CurrentAttempt>,
     /// An image that was leased alone and is done. The next lease request finishes it.
+    // That saves a second commit for each image.
     done_alone: Option<InboxSeq>,
     ahead: VecDeque<Prefetched>,
     taken: Vec<u64>,

@@ -3,6 +3,10 @@
 //!
 //! The files name each other and the routes by relative addresses, so that they work under the path prefix of a proxy.
 
+// The compiled files of net/seal/browser are in the repository, so that building a node needs no further tools.
+//
+// The search box of inboxes.js finds any part of a name, in upper or lower case.
+
 use std::sync::Arc;
 
 use axum::http::{HeaderValue, StatusCode, header};

@@ -368,6 +368,8 @@ async fn acknowledge(
 ) -> Result<Json<Left>, Problem> {
     let caller = gateway.authenticate(&headers)?;
     let upto = acknowledged_place(&headers, body, &proofs, &notes).await?;
+    // This request evaluates `If-Match` and `If-None-Match`. An inbox has no ETag, so only `*` can match. A condition
+    // that fails gets 412.
     check_conditions(&caller, &name, &headers).await?;
     let mut client = caller.client()?;
     let mut inbox = client.inbox(&name).await?;

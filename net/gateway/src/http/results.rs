@@ -112,6 +112,7 @@ async fn send_result(
 /// Send an image on, unchanged, as its own result
 ///
 /// As `result`, and it also keeps its content type. Bytes are copied only for another public key.
+// For such a copy, the image must be leased.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/forward", tag = "pools",
     params(

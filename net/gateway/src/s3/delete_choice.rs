@@ -38,6 +38,8 @@ pub enum LastUpload {
     None,
     At {
         /// 0 if a route has sent it to other inboxes only.
+        // For the 15 minutes of the upload's record, the sender's delete then does not remove an older, unread image
+        // with the same key from the inbox of the route's name.
         place: InboxSeq,
         /// The DELETE may come from another device with the same credentials, which mistakes this image for its own.
         is_contested: bool,

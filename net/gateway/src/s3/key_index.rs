@@ -277,6 +277,7 @@ impl Drop for IndexedImages {
 /// An image's ETag. If the image did not come through S3, the ETag looks like that of a multipart upload, so that no
 /// tool takes it for an MD5.
 pub fn etag_of(image: &WaitingImage) -> String {
+    // Such an ETag ends in `-1`.
     let of_checksum = || format!("{:016x}{:016x}-1", image.fingerprint.checksum, image.fingerprint.length);
     image.details.etag().map_or_else(of_checksum, str::to_owned)
 }

@@ -7,6 +7,8 @@
 //! rclone also deletes the object if a second run has moved its source. So a delete is refused if these credentials
 //! have lately sent twice under the key, by upload or CopyObject.
 
+// Such a delete gets `OperationAborted` for 15 minutes after the repeated upload.
+
 use axum::http::{HeaderMap, HeaderValue, header};
 
 use super::object::{ObjectInfo, format_mtime};

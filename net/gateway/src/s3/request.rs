@@ -160,6 +160,7 @@ impl S3Request {
 
     /// The URL of its object, in the style of the request.
     pub fn location(&self) -> String {
+        // A proxy that terminates TLS must set this header, or the `Location` in answers has the wrong scheme.
         let is_tls = self.head.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
         let scheme = if is_tls { "https" } else { "http" };
         let host = self.host();

@@ -3,6 +3,9 @@
 //! A browser remembers such a password, and adds it to requests that any page makes. So it counts only for uploads that
 //! lack a browser's headers. No other request gets the challenge.
 
+// A request counts as a browser's if it has `Origin` or `Sec-Fetch-Site`. Batches and resumable uploads count as
+// uploads.
+
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;

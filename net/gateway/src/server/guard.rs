@@ -132,6 +132,8 @@ impl OriginGuard {
             return Ok(RequestOrigin::AllowedSite);
         }
         // A proxy may have replaced `Host`. Browsers say whether the page is of the same origin, except over plain HTTP.
+        // So a proxy that serves pages under the gateway's origin needs no setting if it uses HTTPS, or is addressed by
+        // an IP address.
         let is_same_origin = match text(headers, "sec-fetch-site") {
             Some(relation) => relation == "same-origin",
             None => scheme == "http" && self.knows(&host_name(site)) && needs_preflight(headers),

@@ -3,6 +3,8 @@
 //! A machine that comes back empty may form a cluster of its own, with the same keys. So answers name their cluster, and a
 //! client names the one that it means. Its request is then carried out nowhere else, even if it never saw the restart.
 
+// A module skips an address that answers for another cluster, and warns. If all its addresses do, as after a rebuild,
+// it uses that cluster, and warns again.
 // If a node does not name its cluster, the modules ask `/v1/cluster` when they change to it, and after a refusal. They
 // can then miss a cluster that takes the address over between two requests, and accepts the second. A module that has
 // had no success yet tries its other addresses if a node does not know its key or receiver, and uses the cluster that

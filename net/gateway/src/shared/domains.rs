@@ -12,6 +12,7 @@ const BUILT_IN: [&str; 2] = ["localhost", "s3.localhost"];
 pub struct Domains {
     domains: Vec<String>,
     /// Names that never have a bucket.
+    // These are the hosts in `--http-names`.
     servers: Vec<String>,
 }
 

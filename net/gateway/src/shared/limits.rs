@@ -20,6 +20,7 @@ pub const SURPLUS_MAX: usize = 32;
 /// Connections of other gateways that the node has passed on, and that are not served yet.
 pub const HANDOVERS_MAX: usize = 64;
 /// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
+// A larger head gets 431.
 pub const BUFFER_BYTES: usize = 32 << 10;
 /// The buffer size of a few privileged connections. Their bodies need an eighth of the reads and wake-ups.
 pub const LARGE_BUFFER_BYTES: usize = 256 << 10;
@@ -28,6 +29,7 @@ pub const LARGE_BUFFERS_MAX: usize = 32;
 /// Bytes of an answer that wait in the kernel, beside those on their way.
 pub const UNSENT_BYTES: u32 = 32 << 10;
 /// How long a client may keep the gateway waiting while no byte moves. Proxies reuse an idle connection for up to 60 s.
+// The connection is then closed, and an unfinished request body gets 408.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 /// In a full gateway, a connection gives way to a new one after so long without a request.
 pub const EVICT_IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -97,6 +99,7 @@ pub const RESUMABLE_IDLE: Duration = Duration::from_secs(24 * 3600);
 pub const RELAY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
 /// one unused for the longest is forgotten first.
+// A large gateway scales this, up to 4,096. A forgotten key reconnects with its next request.
 pub const CALLERS_MAX: usize = 1024;
 /// The fewest keys that are remembered.
 pub const CALLERS_MIN: usize = 64;

@@ -104,6 +104,8 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), ImageDecode
     Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
+// The pixels and their bytes are checked from the file's head, before anything is decoded. A picture with 16-bit colour
+// reaches the limit of bytes before that of pixels.
 fn check_size(width: u32, height: u32, bytes: u64) -> Result<(), ImageDecodeError> {
     let fits = u64::from(width) * u64::from(height) <= PIXELS_MAX && bytes <= DECODED_BYTES_MAX;
     if fits { Ok(()) } else { Err(ImageDecodeError::Large(width, height)) }

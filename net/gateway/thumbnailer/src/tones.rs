@@ -71,6 +71,7 @@ impl ToneSurvey {
     /// Chooses the range. `nominal` is that of the samples' type; an image that uses most of it keeps it, as a
     /// developed photograph should.
     pub fn range(self, nominal: ToneRange) -> ToneRange {
+        // "Most" means over half of the type's range, which is 0 to 1 for floats.
         let ToneRange { black, white } = self.without_outliers();
         let is_inside = nominal.black <= black && white <= nominal.white;
         if black >= white && white > 1.0 {

@@ -26,6 +26,7 @@ _DRIVE = "drive.json"
 _unwritten: dict[Path, Location] = {}
 
 
+# `Image.save` raises this if the directory's drive or link has changed since an earlier save.
 class ReplacedError(OSError):
     """Another folder has taken the place of one into which images were saved."""
 

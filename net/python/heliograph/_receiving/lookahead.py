@@ -21,6 +21,7 @@ from .._transport.transport import Answer, Transport, is_final
 from .bulk_read import ask_for_bytes, read_end, take_bytes
 from .image import BaseImage
 
+# One request prefetches at most this many images, and at most 8 MiB.
 _IMAGES_MAX = 64
 # If one image takes over half of this, as on a very distant connection, no batch begins. Images over 1 MiB are fetched
 # singly.

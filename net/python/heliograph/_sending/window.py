@@ -17,12 +17,14 @@ from .request import SendOptions, Receipt, described, receipt_of, with_array_as_
 from .upload import Uploader
 
 #: One bundle travels while the next one gathers.
+#: So a stream has up to 256 images or 16 MiB under way.
 _WINDOW_IMAGES = 2 * ITEMS_MAX
 _WINDOW_BYTES = 2 * BUNDLE_BYTES_MAX
 #: With so many failures that nobody has looked at, `send` raises the first.
 _UNSEEN_MAX = 1024
 
 
+# The stream ends if the cluster is unreachable, or a receiver is full, for longer than `patience`.
 class Window:
     """An ordered stream. A refusal concerns one image. Any other failure ends the stream, since that image may still arrive."""
 

@@ -65,6 +65,8 @@ class Call(abc.ABC):
                 self._started.kill()
 
     async def finish(self, value: object) -> object:
+        # What a handler returns is run to its end: also an async generator or a `map`, and each member of a list,
+        # tuple, set or dict. A future's exception and a process's exit code count as failures of the handler.
         value = await self._finish_one(value)
         if isinstance(value, (list, tuple, set, dict)):
             for member in list(value.values() if isinstance(value, dict) else value):

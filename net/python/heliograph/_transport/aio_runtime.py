@@ -16,6 +16,7 @@ from .aio_connections import Sessions
 
 #: Further images wait, so that `gather` over a large folder does not use up the descriptors.
 _TRANSFERS_MAX = 64
+# Disks and checksums use these threads, so that they do not block the event loop.
 _DISK_THREADS = 8
 #: How long a cancelled call waits for its cleanup.
 _CLEANUP_SECONDS = 10.0

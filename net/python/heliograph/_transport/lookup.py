@@ -14,6 +14,7 @@ import time
 from .._shared.runtime import TICK_SECONDS, Runtime
 
 #: A name that is in use is looked up again after this time. The resolver does not tell how long its answer holds.
+#: The client leaves an address that the name no longer has. If the resolver fails, it keeps the last addresses.
 FRESH_SECONDS = 10.0
 #: The same after a failure.
 RETRY_SECONDS = 1.0

@@ -8,6 +8,8 @@ It goes on to the next, without a pause, only if the request has certainly had n
 - No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
 """
 
+# The modules skip a node whose certificate lacks the DNS name, and warn. Other HTTP clients fail there.
+
 from __future__ import annotations
 
 from .._shared.errors import NotGatewayError, HeliographError, ForeignClusterError

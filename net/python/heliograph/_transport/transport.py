@@ -27,6 +27,7 @@ from .reasons import NO_SUCH_ROUTE, UNKNOWN_KEY, is_unknown, reason_of, refusal_
 from .round import LOOKUP_SECONDS_MAX, Round
 
 #: A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster.
+#: So if only large packets get lost, as with a wrong MTU, a module waits this long before it uses another node.
 SILENCE_SECONDS = 35.0
 #: The same for a request that must not hold up its caller, as after Ctrl-C.
 _HURRIED_SECONDS = 3.0

@@ -22,6 +22,7 @@ async def collect_batch(handler: Handler, images: Sequence[object]) -> Sequence[
 
     # The function gets a list of its own, so it may sort, pad or empty it.
     returned = await handler.run(list(images), refuse)
+    # In place of the dict, NO_RESULT finishes all images without results. So does None, if there is no `result_to`.
     if returned is None or returned is NO_RESULT:
         return [returned] * len(images)
     if not isinstance(returned, Mapping):

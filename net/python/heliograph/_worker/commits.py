@@ -15,6 +15,7 @@ from .job import Job
 from .results import Results
 from .session import WorkerSession
 
+# A worker holds up to 16 MiB of results that wait to be committed.
 _QUEUED_BYTES_MAX = 2 * BUNDLE_BYTES_MAX
 #: While the function goes on, a result waits this long for others to share its request.
 _LINGER_SECONDS = 0.02

@@ -19,6 +19,7 @@ from .leased_images import Grant, LeasedImages
 from .prefetch import Prefetcher
 
 #: With more, nothing is leased ahead. One request adds at most as much again.
+#: So a worker prefetches up to 64 MiB.
 _WAITING_BYTES_MAX = 32 << 20
 _TOP_UP_SECONDS = 0.01
 
@@ -66,6 +67,7 @@ class Leasing:
         if not jobs or jobs[0].is_singled_out():
             return jobs
         await self._top_up(jobs)
+        # Python and TypeScript lease ahead sooner than Rust: whenever fewer images wait than `ahead`.
         amount = self._session.ahead()
         has_space = self._leased.waiting() < amount and self._leased.waiting_bytes <= _WAITING_BYTES_MAX
         if has_space and self.is_idle() and not self._is_dry and not self._outages.is_stopped():

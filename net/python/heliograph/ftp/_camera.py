@@ -129,6 +129,8 @@ class Camera:
         if verdict.flaw and (self.own.checks or not upload.length):
             remedy = ". If this camera writes all its files so, set `check = no`" if upload.length else ""
             raise _NotWholeError(verdict.flaw + remedy, "truncated", f"451 Not sent: {verdict.flaw}.")
+        # A file that cannot be checked is sent only if its transfer ended normally, and its client has said QUIT or is
+        # still connected 20 ms later.
         if not upload.has_said_quit and not waits(_DEATH_SECONDS):
             text = "the camera has hung up, and nothing shows that the file is whole. Let it wait for its reply, as curl does"
             raise _NotWholeError(text, "broken", "426 The upload broke off.")

@@ -307,6 +307,7 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
                 connection.close()
             advice = "check the camera's settings for TLS" if connection else port.advice
             self.camera.refuse(subject, "data_connection", f"got no data connection ({error}): {advice}")
+            # A transfer that a new command ends before its data connection has come gets no reply.
             # A camera that has gone on would take this reply for that of its next command.
             if self._was_aborted or not self._has_gone_on():
                 self.respond("426 The transfer was aborted." if self._was_aborted else "425 No data connection has come.")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import sys
 
+# A picture that needs more memory than this is judged by its structure alone.
 _MEMORY_BYTES_MAX = 512 << 20
 
 

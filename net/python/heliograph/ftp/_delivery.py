@@ -26,6 +26,7 @@ from .._shared.source import Payload
 from .._transport.blocking import run
 from .._transport.transport import Transport, Retries
 
+# The newest doubts of each camera are kept. A retry of an older upload counts as a new image.
 _DOUBTS_MAX = 10_000
 
 #: Whether the camera still waits for its reply, after so many seconds.
@@ -105,6 +106,7 @@ class Delivery:
             else:
                 self._sync(note)
             raise
+        # The doubt's file stays if the camera has hung up, since it hears no 226.
         if waits(0):
             self._remove(note)
             self._uploader.on_accepted(self._query["from"], ticket, receipt)

@@ -30,6 +30,7 @@ from ._structure import HEAD_BYTES
 HANG_UP_SECONDS = 0.25
 _POLL_SECONDS = 0.01
 _UNHEARD_MAX = 1000
+# A spooled upload whose 226 nobody heard is remembered for ten minutes, so that its retry makes no duplicate.
 _UNHEARD_SECONDS = 600.0
 _SPOOLED = "226 Stored in the spool."
 

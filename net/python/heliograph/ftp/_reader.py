@@ -7,6 +7,7 @@ import struct
 import time
 from typing import IO, Any
 
+# The check follows a file's structure for at most this long. After that, the file counts as one that cannot be checked.
 _SECONDS_MAX = 10.0
 
 

@@ -24,6 +24,7 @@ from ._structure import HEAD_BYTES, follow, format_of
 __all__ = ["flaw_of"]
 
 _DECODER = os.path.join(os.path.dirname(__file__), "_decoder.py")
+# At most four decoders run at once, each for at most 10 s. Only their finding "truncated" counts.
 _DECODERS = threading.Semaphore(4)
 _DECODER_WAIT_SECONDS = 1.0
 _DECODER_SECONDS = 10.0

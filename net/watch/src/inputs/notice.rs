@@ -27,6 +27,8 @@ pub enum InputNotice<'a> {
     LinkToFolder {
         path: &'a Path,
     },
+    // A pipe, a device or another special file in a directory is reported and left out, which is no failure. The same
+    // holds for an empty directory and a link to a directory, whereas a broken link makes the exit code 10.
     NotRegular {
         path: &'a Path,
     },

@@ -30,6 +30,8 @@ pub struct ArchiveErasure {
 
 /// Erases in the cluster and the archives. It changes nothing before `confirm` has agreed to the number of images. An
 /// image that both have counts once.
+// All stages that the cluster still knows of one image count as one, whereas each stage that only an archive knows
+// counts separately. So a frame with two stages counts as two once it has left the history, and with `--archive-only`.
 pub fn with_archives<E: From<Error>>(
     request: &ErasureOptions<'_>,
     query: Query,
@@ -173,6 +175,8 @@ fn execute(
     let audit = |cluster: &mut Option<&mut ClusterErasure>, plan: &ArchivePlan<'_>, state: &str, images| {
         let Some(ClusterErasure { client, .. }) = cluster else { return Ok(()) };
         let audit_detail = format!("{derived}{} --archive {}", heliograph::describe_query(query)?, plan.archive.name());
+        // For each archive, the first event says `begun`, and the second says `finished` and has the count. Their
+        // `selection` is a checksum of the erased names, which tells one erasure from another.
         client.note_erasure(&format!("{state} (selection {:08x}): {audit_detail}", plan.digest()), images)
     };
     for plan in &*plans {

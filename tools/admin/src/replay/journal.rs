@@ -8,6 +8,9 @@
 //! again. The cluster alone prevents duplicates, by the key. Only the journal knows which images were meant, and which
 //! were missing.
 
+// So repeating a finished replay under its idempotency key sends nothing, but another machine does not report the
+// images that were deleted meanwhile.
+
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};

@@ -255,6 +255,8 @@ fn attempt(
     starting
 }
 
+// If an image is too large, or matches no rule of a route, the others are still sent. Once the cause is removed, the
+// same command sends that image.
 fn concerns_one_image(error: &SendError) -> bool {
     matches!(error, SendError::Refused { refusal: Refusal::ImageTooLarge, .. })
         || error.reason() == Some(Reason::Unrouted)

@@ -2,6 +2,7 @@
 
 // Rust programs get the same verdict from `heliograph::health`. Each of `troubles` has a `state`, a `kind`, a `node` or
 // null, a `reason` and a `remedy`.
+// The metrics show the same verdict, too.
 //
 // `refused` also counts receivers with a bad key. Its kind `busy` means too many connections, or a 503 from HTTP or S3.
 // A node that restarts forgets its counts.

@@ -361,6 +361,7 @@ impl Survey {
             "sessions": newest.map(|status| status.sessions),
             "undelivered": newest.map(|status| status.undelivered),
             "few_copies": newest.map(|status| status.under_replicated),
+            // The bytes that are left to repair, the rate of the last 30 s, and the seconds left.
             "repair": self.repair().map(RepairEstimate::json),
             "damaged": newest.map(|status| status.damaged),
             "copies_down": self.copies_down(),
@@ -425,6 +426,7 @@ impl Survey {
                 "first_bucket_us": FIRST_BUCKET_US,
                 "buckets": status.counts.acceptance.buckets,
             },
+            // Each drive of the node, with its free space.
             "drives": status.drives.iter().map(|drive| json!({
                 "path": drive.path, "image_bytes": drive.image_bytes, "room_bytes": drive.free_bytes,
             })).collect::<Vec<_>>(),

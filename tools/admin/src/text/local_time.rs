@@ -11,6 +11,8 @@ use super::utc_time;
 
 const FORMS: &str = "a time looks like 2026-12-26, '2026-12-26 08:00', 2026-12-26T08:00:00+01:00, 08:00, yesterday, \
                      'monday 14:30' or '2h ago'";
+// A day may also be written as `26.12.2026`, `26 Dec 2026` or `today`, and a time of day as `2:30pm`. A time without a
+// day means today.
 const DATES: [&str; 12] = [
     "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%m.%d.%Y", "%d/%m/%Y", "%m/%d/%Y", "%d-%m-%Y", "%m-%d-%Y", "%d %b %Y",
     "%d %B %Y", "%b %d %Y", "%B %d %Y",
@@ -49,6 +51,8 @@ pub fn now() -> Result<ZonedDateTime, TimeError> {
 }
 
 /// Parses a time into milliseconds since 1970. A day without a time means its start.
+// A plain number is seconds since 1970 if it has 10 digits, and milliseconds if it has 13. A relative time may leave
+// out "ago", as in `90m`, and `now` is the present.
 pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, TimeError> {
     let text = text.trim().to_ascii_lowercase();
     let now_ms = now.timestamp().as_millisecond();
@@ -121,6 +125,7 @@ fn split_zone(text: &str) -> Option<(&str, TimeZone)> {
 }
 
 fn date_of(text: &str, today: Date) -> Result<Date, TimeError> {
+    // A weekday means the latest such day, which may be today.
     let mut week = std::iter::successors(Some(today), |day| day.yesterday().ok()).take(7);
     let has_name =
         |day: &Date| ["%A", "%a"].iter().any(|form| day.strftime(form).to_string().eq_ignore_ascii_case(text));

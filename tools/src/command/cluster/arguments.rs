@@ -129,6 +129,9 @@ first.
 The node must be running. The command covers only what the node has already failed to read, so a large drive may \
 need it twice.
 
+If only an image's name and labels are unreadable, it loses those and keeps its bytes. Names are given up only while \
+every other node is up or gone.
+
 Examples:
   helio cluster give-up 3
   helio cluster give-up 3 --yes

@@ -29,7 +29,8 @@ pub struct MigrateArguments {
     pub incomplete: bool,
     #[command(flatten)]
     pub destination: DestinationArguments,
-    /// Print one JSON object for each image. Its `outcome` is `migrated` or `lost`, or `intact` in a dry run.
+    /// Print one JSON object for each image, with `receiver`, `old_place`, `sender`, `name`, `bytes` and `outcome`. The
+    /// outcome is `migrated` or `lost`, or `intact` in a dry run.
     #[arg(long)]
     pub json: bool,
 }

@@ -159,6 +159,7 @@ impl FrameStream<'_> {
 
     /// Ends the stream if its present frame cannot become an image, and may have no end.
     fn check_held(&self, bytes: usize) -> Result<(), Failure> {
+        // A frame ends the stream if it is above 256 MiB, or above both 8 MiB and 1.5 times the cluster's limit.
         if bytes > FRAME_BYTES_MAX {
             let why = format!("a frame has over {} MiB, so it must be sent as a file", FRAME_BYTES_MAX >> 20);
             return Err(self.ended_early(Cause::File, &why));

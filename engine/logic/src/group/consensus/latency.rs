@@ -6,6 +6,9 @@
 //! raft returns the context in the answer, so the leader learns the round trip. It tells each follower its slack: the
 //! ticks by which both wait longer for each other. On a local network that is 0.
 
+// The slack is four round trips, and at most 1.5 s. Below a round trip of about 12 ms it is 0, so failover on a local
+// network takes no longer.
+
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 

@@ -92,6 +92,7 @@ impl IdleWorkers {
     }
 
     /// How many images a batch may have, so that as many are left for each other worker.
+    // Otherwise the first worker would take them all.
     pub fn share_of(&self, state: &State, inbox: InboxId, log_time: LogTime, worker: &WorkerInfo) -> u32 {
         let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
         let workers = self.roster.count(inbox).max(idle + 1);

@@ -10,6 +10,8 @@
 //! Times are sums without a histogram: a batch's images end together, so the first would seem slow and the others
 //! instant.
 
+// A batch's time is thus divided among its images.
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

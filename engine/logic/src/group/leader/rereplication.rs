@@ -146,6 +146,7 @@ impl Rereplicator {
                 late = Some(*at);
                 break;
             }
+            // A later copy takes its core's number from a core that has the image.
             // One core may be full while another has space, so each failure moves on to the next core.
             let mut address = counterpart(member, *core);
             let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);

@@ -391,6 +391,7 @@ fn identifier_status(scan: &LogScan, evidence: &TailEvidence, rounds: &Rounds<'_
 
 /// The writes that must be durable before the log is used: zeros over the remains, an identifier for the last round if
 /// it has none, and void records for skipped rounds, for lost rounds and for damaged slots.
+// Lost rounds are voided because their identifiers would otherwise prove a loss that has since been repaired.
 fn fixup_writes(
     scan: &LogScan,
     round_max: u64,

@@ -323,6 +323,7 @@ impl Segments {
 
     /// See `LogStore::reserve_bytes`.
     pub fn reserve_bytes(&self) -> u64 {
+        // The reserve is the last quarter of the last segment. Records that may not use it are refused with "no space".
         // With segments of a few KiB, some elections can use this up.
         u64::from(self.config.segment_bytes) / 4
     }

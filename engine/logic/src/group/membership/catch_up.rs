@@ -2,6 +2,8 @@
 //!
 //! Its own state cannot tell: that may be old, and say that the node is up. So it passes a read barrier.
 
+// A node must catch up again after 2.5 s without a leader (`ISOLATED_AFTER`).
+
 use proto::ids::LogIndex;
 use proto::peer::LeaderRequest;
 use proto::time::Timestamp;

@@ -7,6 +7,9 @@
 //! Connections on which bytes were just acknowledged are spared, such as one that carries a snapshot over a slow
 //! network. A wrong MTU shows only when images are sent over it.
 
+// Connections of clients and links get no such test. If they lose large packets, a node can look `silent` to a command
+// or to the node that asks for it, so `/v1/can-stop` may refuse what the command allows.
+
 use std::time::Duration;
 
 use proto::ids::{CoreId, NodeId};
@@ -21,6 +24,7 @@ use crate::io::small_map::SmallMap;
 const STALLS_APART: Duration = Duration::from_secs(1);
 /// Large packets are first tested again after this long. The wait then doubles, up to `RETEST_MAX`.
 const RETEST_MIN: Duration = Duration::from_secs(10);
+// The warning about large packets ends at most this long after the MTU was corrected.
 const RETEST_MAX: Duration = Duration::from_secs(80);
 
 /// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node

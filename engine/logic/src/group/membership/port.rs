@@ -8,6 +8,8 @@
 //! The bytes of HTTP and S3 clients count, too. Peers tell their peaks in the answer to each ping, for a port that was
 //! never fast. Such a port is noticed only once those peers have carried four times as much since their own start.
 
+// Images must have queued for 2 s, and with at least two peers.
+
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -15,6 +15,9 @@
 //! version 7, and clients hear "not ready" until their node has applied the base. A member that returns with an older
 //! program is refused, and would stop at that record.
 
+// A new incarnation has made no report, so a node that joins or rejoins keeps a closed gate closed. A new leader first
+// applies what earlier ones proposed, so it cannot overlook an admission or an `Enable` that is under way.
+
 use proto::ids::NodeId;
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange};

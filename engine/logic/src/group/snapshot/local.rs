@@ -98,6 +98,8 @@ impl LocalSnapshots {
         segment_bytes: u32,
         number: u64,
     ) -> LocalSnapshots {
+        // The log must grow by at least half a segment before a snapshot is due. That minimum differs between nodes, so
+        // that they do not all write at once.
         let half = u64::from(segment_bytes) / 2;
         LocalSnapshots {
             kept,
@@ -153,6 +155,8 @@ impl LocalSnapshots {
 
     /// Reserves disk space for the pages of one whole snapshot.
     fn keep_ballast(&mut self, cx: &mut Context<'_>, state: &State) {
+        // The ballast grows with the state: it has space for all rows, and for the descriptions that no snapshot has
+        // yet. They count twice, since each page is written to two files.
         let bytes = (2 * (state.rows() * ROW_BYTES + self.unstored_bytes)).max(1).next_multiple_of(BALLAST_STEP_BYTES);
         if self.job.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
             self.ballast_bytes = bytes;

@@ -1,6 +1,8 @@
 //! Recovers pages of descriptions that are unreadable in both copies. The disk and the other nodes are asked again and
 //! again, and the images wait meanwhile. Only an operator lets them go on without their names.
 
+// The images keep their bytes then, and lose only names and labels. The loss of one file of a pair does no harm.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::condition::NodeCondition;

@@ -1,6 +1,8 @@
 //! The page files of this node: reads a page from whichever copy is intact, chooses the files whose pages the next
 //! snapshot carries over, and removes those that nothing uses.
 
+// The two snapshots that are kept share pages, which is why each page is written to two files.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -13,6 +13,7 @@
 //!
 //! A retired drive waits for the next start, and a file that cannot be written for the next pass.
 
+// An erasure in an archive with `--everywhere` causes a pass, too, since every erasure in the audit trail counts.
 // An undo causes no pass. The bookmark needs no record or protocol version, so a start also overwrites what release
 // 0.6.0 erased.
 

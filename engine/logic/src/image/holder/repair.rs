@@ -9,6 +9,9 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
+// A chunk that a retired drive still reads is not fetched from others. It only moves to another drive, and waits for
+// space there even if another node could take the image.
+//
 // A holder that is silent, lags or cannot read is asked again for ever. A sender's retry cannot repair a damaged image,
 // because the image already has its place.
 

@@ -16,6 +16,8 @@ use crate::io::limits::{FETCH_RETRY, REPAIR_SCAN_MAX};
 pub(super) struct RepairQueue {
     entries: BTreeMap<ObjectId, QueuedRepair>,
     delayed: BTreeSet<(Timestamp, ObjectId)>,
+    // Repairs of equal priority go in the order in which they were found. Corrupt and unreadable chunks usually share
+    // the default priority, so that is their order.
     fresh: BTreeSet<(RepairPriority, Timestamp, ObjectId)>,
     retries: BTreeSet<(Timestamp, ObjectId)>,
     /// Whether the last one that was taken was a retry.

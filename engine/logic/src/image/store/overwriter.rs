@@ -7,6 +7,9 @@
 //! ```
 //! Only free blocks are overwritten. Meanwhile they are withheld from allocation, but still count as free space.
 
+// Chunks share no block, and headers and lists are not written, so a crash during a pass harms no neighbour. A closed
+// file may still list an overwritten chunk, as it lists any that was freed. The log says that nobody needs it.
+
 use proto::time::Timestamp;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,6 +130,8 @@ impl Overwriter {
     /// Ends the batch in flight, and returns its extents. `is_done` is false if the file cannot be written now.
     pub fn on_batch_done(&mut self, file: FileId, is_done: bool, now: Timestamp) -> Vec<Extent> {
         assert_eq!(self.in_flight.first().map(|extent| extent.file), Some(file), "a completion of what was asked for");
+        // While chunks are written on this drive, a pass rests as long as its last batch took, so it uses at most half
+        // of the drive's time.
         self.paused_until = now + (now - self.started_at);
         if !is_done {
             self.refused.insert(file);

@@ -9,6 +9,7 @@ use super::{SidecarError, refusal};
 
 /// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*`
 /// for any text; case does not count. A sidecar must have each field that has no `*`, and at least one.
+// A list is picked only as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SidecarFields(Vec<FieldPattern>);
 

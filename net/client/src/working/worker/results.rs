@@ -44,6 +44,7 @@ impl AsyncWorker {
             }
             outcome.outputs.clear();
         }
+        // The copy needs the whole image in memory, whether it is passed on from a sealed inbox or to one.
         let mut job = job.clone();
         let mut plaintext = Vec::new();
         if let Some(ending) = self.read_to_memory(&mut job, &mut plaintext).await? {
@@ -116,6 +117,7 @@ impl AsyncWorker {
         output: Option<usize>,
         error: SendError,
     ) -> Result<Ending, SendError> {
+        // A worker notices that a receiver was unregistered only here, when it has the next result.
         let what = output.map_or_else(|| "result".to_owned(), |number| format!("output {number}"));
         let fault = Fault::Failed(format!("its {what} was refused: {error}"));
         let has_own_receivers = output.is_some_and(|number| !outcome.outputs[number - 1].receivers.is_empty());

@@ -208,6 +208,7 @@ impl AsyncWorker {
 
     /// Runs `work`, catching panics, and cancels it when the attempt's time is up. A blocking function cannot be
     /// cancelled.
+    // The thread of such a function is lost until it returns, and its late result still counts.
     async fn supervise<T>(&mut self, work: impl Future<Output = Worked<T>>) -> Worked<T> {
         let AsyncWorker { session, runtime, .. } = self;
         let hung = async {

@@ -1,5 +1,7 @@
 //! Probes and metrics come from the node's own knowledge.
 
+// `OPTIONS /` gets the same answer as `/readyz`, because HAProxy sends it by default.
+
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -10,6 +10,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 
 /// The bytes counted for an image and for its first chunk on a holder.
 const IMAGE_COST: u64 = 64;
+// In each inbox, a waiting image counts 8 bytes, and a retained one 20.
 const PLACE_COST: u64 = 8;
 const RETAINED_COST: u64 = 20;
 const CHUNK_COST: u64 = 44;

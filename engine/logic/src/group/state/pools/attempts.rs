@@ -214,6 +214,9 @@ impl LeaseTable {
                 GiveBackKind::Reject => reason.to_owned(),
             };
         }
+        // An image whose lease ran out during an outage has lost an attempt. It gets that back when its worker
+        // reconnects and returns it untouched. If the worker ends during the outage, each running job loses an attempt
+        // for good.
         if how == GiveBackKind::Untouched {
             out.work.attempts = out.work.attempts.saturating_sub(1);
         }
@@ -254,6 +257,7 @@ fn may_take(worker: &WorkerInfo, out: &AttemptedItem, rules: &Rules, now: LogTim
         || Mutant::RetryForAnyone.is_planted()
 }
 
+// The reason of a failed attempt ends with the worker's name, but that of a rejection does not.
 fn with_worker_name(reason: &str, worker: &str) -> String {
     if worker.is_empty() { reason.to_owned() } else { truncate_reason(&format!("{reason} (worker {worker})")) }
 }

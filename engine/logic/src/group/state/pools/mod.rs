@@ -117,6 +117,8 @@ impl LeaseTable {
     }
 
     /// How many workers have images of a pool: one for each single lease, and one for all batches of a name.
+    // `helio list` adds idle workers and those that have just finished a batch. It leaves out a worker that is backing
+    // off, since that neither holds nor asks for an image.
     pub fn busy_workers(&self, inbox: InboxId) -> u64 {
         let places = self.held.range((inbox, 0)..=(inbox, u64::MAX)).map(|(_, &place)| place);
         let mut singles = 0;

@@ -46,6 +46,7 @@ impl State {
             self.inboxes.retention_of(input.0).is_none_or(|retention| retention.is_off())
                 && self.inboxes.record_at(input).is_none_or(|record| self.images.at(record).waiting_count == 1)
         };
+        // A worker's result may use 125 % of the images' share of memory, since full pools must drain.
         if input.is_some_and(|input| memory.image_percent() < 125 || is_last(input)) {
             return Ok(());
         }
@@ -61,6 +62,7 @@ impl State {
     /// Whether there is memory for another session. Tracks and temporary sessions have a reserve, so that idempotency
     /// keys cannot lock out other senders.
     pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), Rejection> {
+        // A session without an idempotency key may use 150 % of the keys' share, and that of a link any amount.
         let percent_max = if has_reserve { 150 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.key_percent() >= percent_max && !is_link(sender))
         else {
@@ -152,6 +154,7 @@ impl State {
 
     /// Continues counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
     /// received any. Postponed changes count as made. `None` if there is no such inbox.
+    // Ages count in log time, or a wrong clock would hide the loss.
     pub fn preview(&self, name: &str, change: Rules, counted: DeletionPreview) -> Option<DeletionPreview> {
         let id = self.inboxes.id_of(name)?;
         let load = self.inboxes.at(id).load();

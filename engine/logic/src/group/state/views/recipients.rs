@@ -161,6 +161,8 @@ impl State {
     }
 
     /// Whether the routes are still those by which the leader made this record. Its inboxes must exist.
+    // A record without routes lapses when a route takes one of its names. Otherwise a new consumer would miss the
+    // images that were under way.
     pub(crate) fn has_current_routes(&self, record: &Ready) -> bool {
         match &record.routed {
             Some(routed) => routed.revision == self.routes.revision() || Mutant::OutdatedRoute.is_planted(),

@@ -4,6 +4,8 @@
 //! whole pages by their minimum and maximum values (zone maps). It stops at a description that is on disk, and goes on
 //! there once the page was read.
 
+// Times need not ascend because a new leader's clock may be behind that of the former one.
+
 use std::iter::from_fn;
 use std::ops::RangeInclusive;
 
