@@ -14,7 +14,11 @@ const KINDS_OF_BASE: [RangeInclusive<u16>; 6] =
 const RECORDS_OF_BASE: RangeInclusive<u8> = 1..=39;
 
 /// Every later kind of frame, and why a program of 0.6.0 never gets it.
-const LATER_KINDS: [(FrameKind, &str); 0] = [];
+const LATER_KINDS: [(FrameKind, &str); 3] = [
+    (FrameKind::RequestBundle, "a sender sends it only if its welcome names `Version::BUNDLES`"),
+    (FrameKind::ReplyAcceptedBundle, "it answers only a bundle"),
+    (FrameKind::PeerStoreBundle, "an ingest sends it only once `Version::BUNDLES` is enabled"),
+];
 
 #[test]
 fn programs_before_0_6_0_are_told_to_upgrade() {
