@@ -11,6 +11,9 @@
 //! | `sealer`, `known_receivers`, `sealed_cache` | encryption; trusted public keys; the same ciphertext for a retry |
 
 mod bundling;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod bundling_test;
 pub(crate) mod driver;
 pub mod events;
 pub(crate) mod identity;

@@ -4,8 +4,8 @@
 
 mod fake;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
 use heliograph::connecting::actions::SessionFailure;
@@ -13,6 +13,7 @@ use heliograph::{
     Client, ClientError, DirectoryInbox, Image, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan,
     Routing, SendError, Sender,
 };
+use proto::bundles::Bundle;
 use proto::client::CoreSelector;
 use proto::ids::{ClusterId, InboxSeq, NodeId};
 use proto::limits::CHUNK_BYTES_MAX;
@@ -270,6 +271,58 @@ fn time_that_an_image_waits_for_its_turn_does_not_count() {
     let after = sender.start(Image::from_bytes(vec![1], "y").to(["gallery"])).unwrap();
     let (slow, after) = (slow.wait().unwrap().elapsed, after.wait().unwrap().elapsed);
     assert!(slow >= Duration::from_secs(1) && after < Duration::from_secs(1), "{slow:?} {after:?}");
+}
+
+/// One byte. The second reading, which is for sending, is up to `on_sending`.
+struct ScriptedSource<F> {
+    reads: AtomicU64,
+    on_sending: F,
+}
+
+impl<F: Fn() -> std::io::Result<()> + Send + Sync> ImageSource for ScriptedSource<F> {
+    fn length(&self) -> u64 {
+        1
+    }
+
+    fn read_at(&self, _offset: u64, buffer: &mut [u8]) -> std::io::Result<()> {
+        buffer.fill(7);
+        if self.reads.fetch_add(1, Ordering::Relaxed) == 1 { (self.on_sending)() } else { Ok(()) }
+    }
+}
+
+fn scripted(on_sending: impl Fn() -> std::io::Result<()> + Send + Sync + 'static) -> Image {
+    Image::new(Arc::new(ScriptedSource { reads: AtomicU64::new(0), on_sending }))
+}
+
+#[test]
+fn file_that_cannot_be_read_is_left_out_of_its_bundle() {
+    let fake = Fake::start(1);
+    fake.register("gallery");
+    let sender = Sender::connect(options(&fake), "camera").unwrap();
+    let start = |image: Image| sender.start(image.to(["gallery"])).unwrap();
+    // The first image holds the driver up, so that the others gather.
+    let barrier = Arc::new(Barrier::new(2));
+    let in_driver = barrier.clone();
+    let first = start(scripted(move || {
+        in_driver.wait();
+        in_driver.wait();
+        Ok(())
+    }));
+    barrier.wait();
+    let before = start(Image::from_bytes(image(100, 1), "before"));
+    let unreadable = start(scripted(|| Err(std::io::Error::other("the card was pulled"))).named("unreadable"));
+    let after = start(Image::from_bytes(image(200, 2), "after"));
+    barrier.wait();
+
+    let error = unreadable.wait().unwrap_err();
+    assert!(error.to_string().contains("the card was pulled"), "{error}");
+    for pending in [first, before, after] {
+        pending.wait().unwrap();
+    }
+    let bundles = fake.bundles();
+    let names = |bundle: &Bundle| Vec::from_iter(bundle.images.iter().map(|image| image.description.name().to_owned()));
+    assert_eq!(Vec::from_iter(bundles.iter().map(names)), [["before", "after"]]);
+    assert_eq!(fake.images("gallery"), [vec![7], image(100, 1), image(200, 2)].map(Arc::new));
 }
 
 #[test]

@@ -1,25 +1,30 @@
 //! Scripts against the sender session. A line of a script is `MS INPUT`; the text is what the session did.
+//! Inputs that are separated by ` ; ` share one turn.
 
+use proto::bundles::AcceptedBundle;
 use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
 use proto::time::Timestamp;
+use proto::versions::Version;
 
 use crate::connecting::actions::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
-use crate::connecting::scripted::{ScriptedConnections, at_ms, bytes, client_of, compare, number, options, refusal};
+use crate::connecting::scripted::{
+    ScriptedConnections, at_ms, bytes, client_of, compare, number, options, refusal, welcome,
+};
 use crate::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
 
 const SESSION: SessionId = SessionId(7);
 
-struct SenderScript {
-    session: SenderSession,
+pub(super) struct SenderScript {
+    pub session: SenderSession,
     connections: ScriptedConnections,
     request: u64,
-    text: String,
+    pub text: String,
 }
 
 impl SenderScript {
-    fn new(options: SessionOptions) -> SenderScript {
+    pub fn new(options: SessionOptions) -> SenderScript {
         let session = SenderSession::new(options, "sender").unwrap();
         SenderScript { session, connections: ScriptedConnections::default(), request: 0, text: String::new() }
     }
@@ -32,18 +37,25 @@ impl SenderScript {
         script
     }
 
-    fn run(&mut self, lines: &str) {
+    pub fn run(&mut self, lines: &str) {
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
             let now = at_ms(number(words[0]));
-            let input = self.input(&words[1..]);
-            self.step(now, input);
+            let inputs = words[1..].split(|word| *word == ";").map(|words| self.input(words)).collect();
+            self.turn(now, inputs);
         }
     }
 
     fn step(&mut self, now: Timestamp, input: SenderInput) {
+        self.turn(now, vec![input]);
+    }
+
+    fn turn(&mut self, now: Timestamp, inputs: Vec<SenderInput>) {
         let mut actions = Vec::new();
-        self.session.step(now, input, &mut actions);
+        for input in inputs {
+            self.session.take(now, input, &mut actions);
+        }
+        self.session.turn(now, &mut actions);
         self.session.check_invariants();
         for action in &actions {
             let line = match self.connections.text(action) {
@@ -99,6 +111,12 @@ impl SenderScript {
         };
         let reply = match words {
             ["start"] => return SenderInput::Start,
+            ["current", node] => {
+                let mut welcome = welcome(number(node), "");
+                welcome.version = Version::CURRENT.0;
+                let connection = self.connections.connection();
+                return SenderInput::Connection(ConnectionInput::Connected { connection, welcome });
+            }
             ["tick"] => return SenderInput::Tick,
             ["withdraw", key, unsent] => {
                 return SenderInput::Withdraw { key: RequestKey(number(key)), unsent: number(unsent) };
@@ -144,6 +162,12 @@ impl SenderScript {
                 full: Vec::new(),
                 timeline: 0,
             },
+            ["bundled", sequences @ ..] => ClientReply::AcceptedBundle(AcceptedBundle {
+                images: sequences.iter().map(|sequence| image(sequence)).collect(),
+                records: sequences.iter().map(|sequence| LogIndex(100 + number(sequence))).collect(),
+                holders: Vec::new(),
+                timeline: 0,
+            }),
             ["refused", sequence, reason] => {
                 ClientReply::Refused { image: image(sequence), refusal: refusal(reason), text: "no".to_owned() }
             }

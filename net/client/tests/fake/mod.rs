@@ -75,6 +75,7 @@ struct FakeState {
     connections: Vec<(u64, TcpStream)>,
     connection_last: u64,
     begins: Vec<Begin>,
+    bundles: Vec<Bundle>,
     hellos: Vec<u64>,
     body_bytes: u64,
     stopped: bool,
@@ -168,6 +169,10 @@ impl Fake {
 
     pub fn begins(&self) -> Vec<Begin> {
         self.world.lock().begins.clone()
+    }
+
+    pub fn bundles(&self) -> Vec<Bundle> {
+        self.world.lock().bundles.clone()
     }
 
     /// Which nodes were greeted, in order.
@@ -462,7 +467,7 @@ impl FakeConnection {
             () if not_ready => Refusal::NotReady,
             () => {
                 return self.say(&ClientReply::Welcome {
-                    version: 3,
+                    version: Version::CURRENT.0,
                     cluster: CLUSTER,
                     node: NodeId(self.node),
                     core: CoreId(0),
@@ -518,6 +523,7 @@ impl FakeConnection {
     }
 
     fn on_bundle(&mut self, bundle: &Bundle, mut body: &[u8]) -> io::Result<()> {
+        self.world.lock().bundles.push(bundle.clone());
         for image in &bundle.images {
             let bytes = body.split_off(..image.fingerprint.length as usize).expect("the body has all images");
             self.on_begin(bundle.begin(image))?;
