@@ -168,6 +168,8 @@ impl Shard {
             connections: self.stages.clients.count(),
             requests: self.requests.count(),
             ingest_uploads: self.stages.ingest.count(),
+            storing_bundles: self.stages.ingest.count_bundles(false),
+            asked_bundles: self.stages.ingest.count_bundles(true),
             partial_images,
             image_bytes,
             cache_bytes: self.stages.holder.chunks.cache_bytes(),

@@ -15,7 +15,9 @@
 //! | `shrink`, `trace` | reduce a failing run, and print its last events |
 //! | `mutants` | deliberate bugs that the runs must catch |
 //! | `census` | which kinds of records and requests occur |
+//! | `bundle_cases` | what happens to bundles |
 
+pub mod bundle_cases;
 pub mod census;
 pub mod environment;
 pub mod faults;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use heliograph::connecting::actions::{Routing, SessionAction};
 use heliograph::health::HealthIssue;
 use logic::io::events::{ConnId, Input};
+use proto::bundles::BUNDLE_IMAGE_BYTES_MAX;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId, RequestId};
 use proto::links::{Link, LinkAction, LinkChange, RelayTask, set_aside_inbox};
@@ -405,12 +406,20 @@ impl LinkedClusters {
             false => format!("{}@{}", receiver_name(receiver), link_name(cluster)),
         };
         let names: Vec<String> = to.iter().map(name).collect();
-        let content = self.images.len() as u64;
-        for run in &mut self.runs {
-            run.others += 1;
+        let is_burst =
+            self.runs[cluster].world.plan.has_bundles && length <= BUNDLE_IMAGE_BYTES_MAX && random.chance(40);
+        let sender = &mut self.senders[from.0][from.1];
+        sender.begin_burst();
+        for _ in 0..if is_burst { 4 } else { 1 } {
+            let content = self.images.len() as u64;
+            for run in &mut self.runs {
+                run.others += 1;
+            }
+            let world = &mut self.runs[cluster].world;
+            self.images.push(LinkedImage { from, to: to.clone(), submitted_at: world.now, outcome: None });
+            sender.submit(world, content, &names, length);
         }
-        self.images.push(LinkedImage { from, to, submitted_at: self.runs[from.0].world.now, outcome: None });
-        self.senders[from.0][from.1].submit(&mut self.runs[from.0].world, content, &names, length);
+        sender.end_burst(&mut self.runs[cluster].world);
     }
 
     fn now(&self) -> Timestamp {

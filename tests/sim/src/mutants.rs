@@ -70,6 +70,8 @@ pub fn focus(mutant: Mutant) -> FaultMask {
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
+        Mutant::BundleReportedBeforeSync => &[Fault::SlowDisk],
+        Mutant::SkipBundledChecksum => &[Fault::ChangedFile],
         Mutant::AnswerFromOldState => &[Fault::Reopen],
         _ => &[],
     })
@@ -118,6 +120,11 @@ pub fn needs_visitors(mutant: Mutant) -> bool {
             | Mutant::QueryWithoutBarrier
             | Mutant::RevokedStaysConnected
     )
+}
+
+/// Whether a mutant does harm only to bundles.
+pub fn needs_bundles(mutant: Mutant) -> bool {
+    matches!(mutant, Mutant::BundleReportedBeforeSync | Mutant::SkipBundledChecksum | Mutant::DissolveLosesImage)
 }
 
 /// The schedule that catches a mutant of history or of routes.
@@ -194,6 +201,7 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Violation> {
         links: needs_links(mutant),
         pools: needs_pools(mutant),
         visitors: needs_visitors(mutant),
+        bundles: needs_bundles(mutant),
         ..RunLimits::FULL
     };
     // A schedule expects that every node which joins is admitted.
@@ -237,6 +245,10 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Violation> {
         }
         _ if let Some(schedule) = network_schedule(mutant) => {
             try_planned(WorldPlan { cores: 3, ..WorldPlan::quiet(seed, 3) }, scheduled, schedule).err()
+        }
+        Mutant::DissolveLosesImage => {
+            let plan = WorldPlan { has_bundles: true, ..WorldPlan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::bundles_dissolve_on_thin_lines).err()
         }
         Mutant::VotersOfFoundation => try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err(),
         Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedIncarnationAgain => {

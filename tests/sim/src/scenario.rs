@@ -14,6 +14,7 @@ use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
 use proto::refusal::Refusal;
 use proto::time::{Timestamp, micros};
 
+use crate::bundle_cases::BundleCounts;
 use crate::environment::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
 use crate::faults::{Fault, FaultCounts, FaultMask, FaultPhase, FaultRates};
 use crate::history::draws::OWN;
@@ -77,6 +78,8 @@ pub struct RunLimits {
     pub history: bool,
     /// In some seeds, nodes start on empty volumes instead of all that.
     pub volumes: bool,
+    /// In half of the seeds, senders know bundles, and send bursts of small images.
+    pub bundles: bool,
 }
 
 impl RunLimits {
@@ -94,6 +97,7 @@ impl RunLimits {
         visitors: false,
         history: false,
         volumes: false,
+        bundles: false,
     };
 }
 
@@ -138,6 +142,8 @@ pub struct RunSummary {
     pub checks: u64,
     /// Faults that happened.
     pub faults: FaultCounts,
+    /// What happened to bundles.
+    pub bundles: BundleCounts,
     /// Nodes that refuse to start because their log or vote is damaged.
     pub lost: u64,
     /// How often a node finished repairing its log.
@@ -190,6 +196,7 @@ impl RunSummary {
         self.records += done.records;
         self.checks += done.checks;
         self.faults.merge(&done.faults);
+        self.bundles.merge(&done.bundles);
         self.lost += done.lost;
         self.repaired_logs += done.repaired_logs;
         self.lost_copies += done.lost_copies;
@@ -323,16 +330,22 @@ impl Run {
                 8..=10 => fault_random.within(1, 6 << 20),
                 _ => fault_random.within(6 << 20, 20 << 20),
             };
-            let mut receivers: Vec<usize> = (0..self.names.len()).collect();
-            let keep = fault_random.within(1, 4) as usize;
-            while receivers.len() > keep {
-                let at = fault_random.within(0, receivers.len() as u64) as usize;
-                receivers.remove(at);
-            }
-            let sender = fault_random.within(0, self.senders.len() as u64) as usize;
+            let receivers = self.draw_receivers();
+            let sender = self.fault_random.within(0, self.senders.len() as u64) as usize;
             let want = self.oracle.want(WantedDelivery { sender, receivers, length });
             self.send(want);
         }
+    }
+
+    /// One to three receivers.
+    pub(crate) fn draw_receivers(&mut self) -> Vec<usize> {
+        let mut receivers: Vec<usize> = (0..self.names.len()).collect();
+        let keep = self.fault_random.within(1, 4) as usize;
+        while receivers.len() > keep {
+            let at = self.fault_random.within(0, receivers.len() as u64) as usize;
+            receivers.remove(at);
+        }
+        receivers
     }
 
     /// The first sender sends one image to the first receiver.
@@ -387,6 +400,7 @@ impl Run {
                 let now = self.world.now;
                 self.pass(began + due - now);
                 self.ask();
+                self.stir_bundles(mask);
                 self.inject(fault);
             }
             let now = self.world.now;
@@ -565,7 +579,7 @@ impl Run {
 
     fn empty_inbox_of_the_rude(&mut self) {
         for conn in self.rude.acknowledge(&mut self.world) {
-            self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
+            self.hang_up_later(conn);
         }
     }
 
@@ -595,6 +609,10 @@ impl Run {
 
     fn send_as(&mut self, begin: Begin, content: u64) {
         let conn = impostor(&mut self.world, begin, content);
+        self.hang_up_later(conn);
+    }
+
+    pub(crate) fn hang_up_later(&mut self, conn: ConnId) {
         self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
     }
 
@@ -661,6 +679,7 @@ impl Run {
             records: self.world.checks.committed(),
             checks: self.world.checks.made + deliveries,
             faults: self.world.counts,
+            bundles: self.world.bundles,
             lost: self.world.lost() as u64,
             repaired_logs: self.world.repaired_logs,
             damaged: self.world.damaged,
@@ -724,7 +743,7 @@ impl Run {
     fn check_nothing_is_held(&mut self) {
         let deadline = self.world.now + Duration::from_secs(CLEAN_SECONDS);
         let conn = self.rude.end_sessions(&mut self.world);
-        self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
+        self.hang_up_later(conn);
         loop {
             self.end_history();
             self.pass(Duration::from_secs(1));
@@ -742,7 +761,7 @@ impl Run {
             if self.world.now + Duration::from_secs(10) >= deadline {
                 self.rude.adopt_foreign_sessions(&self.world);
                 let conn = self.rude.end_sessions(&mut self.world);
-                self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
+                self.hang_up_later(conn);
             }
             if self.world.now >= deadline {
                 panic!(
@@ -916,7 +935,7 @@ impl Run {
         let asked = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
         let conn = self.world.connect(CoreAddress { node: asked, core: CoreId(0) }, hello(CoreSelector::Any));
         self.world.request(conn, request, None);
-        self.endings.push((self.world.now + Duration::from_secs(4), FaultEnd::HangUp(conn)));
+        self.hang_up_later(conn);
     }
 
     pub(crate) fn report(&self) -> String {
@@ -1092,6 +1111,8 @@ pub fn plan(seed: u64, limits: RunLimits) -> WorldPlan {
         is_unequal,
         is_busy: seed.is_multiple_of(2),
         is_mixed: limits.versions && !limits.links && seed % 7 < 3,
+        // Unlike a remainder, this goes with each value of the other fields.
+        has_bundles: limits.bundles && seed.count_ones().is_multiple_of(2),
         segment_bytes: SEGMENT_BYTES[usize::from(!seed.is_multiple_of(3))],
         upload_idle: if seed % 5 == 2 { Duration::from_secs(1) } else { Duration::from_secs(60) },
         trace_lines: limits.trace_lines,

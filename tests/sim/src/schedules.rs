@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod backlog;
+pub(crate) mod bundles;
 pub(crate) mod corruption;
 pub mod cuts;
 pub(crate) mod drives;

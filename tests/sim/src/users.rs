@@ -1,5 +1,6 @@
 //! Simulated clients. Most drive the real sessions of the client library.
 
+pub(crate) mod bursts;
 pub(crate) mod caller;
 pub(crate) mod end_queries;
 pub(crate) mod key_users;

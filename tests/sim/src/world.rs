@@ -16,6 +16,7 @@ use proto::links::RelayTask;
 use proto::peer::{Lane, LeaderReply, PeerMessage};
 use proto::time::Timestamp;
 
+use crate::bundle_cases::BundleCounts;
 use crate::environment::black_holes::{BlackHoles, Connection};
 use crate::environment::bundles::BundleBodies;
 use crate::environment::credit::{CreditLedger, SimCreditGuard};
@@ -233,6 +234,8 @@ pub struct WorldPlan {
     pub is_busy: bool,
     /// Whether nodes start with the first release now and then.
     pub is_mixed: bool,
+    /// Whether senders know bundles. Otherwise they speak the protocol of 0.6.0.
+    pub has_bundles: bool,
     /// How long the bytes of an abandoned upload are kept, in microseconds.
     pub upload_idle: Duration,
     /// Bytes of a log segment.
@@ -252,6 +255,7 @@ impl WorldPlan {
             cores: 1,
             is_busy: false,
             is_mixed: false,
+            has_bundles: false,
             is_unequal: false,
             upload_idle: Duration::from_secs(60),
             segment_bytes: 1 << 20,
@@ -271,6 +275,8 @@ pub struct World {
     pub now: Timestamp,
     /// Faults that happened.
     pub counts: FaultCounts,
+    /// What happened to bundles.
+    pub bundles: BundleCounts,
     /// Rates of message faults between nodes.
     pub rates: FaultRates,
     /// What is checked after every step.
@@ -328,6 +334,7 @@ impl World {
             random: Random::new(plan.seed),
             now: START,
             counts: FaultCounts::default(),
+            bundles: BundleCounts::default(),
             rates: FaultRates::default(),
             checks: Checks::new(plan.nodes),
             trace: EventTrace::new(plan.trace_lines),
@@ -610,8 +617,12 @@ impl World {
         self.step_made();
         let now = self.nodes[&at.node].clock.now(self.now);
         let input = input.split_bundle(|whole, lengths| self.bundle_bodies.split(whole, lengths));
+        let before = if self.plan.has_bundles { Some(self.watch_bundles(at, &input)) } else { None };
         let mut effects = Vec::new();
         self.core(at).shard.step(now, input, &mut effects);
+        if let Some(before) = before {
+            self.count_bundles(at, before, &effects);
+        }
         effects
     }
 
@@ -719,6 +730,7 @@ impl World {
                 let credit_guard =
                     chunks.iter().map(|(body, _)| self.buffer(at, body.buf).credit_guard.take()).collect();
                 let signature = self.nodes[&at.node].cores[usize::from(at.core.0)].files[&extent.file].signature;
+                let is_bundled = chunks.iter().any(|(body, _)| body.is_shared());
                 let mut block = extent.block;
                 let chunks = chunks.into_iter().map(|(body, slot)| {
                     let facts = self.facts(at, body);
@@ -728,7 +740,7 @@ impl World {
                 });
                 let chunks = chunks.collect();
                 assert_eq!(block, extent.block + extent.blocks, "the chunks fill their extent");
-                DiskOperation::ChunkWrite { ticket, chunks, credit_guard }
+                DiskOperation::ChunkWrite { ticket, chunks, credit_guard, is_bundled }
             }
             Effect::Overwrite { extents, .. } => DiskOperation::Overwrite { extents },
             Effect::FileRemove { file } => DiskOperation::FileRemove { file },

@@ -1,6 +1,7 @@
 //! Tests on simulated clusters. They are one program, since cargo links each program anew and runs one after the other.
 
 mod bad_days;
+mod bundles;
 mod corruption;
 mod full;
 mod half_broken;

@@ -28,3 +28,8 @@ fn pools_and_history_keep_their_promises_through_faults() {
 fn images_cross_to_another_cluster_through_faults() {
     check(3, RunLimits { links: true, ..SHORT });
 }
+
+#[test]
+fn bundles_keep_the_promises_through_faults() {
+    check(5, RunLimits { bundles: true, ..SHORT });
+}

@@ -70,6 +70,7 @@ fn every_kind_of_record_and_request_occurs() {
         healthy(1, 3).refusals_are_shown_and_forgotten();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();
+        Run::new(WorldPlan { has_bundles: true, ..WorldPlan::quiet(1, 3) }).bundles_stay_whole();
         for seed in 1..=4 {
             healthy(seed, 5).volumes_go_missing(FaultMask::NONE);
         }

@@ -390,6 +390,11 @@ impl IngestStage {
         self.images() as u64
     }
 
+    /// The number of bundles for which the leader was asked, or was not asked yet.
+    pub fn count_bundles(&self, is_asked: bool) -> u64 {
+        self.bundles.iter().filter(|bundle| bundle.asked_at.is_some() == is_asked).count() as u64
+    }
+
     /// The client is gone. What it sent stays with the holders, and it may continue anywhere.
     pub fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId, quotas: &mut Quotas) {
         self.keepalives.remove(&conn);

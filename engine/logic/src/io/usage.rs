@@ -9,6 +9,10 @@ pub struct ShardUsage {
     pub requests: u64,
     /// Uploads passed on as ingest (`INGEST_UPLOADS_MAX`).
     pub ingest_uploads: u64,
+    /// As ingest: bundles that wait for their holders.
+    pub storing_bundles: u64,
+    /// As ingest: bundles that wait for the leader.
+    pub asked_bundles: u64,
     /// Images of which a holder has only a part (`PARTIAL_IMAGES_MAX`).
     pub partial_images: u64,
     /// Image bytes in the store, or on their way into it.

@@ -13,6 +13,7 @@ use proto::peer::PeerMessage;
 use proto::time::Timestamp;
 use proto::versions::Version;
 
+use crate::bundle_cases::BundleCase;
 use crate::environment::node::{DiskOperation, SimNode};
 use crate::faults::Fault;
 use crate::world::{World, WorldPlan};
@@ -178,7 +179,10 @@ impl World {
         if !is_retired && !node.drives.fails_next_write.remove(&drive_of(file)) {
             return Some(done);
         }
-        if let DiskOperation::ChunkWrite { chunks, .. } = done {
+        if let DiskOperation::ChunkWrite { chunks, is_bundled, .. } = done {
+            if is_bundled {
+                self.bundles.add(BundleCase::FailedDrive);
+            }
             let disk = &mut node.cores[usize::from(at.core.0)];
             for (slot, facts) in chunks {
                 disk.tear(slot, facts, &mut self.random);

@@ -17,6 +17,7 @@ use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::time::Timestamp;
 use proto::versions::Version;
 
+use crate::bundle_cases::BundleCase;
 use crate::environment::arrival_times::ArrivalTimes;
 use crate::environment::clock::SimClock;
 use crate::environment::credit::SimCreditGuard;
@@ -45,7 +46,7 @@ const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation under way.
 #[derive(Debug)]
 pub(crate) enum DiskOperation {
-    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, ChunkFacts)>, credit_guard: Vec<SimCreditGuard> },
+    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, ChunkFacts)>, credit_guard: Vec<SimCreditGuard>, is_bundled: bool },
     ChunkRead { ticket: Ticket, extent: Extent },
     Overwrite { extents: Vec<Extent> },
     File { file: FileId },
@@ -452,7 +453,10 @@ impl World {
             let core = &mut node.cores[usize::from(at.core.0)];
             let happens = self.random.chance(50);
             match done {
-                DiskOperation::ChunkWrite { chunks, .. } if tear == Tear::Power => {
+                DiskOperation::ChunkWrite { chunks, is_bundled, .. } if tear == Tear::Power => {
+                    if is_bundled {
+                        self.bundles.add(BundleCase::TornWrite);
+                    }
                     for (slot, facts) in chunks {
                         core.tear(slot, facts, &mut self.random);
                     }
@@ -641,7 +645,7 @@ impl World {
         let core = &mut node.cores[usize::from(at.core.0)];
         let input = match done {
             DiskOperation::Scan { drive } => return self.finish_scan(at, drive),
-            DiskOperation::ChunkWrite { ticket, chunks, credit_guard } => {
+            DiskOperation::ChunkWrite { ticket, chunks, credit_guard, .. } => {
                 drop(credit_guard);
                 for (slot, facts) in chunks {
                     core.write(slot, facts);

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use heliograph::connecting::actions::Routing;
+use proto::bundles::BUNDLE_IMAGE_BYTES_MAX;
 use proto::ids::LogIndex;
 use proto::pools::{PoolPlace, PoolStage};
 use proto::rules::Rules;
@@ -143,6 +144,14 @@ impl HistoryUser {
         self.sender.submit(world, self.content, &receivers, length);
     }
 
+    fn send_burst(&mut self, world: &mut World, receivers: &[&str], length: u64) {
+        self.sender.begin_burst();
+        for _ in 0..3 {
+            self.send(world, receivers, length);
+        }
+        self.sender.end_burst(world);
+    }
+
     /// Sends on an image that he reviews. With a new seal, it has other bytes.
     pub(super) fn send_on(&mut self, world: &mut World, at: InboxPlace, receiver: &str, is_resealed: bool) {
         let (inbox, place) = at;
@@ -190,7 +199,11 @@ impl HistoryUser {
                 1 | 2 if self.sender.is_idle() => {
                     let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1], &[ROUTE, ARCHIVE]]);
                     let length = *self.random.pick(&[1, 3000, 70_000, (1 << 20) + 1]);
-                    self.send(world, receivers, length);
+                    if world.plan.has_bundles && length <= BUNDLE_IMAGE_BYTES_MAX && self.random.chance(50) {
+                        self.send_burst(world, receivers, length);
+                    } else {
+                        self.send(world, receivers, length);
+                    }
                 }
                 3..=5 => self.tasks.extend(self.replays.iter().nth_back(self.random.within(0, 3) as usize).cloned()),
                 6..=11 => self.review(world),

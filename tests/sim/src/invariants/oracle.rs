@@ -77,12 +77,8 @@ impl Oracle {
 
     /// Notes the outcome of an image. If it was not accepted, its want is retried after `pause`.
     pub fn note(&mut self, outcome: &SendOutcome, now: Timestamp, pause: Duration) {
-        let content = match outcome {
-            SendOutcome::Accepted(content) | SendOutcome::Refused(content, _) | SendOutcome::Unknown(content) => {
-                content
-            }
-        };
-        let image = self.images.get_mut(content).expect("it was submitted");
+        let content = outcome.content();
+        let image = self.images.get_mut(&content).expect("it was submitted");
         match outcome {
             SendOutcome::Accepted(_) => {
                 assert!(image.accepted_at.is_none() && image.refused.is_none(), "{content} has two outcomes");

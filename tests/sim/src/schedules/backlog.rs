@@ -111,11 +111,12 @@ impl Run {
     fn keep_in_flight(&mut self, images: usize, duration: Duration) -> usize {
         let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
         let before = accepted(self);
+        let in_a_row = if self.world.plan.has_bundles { 16 } else { 1 }; // Images for the same receiver.
         let end = self.world.now + duration;
         while self.world.now < end {
             for sender in 0..self.senders.len() {
                 while self.senders[sender].unfinished() < images {
-                    self.submit_from(sender, self.oracle.wants.len() % self.names.len(), IMAGE_BYTES);
+                    self.submit_from(sender, self.oracle.wants.len() / in_a_row % self.names.len(), IMAGE_BYTES);
                 }
             }
             self.pass(Duration::from_millis(20));

@@ -1,4 +1,4 @@
-//! Images that have an idempotency key each, and the check that they are accepted in their order.
+//! Images that have an idempotency key or a track each, and the check that they are accepted in their order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,6 +6,7 @@ use heliograph::connecting::actions::RequestKey;
 use heliograph::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput};
 use proto::description::Details;
 use proto::ids::{ImageId, LogIndex};
+use proto::tracks::{is_track, track_secret};
 
 /// The images of one sender.
 #[derive(Default)]
@@ -13,14 +14,19 @@ pub(crate) struct KeyedImages {
     opening: VecDeque<(ImageJob, Details, Option<ImageId>)>, // with its id, once its key is open
     submitted: Vec<RequestKey>,
     accepted: BTreeMap<usize, LogIndex>, // by position in `submitted`
+    secrets: BTreeMap<RequestKey, u128>,
+    free_tracks: Vec<u128>, // their last images were accepted
 }
 
 impl KeyedImages {
-    /// Opens the key of an image.
-    pub fn open(&mut self, job: ImageJob, details: Details) -> SenderInput {
+    /// Opens the key of an image, or a track for it.
+    pub fn open(&mut self, job: ImageJob, details: Details, is_on_track: bool) -> SenderInput {
         let key = job.key;
+        let new_track = || track_secret("", key.0.into());
+        let secret = if is_on_track { self.free_tracks.pop().unwrap_or_else(new_track) } else { secret_of(key) };
+        self.secrets.insert(key, secret);
         self.opening.push_back((job, details, None));
-        SenderInput::OpenKey { key, secret: secret_of(key) }
+        SenderInput::OpenKey { key, secret }
     }
 
     /// Submits the oldest image, if its key is open.
@@ -28,7 +34,7 @@ impl KeyedImages {
         let image = self.opening.front()?.2?;
         let (job, details, _) = self.opening.pop_front()?;
         self.submitted.push(job.key);
-        let keyed = KeyedId { image, secret: secret_of(job.key), is_recall: false };
+        let keyed = KeyedId { image, secret: self.secrets[&job.key], is_recall: false };
         Some(SenderInput::Submit { job, details, keyed: Some(keyed), input: None })
     }
 
@@ -44,6 +50,7 @@ impl KeyedImages {
             SenderEvent::Accepted { key, ref records, .. } => {
                 let position = self.submitted.iter().position(|other| *other == key).expect("it was submitted");
                 self.accepted.insert(position, records[0]);
+                self.free_tracks.extend(self.secrets.remove(&key).filter(|&secret| is_track(secret)));
                 assert!(
                     self.accepted.values().is_sorted(),
                     "images with keys are accepted out of order: {:?}",

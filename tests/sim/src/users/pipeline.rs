@@ -244,12 +244,15 @@ impl RogueWorker {
             (&RogueStage::Working { place, until }, _) if now >= until => {
                 self.finish(world, common, place).unwrap_or_else(|| rest(common))
             }
+            (RogueStage::Sending(_), _) if !self.sender.is_idle() => return,
             (RogueStage::Sending(place), _) => {
-                let Some(outcome) = self.sender.outcomes.pop() else { return };
-                common.on_result(*place, matches!(outcome, SendOutcome::Accepted(_)));
+                // Outputs that were sent with the result have lower contents.
+                let outcome = self.sender.outcomes.drain(..).max_by_key(SendOutcome::content);
+                common.on_result(*place, matches!(outcome, Some(SendOutcome::Accepted(_))));
                 rest(common)
             }
-            (&RogueStage::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
+            (&RogueStage::SendingOutput(place), _) if self.sender.is_idle() => {
+                self.sender.outcomes.clear();
                 RogueStage::Working { place, until: now }
             }
             (_, None) => return,
@@ -398,6 +401,9 @@ impl RogueWorker {
             7 if place.0.is_multiple_of(2) => {
                 (InboxAction::Discard { places: vec![place], is_received: false, lease }, RogueStage::Telling)
             }
+            15 if self.pool == 0 && common.pools[1].0 > 0 && world.plan.has_bundles => {
+                return Some(self.send_outputs_together(world, common, place));
+            }
             13.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 let (content, length) = common.next_image();
                 self.sender.input = Some(common.input(place));
@@ -418,6 +424,20 @@ impl RogueWorker {
         };
         self.change(world, common, action);
         Some(stage)
+    }
+
+    /// Sends several outputs in a burst, and perhaps the result behind them.
+    fn send_outputs_together(&mut self, world: &mut World, common: &mut PipelineShared, place: InboxSeq) -> RogueStage {
+        let has_result = common.random.chance(50);
+        self.sender.begin_burst();
+        for output in [1, 2, if has_result { 0 } else { 3 }] {
+            let (content, length) = common.next_image();
+            self.sender.input = Some(common.input(place));
+            self.sender.output = output;
+            self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
+        }
+        self.sender.end_burst(world);
+        if has_result { RogueStage::Sending(place) } else { RogueStage::SendingOutput(place) }
     }
 
     fn change(&mut self, world: &mut World, common: &PipelineShared, body: InboxAction) {

@@ -21,10 +21,13 @@ use proto::pools::PoolPlace;
 use proto::refusal::Refusal;
 use proto::ring::serving_core;
 use proto::time::Timestamp;
+use proto::versions::Version;
 
+use crate::bundle_cases::BundleCase;
 use crate::environment::disk::ChunkFacts;
 use crate::faults::Fault;
 use crate::random::Random;
+use crate::users::bursts::FilledBundle;
 use crate::users::keyed::KeyedImages;
 use crate::world::{ClientEvent, World};
 
@@ -48,6 +51,14 @@ pub struct SenderUser {
     chain: Option<KeyedImages>,    // if each image has an idempotency key
     /// The next image's file changes after its checksum was taken.
     pub changes_next: bool,
+    /// One file of its next bundle cannot be read.
+    pub loses_a_file: bool,
+    /// Its session gets no turn meanwhile.
+    is_in_burst: bool,
+    /// The images of its last bundles.
+    pub(crate) last_bundles: Option<FilledBundle>,
+    /// How many `Begin`s it has sent.
+    pub begins: u64,
     /// The next image is the result of this one.
     pub input: Option<PoolPlace>,
     /// Unless it is 0, it is that further output instead.
@@ -67,6 +78,14 @@ pub enum SendOutcome {
     Refused(u64, Refusal),
     /// The sender or its session ended before it knew whether the image was accepted.
     Unknown(u64),
+}
+
+impl SendOutcome {
+    /// The content of its image.
+    pub fn content(&self) -> u64 {
+        let (SendOutcome::Accepted(content) | SendOutcome::Refused(content, _) | SendOutcome::Unknown(content)) = self;
+        *content
+    }
 }
 
 /// A receiver with what it got.
@@ -155,7 +174,7 @@ impl UserConnections {
         };
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
-            version_max: PROTOCOL_VERSION_MAX,
+            version_max: if world.plan.has_bundles { PROTOCOL_VERSION_MAX } else { Version::BASE.0 },
             cluster,
             target,
             credentials: Vec::new(),
@@ -277,6 +296,10 @@ impl SenderUser {
             changed: BTreeSet::new(),
             chain: None,
             changes_next: false,
+            loses_a_file: false,
+            is_in_burst: false,
+            last_bundles: None,
+            begins: 0,
             input: None,
             outcomes: Vec::new(),
             accepted: None,
@@ -323,7 +346,7 @@ impl SenderUser {
         let details = details_of(&name);
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
         let input = match (&mut self.chain, self.input.take()) {
-            (Some(chain), _) => chain.open(job, details),
+            (Some(chain), _) => chain.open(job, details, world.plan.has_bundles && content.is_multiple_of(2)),
             (None, Some(place)) => {
                 let output = std::mem::take(&mut self.output);
                 let input = PoolInput { place: Box::new(place), is_passed: false, output, proof: 0 };
@@ -332,6 +355,19 @@ impl SenderUser {
             (None, None) => SenderInput::Submit { job, details, keyed: None, input: None },
         };
         self.step(world, input);
+    }
+
+    /// What is submitted until `end_burst` reaches the session in one turn.
+    pub fn begin_burst(&mut self) {
+        self.is_in_burst = true;
+    }
+
+    /// See `begin_burst`.
+    pub fn end_burst(&mut self, world: &mut World) {
+        self.is_in_burst = false;
+        let mut actions = Vec::new();
+        self.session.turn(world.now, &mut actions);
+        self.carry_out(world, actions);
     }
 
     /// Its connection breaks, at both ends.
@@ -423,9 +459,17 @@ impl SenderUser {
     }
 
     fn step(&mut self, world: &mut World, input: SenderInput) {
-        let mut is_over = false;
         let mut actions = Vec::new();
-        self.session.step(world.now, input, &mut actions);
+        self.session.take(world.now, input, &mut actions);
+        if !self.is_in_burst {
+            self.session.turn(world.now, &mut actions);
+        }
+        self.carry_out(world, actions);
+    }
+
+    fn carry_out(&mut self, world: &mut World, actions: Vec<SessionAction<SenderEvent>>) {
+        let mut is_over = false;
+        let mut withdrawal = None;
         for action in actions {
             if let (Some(chain), SessionAction::Event(event)) = (&mut self.chain, &action) {
                 chain.on_event(event);
@@ -440,6 +484,7 @@ impl SenderUser {
                         && let Ok(content) = begin.description.name().trim_end_matches(".img").parse()
                     {
                         self.begun.insert(RequestKey(content), begin.clone());
+                        self.begins += 1;
                     }
                     if let Some(&conn) = self.connections.by_id.get(&connection_id) {
                         world.request(conn, request, None);
@@ -461,7 +506,10 @@ impl SenderUser {
                     let chunk = ClientRequest::Chunk(ChunkHead { image, offset, crc32: facts.crc32 });
                     world.request(conn, chunk, Some(facts));
                 }
-                SessionAction::Event(SenderEvent::SendBundle { connection, keys, bundle }) => {
+                SessionAction::Event(SenderEvent::SendBundle { connection, mut keys, mut bundle }) => {
+                    if keys.len() > 1 && std::mem::take(&mut self.loses_a_file) {
+                        withdrawal = Some(self.leave_out(world, &mut keys, &mut bundle));
+                    }
                     self.send_bundle(world, connection, &keys, bundle);
                 }
                 SessionAction::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
@@ -506,7 +554,7 @@ impl SenderUser {
         }
         if is_over {
             self.vanish(world);
-        } else if let Some(input) = self.chain.as_mut().and_then(KeyedImages::next_opened) {
+        } else if let Some(input) = withdrawal.or_else(|| self.chain.as_mut().and_then(KeyedImages::next_opened)) {
             self.step(world, input);
         }
     }
@@ -515,15 +563,34 @@ impl SenderUser {
         chunk_facts(if self.changed.contains(&key) { key.0 | 1 << 40 } else { key.0 }, offset, length)
     }
 
+    /// Takes any one image out of a bundle, and returns the input that tells the session.
+    fn leave_out(&mut self, world: &mut World, keys: &mut Vec<RequestKey>, bundle: &mut Bundle) -> SenderInput {
+        let position = world.random.within(0, keys.len() as u64) as usize;
+        let key = keys.remove(position);
+        self.images.remove(&key);
+        self.outcomes.push(SendOutcome::Refused(key.0, Refusal::Withdrawn));
+        world.bundles.add(BundleCase::Unreadable);
+        SenderInput::Withdraw { key, unsent: bundle.images.remove(position).fingerprint.length }
+    }
+
+    /// Now and then it cuts the bundle in two, which means the same.
     fn send_bundle(&mut self, world: &mut World, connection_id: ConnectionId, keys: &[RequestKey], bundle: Bundle) {
         let mut bytes = Vec::new();
         for (&key, image) in keys.iter().zip(&bundle.images) {
             self.begun.insert(key, bundle.begin(image));
             bytes.push(self.read(key, 0, image.fingerprint.length as u32));
         }
-        if let Some(&conn) = self.connections.by_id.get(&connection_id) {
-            let facts = world.bundle_bodies.join(&bytes);
-            world.request(conn, ClientRequest::Bundle(Bundle { crc32: facts.crc32, ..bundle }), Some(facts));
+        let Some(&conn) = self.connections.by_id.get(&connection_id) else { return };
+        let mut first = FilledBundle { bundle, bytes };
+        self.last_bundles = Some(first.clone().behind(self.last_bundles.take()));
+        let mut rest = None;
+        if keys.len() > 1 && world.random.chance(20) {
+            rest = Some(first.split_off(world.random.within(1, keys.len() as u64) as usize));
+            world.bundles.add(BundleCase::Cut);
+        }
+        for part in std::iter::once(first).chain(rest) {
+            let (request, facts) = part.into_request(world);
+            world.request(conn, request, Some(facts));
         }
     }
 }

@@ -160,6 +160,7 @@ impl FolderWatcher {
                         Some(facts),
                     );
                 }
+                SessionAction::Event(SenderEvent::SendBundle { .. }) => panic!("a lone image travels in a bundle"),
                 SessionAction::Event(event) => events.push(event),
             }
         }
