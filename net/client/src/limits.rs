@@ -83,6 +83,8 @@ pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
 pub(crate) const BUNDLE_CONCURRENT_IMAGES_MIN: usize = 3;
 /// How long a small image waits at most for others to join its bundle.
 pub(crate) const BUNDLE_LINGER: Duration = Duration::from_millis(5);
+/// How long the successors of accepted images are awaited.
+pub(crate) const BUNDLE_REFILL: Duration = Duration::from_millis(1);
 /// Sessions for idempotency keys that a sender opens at a time, unless its window is wider.
 pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.

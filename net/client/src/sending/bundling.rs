@@ -1,14 +1,18 @@
 //! Decides which waiting images travel together in a bundle, and when it leaves.
 //!
 //! The rule is that of Nagle's algorithm: while earlier images are under way, later ones gather. A bundle leaves when it
-//! is full, has as many images as are under way, or has waited for `BUNDLE_LINGER`. So a lone image never waits.
+//! is full, has as many images as are under way, or has waited for `BUNDLE_LINGER`.
+//!
+//! A program that keeps many images in flight replaces those that were accepted, but needs a moment for that. So their
+//! successors gather, too (`Refill`). Otherwise they would leave in bundles of 1, 1, 2, 4 and so on, each with flushes
+//! of its own.
 
 use proto::bundles::{BUNDLE_IMAGE_BYTES_MAX, BUNDLE_IMAGES_MAX, BUNDLE_RECEIVERS_MAX};
 use proto::description::Description;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, CLIENT_META_BYTES_MAX};
 use proto::time::Timestamp;
 
-use crate::limits::{BUNDLE_CONCURRENT_IMAGES_MIN, BUNDLE_LINGER};
+use crate::limits::{BUNDLE_CONCURRENT_IMAGES_MIN, BUNDLE_LINGER, BUNDLE_REFILL};
 use crate::sending::events::{ImageJob, KeyedId, PoolInput};
 
 /// A bound on what an image adds to the meta of a frame, without its description.
@@ -38,12 +42,35 @@ pub(super) enum Departure {
     LingerUntil(Timestamp),
 }
 
+/// The images that were accepted a moment ago, and have no successor yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Refill {
+    images: usize,
+    until: Timestamp,
+}
+
+impl Refill {
+    pub fn on_accepted(&mut self, now: Timestamp) {
+        self.images = self.expected(now) + 1;
+        self.until = now + BUNDLE_REFILL;
+    }
+
+    pub fn on_begun(&mut self) {
+        self.images = self.images.saturating_sub(1);
+    }
+
+    fn expected(&self, now: Timestamp) -> usize {
+        if now < self.until { self.images } else { 0 }
+    }
+}
+
 /// Decides about the first of the `waiting` images. The window admits `window_left` more beside those `in_flight`.
 pub(super) fn departure<'a>(
     now: Timestamp,
     waiting: impl IntoIterator<Item = &'a QueuedImage>,
     in_flight: usize,
     window_left: usize,
+    refill: Refill,
 ) -> Departure {
     let mut waiting = waiting.into_iter().peekable();
     let Some(&first) = waiting.peek() else { return Departure::Alone };
@@ -56,7 +83,11 @@ pub(super) fn departure<'a>(
         }
     }
     let until = first.since + BUNDLE_LINGER;
-    if size.images == 0 || size.images + in_flight < BUNDLE_CONCURRENT_IMAGES_MIN {
+    // A worker's result follows its outputs alone.
+    let expected = if first.input.is_none() { refill.expected(now).min(window_left).min(BUNDLE_IMAGES_MAX) } else { 0 };
+    if !is_full && (1..expected).contains(&size.images) && expected >= BUNDLE_CONCURRENT_IMAGES_MIN && now < until {
+        Departure::LingerUntil(until.min(refill.until))
+    } else if size.images == 0 || size.images + in_flight < BUNDLE_CONCURRENT_IMAGES_MIN {
         Departure::Alone
     } else if is_full || size.images >= in_flight.min(BUNDLE_IMAGES_MAX) || now >= until {
         Departure::Bundle(size.images)

@@ -73,6 +73,18 @@ fn bundle_lingers_no_longer_than_its_first_image_may_wait() {
 }
 
 #[test]
+fn successors_of_accepted_images_gather_for_a_moment() {
+    let script = &mut open();
+    check(script, &format!("1 {}", burst(1..=4, 9, "a")), "4");
+    check(script, "2 bundled 1 2 3 4\n 2 submit 5 9 a\n 2 submit 6 9 a\n 2 submit 7 9 a", "");
+    check(script, "2 submit 8 9 a", "4");
+    check(script, "9 bundled 5 6 7 8\n 9 submit 9 9 a", "");
+    assert_eq!(script.session.wake_at(), Some(at_ms(10)));
+    check(script, "10 tick", "alone");
+    check(script, "11 accepted 9\n 11 submit 10 9 a", "alone");
+}
+
+#[test]
 fn full_bundle_leaves_at_once() {
     check(&mut open(), &format!("1 {}", burst(1..=250, 9, "a")), "120 120");
     check(&mut open(), &format!("1 {}", burst(1..=31, 65_536, "a")), "15 15");

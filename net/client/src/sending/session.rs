@@ -42,7 +42,7 @@ use crate::limits::{
     SENDER_QUIET_TICK, SENDER_TICK, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
 };
 use crate::replies_of;
-use crate::sending::bundling::{Departure, QueuedImage, departure};
+use crate::sending::bundling::{Departure, QueuedImage, Refill, departure};
 use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput};
 use crate::sending::in_flight::{InFlight, ProgressChange, SendStage};
 use crate::sending::session_opens::{SessionOpen, SessionOpens};
@@ -88,6 +88,7 @@ pub struct SenderSession {
     takes_bundles: bool,
     /// Set while the first waiting image waits for others to join its bundle.
     linger_until: Option<Timestamp>,
+    refill: Refill,
     /// Images accepted on this connection.
     accepted_here: u64,
     accepted_at: Timestamp,
@@ -148,6 +149,7 @@ impl SenderSession {
             image_bytes_max: u64::MAX,
             takes_bundles: false,
             linger_until: None,
+            refill: Refill::default(),
             accepted_here: 0,
             accepted_at: Timestamp::ZERO,
             progressed_at: Timestamp::ZERO,
@@ -460,6 +462,7 @@ impl SenderSession {
         }
         self.connector.on_success();
         self.accepted_here += 1;
+        self.refill.on_accepted(now);
         self.accepted_at = now;
         self.progressed_at = now;
         let key = flight.job.key;
@@ -783,7 +786,7 @@ impl SenderSession {
             return Departure::Alone;
         }
         let window = self.window.as_ref().map_or(SESSION_WINDOW, SendWindow::size) as usize;
-        departure(now, &self.waiting, self.flights.len(), window.saturating_sub(self.flights.len()))
+        departure(now, &self.waiting, self.flights.len(), window.saturating_sub(self.flights.len()), self.refill)
     }
 
     fn begin_alone(&mut self, now: Timestamp, session: SessionId, actions: &mut Actions) -> bool {
@@ -861,6 +864,7 @@ impl SenderSession {
         flight.has_prior_outcome = has_prior_outcome;
         let order = self.next_order;
         self.next_order.0 += 1;
+        self.refill.on_begun();
         self.next_sequence.0 += u64::from(keyed.is_none());
         self.keys.insert(key, Some(order));
         self.orders.insert(image, order);
