@@ -111,5 +111,10 @@ pub(crate) fn from_own_node(core: &Core, from: CoreId, message: PeerMessage, bod
 /// The payload of a chunk buffer, for sending. The buffer lives until the last byte was written to the socket.
 pub(crate) fn out_body(core: &Core, body: Body, purpose: BufferPurpose) -> OutBody {
     let used = core.buffers.use_for(body.buf, purpose);
+    if purpose == BufferPurpose::Serve && body.is_shared() {
+        // The queue of a slow receiver would keep the whole bundle, although its credit counts only this image.
+        let bytes = used.as_ref()[body.offset as usize..][..body.length as usize].to_vec();
+        return OutBody::new(Rc::new(bytes), 0, body.length);
+    }
     OutBody::new(Rc::new(used), body.offset as usize, body.length)
 }
