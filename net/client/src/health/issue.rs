@@ -87,8 +87,7 @@ pub enum HealthIssue {
         /// The number of images.
         images: u64,
     },
-    /// Reads or writes fail on a drive.
-    // A read that hangs counts as a failure, too.
+    /// Reads or writes fail on a drive, or a read hangs.
     #[non_exhaustive]
     FailedDrive {
         /// The node.
@@ -128,8 +127,7 @@ pub enum HealthIssue {
         /// The file; there may be more.
         path: String,
     },
-    /// A node has run out of something other than bytes.
-    // That means inodes or file descriptors.
+    /// A node has run out of inodes or file descriptors.
     #[non_exhaustive]
     Shortage {
         /// The node.
@@ -195,14 +193,13 @@ pub enum HealthIssue {
         /// Outboxes that it does not send to other clusters.
         relays: u64,
     },
-    /// Waiting images take most of the cluster's memory for them, or all.
-    // "Most" is 80 %, here and for idempotency keys.
+    /// Waiting images take 80 % or more of the cluster's memory for them.
     #[non_exhaustive]
     ImageMemory {
         /// The budget and its use.
         memory: MemoryUsage,
     },
-    /// Sessions and idempotency keys take most of the cluster's memory for them.
+    /// Sessions and idempotency keys take 80 % or more of the cluster's memory for them.
     #[non_exhaustive]
     KeyMemory {
         /// The budget and its use.
@@ -242,8 +239,7 @@ pub enum HealthIssue {
         /// The node.
         node: NodeId,
     },
-    /// A node lacks much of the log or the latest change of the members, or hears no leader.
-    // "Much" is 20,000 log entries.
+    /// A node lacks 20,000 log entries or the latest change of the members, or hears no leader.
     #[non_exhaustive]
     Behind {
         /// The node.
@@ -321,8 +317,7 @@ pub enum HealthIssue {
         /// Whether the two clusters disagree about what was sent, which only a reset ends.
         needs_reset: bool,
     },
-    /// A node's key expires soon.
-    // "Soon" is within 30 days.
+    /// A node's key expires within 30 days.
     #[non_exhaustive]
     KeyExpires {
         /// The node whose key expires first.
@@ -330,8 +325,7 @@ pub enum HealthIssue {
         /// Whole days until then.
         days: u64,
     },
-    /// The certificate authority that signs all keys expires soon.
-    // "Soon" is within 180 days.
+    /// The certificate authority that signs all keys expires within 180 days.
     #[non_exhaustive]
     AuthorityExpires {
         /// Whole days until then; none if it has expired.
