@@ -32,10 +32,13 @@ pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
     loop {
         let CoreMessage { from, message, body, .. } = *core.core_messages.for_lane(lane).next().await;
         let body = match body {
-            Some((lent, body @ Body { buffer_length: length, crc32, crc64, .. })) => {
-                let chunk = core.buffer_pools.for_lane(lane).borrow(lent).await;
-                // It may be one image of a bundle, so all but its buffer's number stays as the lender knows it.
-                Some(Body { buf: core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None).buf, ..body })
+            Some((lent, body @ Body { length, crc32, crc64, .. })) => {
+                let pool = core.buffer_pools.for_lane(lane);
+                let mut chunk = pool.borrow(lent).await;
+                if body.is_shared() {
+                    chunk = pool.copy_of(&chunk, body).await;
+                }
+                Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None))
             }
             None => None,
         };
