@@ -14,9 +14,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use heliograph::Description;
-use heliograph::working::worker::{
-    DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES, outputs_in_doubt,
-};
+use heliograph::working::worker::{DescribeError, Inheritance, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -241,9 +239,9 @@ impl ResultInput {
         Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
-    /// Outputs up to this number must be sent one at a time.
+    /// Outputs up to this number must be sent one at a time. That is all of them if a node of 0.6.0 has answered.
     pub fn outputs_in_doubt(&self) -> u32 {
-        outputs_in_doubt(&self.image)
+        self.image.last_output.unwrap_or(u32::MAX)
     }
 
     /// Prepares the output with this number, and describes it.

@@ -85,7 +85,7 @@ pub fn outcome(
 }
 
 /// A small result is read now, so that it can commit while the next command runs.
-// Small means up to 1 MiB. A job with outputs does not commit in the background, since those stay in files.
+// Small means up to 1 MiB. A job with outputs does not commit in the background.
 fn result_of(file: FileSource) -> Outcome {
     match read_small(&file) {
         Some(bytes) => Outcome::result(bytes),
