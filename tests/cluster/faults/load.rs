@@ -119,7 +119,9 @@ impl Load {
             let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], LONG_TIMEOUT);
             let count = options.nodes.len();
             options.nodes.rotate_left(number % count);
-            let feed = Feed { shared, options, plan, names, name: format!("{purpose}-{number}"), random };
+            let burst = if number % 4 == 3 { plan.window as u64 } else { 1 };
+            let name = format!("{purpose}-{number}");
+            let feed = Feed { shared, options, plan, names, name, random, burst, receivers: Vec::new() };
             thread::spawn(move || feed.run())
         });
         let senders = senders.collect();
@@ -324,6 +326,10 @@ struct Feed {
     names: Vec<String>,
     name: String,
     random: Random,
+    /// So many images are handed over at once, for the same receivers. The small ones among them travel in bundles.
+    burst: u64,
+    /// Those of the present burst.
+    receivers: Vec<String>,
 }
 
 impl Feed {
@@ -337,7 +343,10 @@ impl Feed {
                 break;
             }
             self.shared.check_interrupt()?;
-            thread::sleep(due.saturating_duration_since(Instant::now()));
+            if count.is_multiple_of(self.burst) {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                self.choose_receivers();
+            }
             due = (due + gap).max(Instant::now().checked_sub(BEHIND_MAX).unwrap_or(due));
             let (number, name, submitted) = self.hand_over(&sender, count);
             match submitted {
@@ -366,19 +375,22 @@ impl Feed {
         Sender::connect(self.options.clone(), &self.name).map_err(problem(format!("sender {}", self.name)))
     }
 
+    fn choose_receivers(&mut self) {
+        self.receivers.clone_from(&self.names);
+        self.random.shuffle(&mut self.receivers);
+        self.receivers.truncate(if self.random.percent(8) { self.random.between(2, 3) as usize } else { 1 });
+    }
+
     fn hand_over(&mut self, sender: &Sender, count: u64) -> (usize, String, Result<PendingImage, SendError>) {
         let name = format!("{}-{count}", self.name);
-        let mut receivers = self.names.clone();
-        self.random.shuffle(&mut receivers);
-        receivers.truncate(if self.random.percent(8) { self.random.between(2, 3) as usize } else { 1 });
         let length = match self.random.between(0, 99) {
             0 => self.random.between(200_000, self.plan.bytes_max.max(200_000) as u64),
             1..15 => self.random.between(20_000, 200_000),
             _ => self.random.between(1, 20_000),
         };
         let bytes = bytes_of(self.random.number(), (length as usize).min(self.plan.bytes_max));
-        let number = self.shared.ledger().begin(&name, &receivers, bytes.clone());
-        let submitted = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
+        let number = self.shared.ledger().begin(&name, &self.receivers, bytes.clone());
+        let submitted = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&self.receivers));
         (number, name, submitted)
     }
 
