@@ -5,7 +5,6 @@
 
 use wire_derive::Wire;
 
-use crate::client::Begin;
 use crate::description::Description;
 use crate::ids::{ClusterId, Fingerprint, Holder, ImageId, LogIndex, ObjectId, Sequence};
 use crate::pools::PoolPlace;
@@ -58,37 +57,7 @@ pub struct BundledImage {
     pub proof: u64,
 }
 
-impl Bundle {
-    /// The `Begin` of one of its images, as if that were sent alone.
-    pub fn begin(&self, image: &BundledImage) -> Begin {
-        image.clone().into_begin(self.cluster, &self.sender, &self.receivers, self.seals)
-    }
-}
-
 impl BundledImage {
-    /// The first `Begin` of this image, with the fields that a bundle shares.
-    pub fn into_begin(self, cluster: ClusterId, sender: &str, receivers: &[String], seals: u64) -> Begin {
-        let BundledImage { key, image, low_water, fingerprint, description, after, input, output, proof } = self;
-        Begin {
-            cluster,
-            key,
-            image,
-            low_water,
-            receivers: receivers.to_vec(),
-            description,
-            sender: sender.to_owned(),
-            fingerprint,
-            resumes: false,
-            origin: None,
-            seals,
-            after,
-            input,
-            reuses_input: false,
-            output,
-            proof,
-        }
-    }
-
     pub fn object(&self) -> ObjectId {
         ObjectId { image: self.image, fingerprint: self.fingerprint }
     }

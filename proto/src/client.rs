@@ -18,7 +18,7 @@
 
 use wire_derive::Wire;
 
-use crate::bundles::{AcceptedBundle, Bundle};
+use crate::bundles::{AcceptedBundle, Bundle, BundledImage};
 use crate::cluster_change::{ClusterChange, ClusterSettings};
 use crate::condition::NodeCondition;
 use crate::counters::NodeCounters;
@@ -538,6 +538,38 @@ pub struct Begin {
     /// Unless 0, the `ImageProof::digest` of `input`. With another image at that place, this one is refused.
     #[wire(name = witness)]
     pub proof: u64,
+}
+
+impl Bundle {
+    /// The `Begin` of one of its images, as if that were sent alone.
+    pub fn begin(&self, image: &BundledImage) -> Begin {
+        image.clone().into_begin(self.cluster, &self.sender, &self.receivers, self.seals)
+    }
+}
+
+impl BundledImage {
+    /// The first `Begin` of this image, with the fields that a bundle shares.
+    pub fn into_begin(self, cluster: ClusterId, sender: &str, receivers: &[String], seals: u64) -> Begin {
+        let BundledImage { key, image, low_water, fingerprint, description, after, input, output, proof } = self;
+        Begin {
+            cluster,
+            key,
+            image,
+            low_water,
+            receivers: receivers.to_vec(),
+            description,
+            sender: sender.to_owned(),
+            fingerprint,
+            resumes: false,
+            origin: None,
+            seals,
+            after,
+            input,
+            reuses_input: false,
+            output,
+            proof,
+        }
+    }
 }
 
 /// What accompanies a chunk's bytes.
