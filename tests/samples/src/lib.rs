@@ -592,6 +592,10 @@ pub fn client_replies() -> Vec<ClientReply> {
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
             ClientReply::AcceptedBundle(accepted_bundle()),
+            ClientReply::InboxChanged {
+                request: REQUEST,
+                changed: pools::changed(INBOX, WaitingImage { last_output: Some(3), ..waiting_image() }),
+            },
         ],
     ]
     .concat()

@@ -42,7 +42,7 @@ pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxC
 }
 
 pub(super) fn changed(inbox: InboxId, image: WaitingImage) -> InboxChanged {
-    let leased = Some(Box::new(WaitingImage { work: Some(work()), last_output: Some(3), ..image }));
+    let leased = Some(Box::new(WaitingImage { work: Some(work()), ..image }));
     InboxChanged { inbox, images: 1, leased, lease_ms: 2000, is_over: false, is_unfinished: true, was_failed: false }
 }
 
