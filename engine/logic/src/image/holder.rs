@@ -54,6 +54,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::bundles::StoreBundle;
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
@@ -62,7 +63,7 @@ use proto::refusal::Refusal;
 use proto::time::Timestamp;
 use proto::versions::Version;
 
-use self::bundled::BundledObject;
+use self::bundled::BundledObjects;
 use self::erase_schedule::EraseSchedule;
 use self::moves::ChunkMoves;
 use self::object::{StoredChunk, StoredObject};
@@ -79,7 +80,7 @@ use crate::image::store::chunks::{ChunkId, ChunkReadError, ChunkStore, ReadPurpo
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::io::context::Context;
-use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
+use crate::io::events::{Body, BundleBody, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
 use crate::io::limits::{
     BUNDLE_AGE_MAX, PARTIAL_IMAGES_MAX, REPAIR_AFTER, REPAIR_SCAN_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX,
     UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL,
@@ -105,7 +106,7 @@ pub(crate) struct HolderStage {
     pub chunks: ChunkStore,
     packed: PackedObjects,
     /// New images that came in bundles, while nothing unusual happens to them.
-    bundled: BTreeMap<ImageId, BundledObject>,
+    bundled: BundledObjects,
     /// The objects that are in neither `packed` nor `bundled`.
     objects: BTreeMap<ObjectId, StoredObject>,
     /// Objects that the next turn packs, if they are idle by then.
@@ -152,7 +153,7 @@ impl HolderStage {
         HolderStage {
             chunks,
             packed: PackedObjects::default(),
-            bundled: BTreeMap::new(),
+            bundled: BundledObjects::default(),
             to_pack: Vec::new(),
             sweep: None,
             moves: ChunkMoves::default(),
@@ -272,9 +273,10 @@ impl HolderStage {
     }
 
     fn confirm(&mut self, cx: &mut Context<'_>, ChunkId { object, number }: ChunkId, slot: Slot) {
-        if self.confirm_bundled(cx, slot) {
-            return;
+        if let Some(ingest) = self.bundled.confirm(slot) {
+            return batch_reports::report(cx, ingest, slot.object);
         }
+        self.unbundle(slot.object.image);
         match self.chunk(ChunkId { object, number }) {
             Some(StoredChunk::Writing) => {}
             Some(StoredChunk::Durable(known)) if known == slot => return, // Only a mutant confirms twice.
@@ -485,7 +487,7 @@ impl HolderStage {
 
     /// The chunk of a claimed or whole object as it lies on disk. A home may know of its record before this core does.
     pub fn slot(&self, object: ObjectId, offset: u64) -> Option<Slot> {
-        if let Some(slot) = self.bundled_slot(object).filter(|_| offset == 0) {
+        if let Some(slot) = self.bundled.slot(object).filter(|_| offset == 0) {
             return Some(slot);
         }
         let known = self.objects.get(&object);
@@ -503,7 +505,7 @@ impl HolderStage {
 
     /// Why a chunk cannot be sent. Others give up their copies on `NotHeld`, so that needs proof.
     pub fn why_not_sent(&self, object: ObjectId, offset: u64) -> Refusal {
-        if !self.claims_complete || self.undecided.contains(&object) || self.bundled.contains_key(&object.image) {
+        if !self.claims_complete || self.undecided.contains(&object) || self.bundled.contains(object.image) {
             return Refusal::NotReady;
         }
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
@@ -816,6 +818,78 @@ impl HolderStage {
     fn objects_of(&self, image: ImageId) -> impl Iterator<Item = (ObjectId, &StoredObject)> {
         let first = ObjectId { image, fingerprint: Fingerprint::default() };
         self.objects.range(first..).take_while(move |(object, _)| object.image == image).map(|(id, known)| (*id, known))
+    }
+
+    /// An ingest sends a bundle.
+    pub fn on_store_bundle(&mut self, cx: &mut Context<'_>, from: CoreAddress, bundle: StoreBundle, body: BundleBody) {
+        let StoreBundle { objects, is_outbound, readers, .. } = bundle;
+        let blocks = body.images.iter().map(|image| u64::from(blocks_for(image.length))).sum();
+        let has_space = !cx.view.ring.members().is_empty()
+            && self.chunks.drives.has_space_for(blocks)
+            && !(is_outbound && self.is_half_full());
+        if has_space {
+            self.chunks.drives.record_demand(body.images.iter().map(|image| image.length).max().unwrap_or(0).into());
+        }
+        let caching = self.chunks.caching_for(readers, cx.now.mono);
+        cx.hold(body.whole.buf, body.images.len());
+        for (object, image) in objects.into_iter().zip(body.images) {
+            if !has_space || !self.chunks.can_write() || self.may_know(object.image) {
+                self.on_store(cx, from, StoreRequest { object, offset: 0, is_outbound, is_batched: true }, image);
+                continue;
+            }
+            self.bundled.insert(object, from, cx.now.mono);
+            self.image_bytes += object.fingerprint.length;
+            self.chunks.write_with(ChunkId { object, number: 0 }, image, caching);
+            if Mutant::BundleReportedBeforeSync.is_planted() {
+                batch_reports::report(cx, from, object);
+            }
+        }
+        cx.release(body.whole.buf);
+    }
+
+    /// Applies a claim. Returns false if that is left to the image's rows or its `StoredObject`.
+    fn claim_bundled(&mut self, claim: Claim) -> bool {
+        match self.bundled.slot(ObjectId { image: claim.image, fingerprint: claim.fingerprint }) {
+            Some(slot)
+                if !claim.is_new_copy && !self.was_corrupt(claim.image) && self.chunks.drives.is_healthy(&slot) =>
+            {
+                self.bundled.remove(claim.image);
+                self.packed.insert(&slot, claim.index);
+                true
+            }
+            _ => {
+                self.unbundle(claim.image);
+                false
+            }
+        }
+    }
+
+    /// Ends the short way of an image, if it is on it.
+    fn unbundle(&mut self, image: ImageId) {
+        if let Some((object, known)) = self.bundled.take(image) {
+            self.add_unbundled(object, known);
+        }
+    }
+
+    /// Ends the short way of all images that arrived up to that time.
+    fn unbundle_upto(&mut self, time: Timestamp) {
+        for (object, known) in self.bundled.take_upto(time) {
+            self.add_unbundled(object, known);
+        }
+    }
+
+    fn add_unbundled(&mut self, object: ObjectId, known: StoredObject) {
+        self.undecided.insert(object);
+        let before = self.objects.insert(object, known);
+        assert!(before.is_none(), "{object:?} was known beside its bundle");
+    }
+
+    /// Whether this core may have bytes or a claim under this id.
+    fn may_know(&self, image: ImageId) -> bool {
+        self.bundled.contains(image)
+            || self.objects_of(image).next().is_some()
+            || self.packed.rows_of(image).next().is_some()
+            || self.packed.deferred() > 0
     }
 }
 
