@@ -11,7 +11,6 @@ use proto::ids::ObjectId;
 use proto::limits::BLOCK_BYTES;
 use proto::time::Timestamp;
 
-use crate::image::store::chunks::ChunkId;
 use crate::image::store::slot::blocks_for;
 use crate::io::events::{Body, BufId};
 use crate::io::limits::CACHE_TTL;
@@ -66,13 +65,11 @@ impl ChunkCache {
     pub(crate) fn insert(
         &mut self,
         now: Timestamp,
-        id: ChunkId,
+        (object, offset): (ObjectId, u64),
         body: Body,
         caching: Caching,
         released: &mut Vec<BufId>,
     ) {
-        let ChunkId { object, .. } = id;
-        let offset = id.offset();
         self.remove_one(object, offset, released);
         if caching == Caching::Never {
             return released.push(body.buf);
@@ -169,7 +166,7 @@ fn size(body: &Body) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{CACHE_TTL, Caching, ChunkCache, ChunkId};
+    use super::{CACHE_TTL, Caching, ChunkCache};
     use crate::io::events::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
     use proto::time::Timestamp;
@@ -179,8 +176,8 @@ mod tests {
         ObjectId { image, ..ObjectId::default() }
     }
 
-    fn chunk(sequence: u64) -> ChunkId {
-        ChunkId { object: object(sequence), number: 0 }
+    fn chunk(sequence: u64) -> (ObjectId, u64) {
+        (object(sequence), 0)
     }
 
     fn body(buf: u64) -> Body {

@@ -274,7 +274,7 @@ impl ChunkStore {
         }
         let mut released = Vec::new();
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
-        self.cache.insert(cx.now.mono, id, body, Caching::UntilEvicted, &mut released);
+        self.cache.insert(cx.now.mono, (id.object, id.offset()), body, Caching::UntilEvicted, &mut released);
         release(cx, &released);
     }
 
@@ -454,7 +454,7 @@ impl ChunkStore {
         self.writing.insert(ticket, slots);
         let mut released = Vec::new();
         for &WaitingChunk { id, body, caching } in chunks {
-            self.cache.insert(cx.now.mono, id, body, caching, &mut released);
+            self.cache.insert(cx.now.mono, (id.object, id.offset()), body, caching, &mut released);
         }
         release(cx, &released);
         true
