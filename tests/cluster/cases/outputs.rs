@@ -243,10 +243,10 @@ fn no_output_overtakes_a_refused_one_after_a_worker_was_stopped() {
     fixture.shoot("detect");
     let mut worker = fixture.worker("detect", "review");
     let job = worker.take(TIMEOUT).unwrap().unwrap();
-    let sender = heliograph::Sender::connect(fixture.options(), "stopped").unwrap();
+    let sender = Sender::connect(fixture.options(), "stopped").unwrap();
     let place = proto::pools::PoolPlace { name: "detect".to_owned(), inbox: job.head.inbox, place: job.head.seq };
     for (crop, number) in "abc".bytes().zip(1..) {
-        let output = heliograph::Image::from_bytes(vec![crop], "crop").to(["review"]);
+        let output = Image::from_bytes(vec![crop], "crop").to(["review"]);
         sender.send(output.output_of(place.clone(), number.try_into().unwrap())).unwrap();
     }
     worker.give_back(&job).unwrap();
