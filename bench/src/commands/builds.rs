@@ -18,6 +18,7 @@ use crate::report::spread::FigureSpread;
 use crate::report::{incidents, progress, shape};
 use crate::traffic::commits::generator::{self, CommitPlan};
 use crate::traffic::commits::probes::ProbeClient;
+use crate::traffic::interfaces::arguments::SiteArguments;
 use crate::traffic::interfaces::batch::Batch;
 use crate::traffic::interfaces::modules::Interpreters;
 use crate::traffic::interfaces::{Interface, Interfaces, site};
@@ -43,12 +44,6 @@ pub struct BuildsArguments {
     /// The checkout with the other build's modules. Without it, the rows of outputs are not run.
     #[arg(long, value_name = "DIR")]
     beside_source: Option<PathBuf>,
-    /// This build [default: the `helio` beside this program]
-    #[arg(long, value_name = "PROGRAM")]
-    helio: Option<PathBuf>,
-    /// The checkout with this build's modules [default: the installed ones]
-    #[arg(long, value_name = "DIR")]
-    source: Option<PathBuf>,
     /// The rows to measure [default: all]
     #[arg(long, value_delimiter = ',', value_name = "ROW,...")]
     rows: Vec<BuildsRow>,
@@ -58,18 +53,8 @@ pub struct BuildsArguments {
     /// Length of each turn, after a warm-up; at most 30.
     #[arg(long, default_value_t = 1.5, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
-    /// A Python with `awscrt`.
-    #[arg(long, default_value = "python3", value_name = "PROGRAM")]
-    python: PathBuf,
-    /// The Node.js for the row of TypeScript.
-    #[arg(long, default_value = "node", value_name = "PROGRAM")]
-    node: PathBuf,
-    /// Directory for the nodes' data, which is removed afterwards.
-    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
-    dir: PathBuf,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    site: SiteArguments,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -130,10 +115,11 @@ pub fn run(arguments: &BuildsArguments) -> Result<(), BenchError> {
     if arguments.seconds > 30.0 {
         return Err("--seconds is at most 30: for a longer run, raise --turns".into());
     }
-    let programs = programs::builds(arguments.helio.as_deref(), [arguments.beside.as_path()])?;
-    let modules =
-        |source: &Option<PathBuf>, flag| Interpreters::new(&arguments.python, &arguments.node, source.as_deref(), flag);
-    let interpreters = [modules(&arguments.source, "--source")?, modules(&arguments.beside_source, "--beside-source")?];
+    let site = &arguments.site;
+    let programs = programs::builds(site.helio.as_deref(), [arguments.beside.as_path()])?;
+    let beside_source = arguments.beside_source.as_deref();
+    let interpreters =
+        [site.interpreters()?, Interpreters::new(&site.python, &site.node, beside_source, "--beside-source")?];
     let mut rows = Vec::new();
     let mut not_run = Vec::new();
     for &row in if arguments.rows.is_empty() { BuildsRow::value_variants() } else { &arguments.rows } {
@@ -144,14 +130,14 @@ pub fn run(arguments: &BuildsArguments) -> Result<(), BenchError> {
     }
     progress::stage("preparing the clusters");
     let start = |at: usize| {
-        let started = Build::start(&programs[at], &arguments.dir, &interpreters[at], &rows);
+        let started = Build::start(&programs[at], &site.dir, &interpreters[at], &rows);
         started.map_err(failed(&programs[at].display().to_string()))
     };
     let mut builds = [start(0)?, start(1)?];
     let measured: Vec<RowRates> =
         rows.iter().map(|row| measure(arguments, &mut builds, *row)).collect::<Result<_, _>>()?;
     let shape = builds[0].interfaces.site.testbed.shape;
-    if arguments.json {
+    if site.json {
         let rows = Value::from_iter(measured.iter().map(RowRates::json));
         let not_run = Value::from_iter(not_run.iter().map(|(row, why)| json!({ "row": row, "reason": why })));
         shape::print_json(shape, json!({ "turns": arguments.turns, "rows": rows, "not_run": not_run }));

@@ -4,7 +4,6 @@
 //! of the two turns around it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use clap::{Args, ValueEnum, value_parser};
 use serde_json::{Value, json};
@@ -16,8 +15,8 @@ use crate::measure::rounds;
 use crate::report::numbers::{name_of, print_table};
 use crate::report::spread::FigureSpread;
 use crate::report::{progress, shape};
+use crate::traffic::interfaces::arguments::SiteArguments;
 use crate::traffic::interfaces::batch::Batch;
-use crate::traffic::interfaces::modules::Interpreters;
 use crate::traffic::interfaces::{Interface, Interfaces};
 
 /// Rows between two turns of the Rust client.
@@ -57,24 +56,8 @@ pub struct InterfacesArguments {
     /// Leave out the turns of the Rust client, so that a profiler sees only the chosen rows.
     #[arg(long, requires = "rows")]
     no_share: bool,
-    /// The program that runs the nodes and the commands [default: the `helio` beside this program]
-    #[arg(long, value_name = "PROGRAM")]
-    helio: Option<PathBuf>,
-    /// Take the modules for Python and TypeScript from this checkout [default: the installed ones]
-    #[arg(long, value_name = "DIR")]
-    source: Option<PathBuf>,
-    /// A Python with `awscrt`. Some rows also need `aiohttp`, or `pyftpdlib` and `Pillow`.
-    #[arg(long, default_value = "python3", value_name = "PROGRAM")]
-    python: PathBuf,
-    /// The Node.js for the rows of TypeScript.
-    #[arg(long, default_value = "node", value_name = "PROGRAM")]
-    node: PathBuf,
-    /// Directory for the files and the nodes' data, which are removed afterwards.
-    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
-    dir: PathBuf,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    site: SiteArguments,
 }
 
 /// The turns of one row at one size.
@@ -89,8 +72,8 @@ struct RowTurns {
 /// Measures and prints.
 pub fn run(arguments: &InterfacesArguments) -> Result<(), BenchError> {
     arguments.check()?;
-    let helio = programs::helio(arguments.helio.as_deref())?;
-    let interpreters = Interpreters::new(&arguments.python, &arguments.node, arguments.source.as_deref(), "--source")?;
+    let helio = programs::helio(arguments.site.helio.as_deref())?;
+    let interpreters = arguments.site.interpreters()?;
     let mut rows = Vec::new();
     let mut not_run = Vec::new();
     for row in arguments.chosen_rows() {
@@ -100,9 +83,9 @@ pub fn run(arguments: &InterfacesArguments) -> Result<(), BenchError> {
         }
     }
     progress::stage("preparing the cluster");
-    let mut interfaces = Interfaces::start(&helio, &arguments.dir, &interpreters, &rows)?;
+    let mut interfaces = Interfaces::start(&helio, &arguments.site.dir, &interpreters, &rows)?;
     let shape = interfaces.site.testbed.shape;
-    if !arguments.json {
+    if !arguments.site.json {
         shape::print(shape);
         say!("medians of {} turns, and their range; every image was checked", arguments.turns);
         for (row, why) in &not_run {
@@ -112,12 +95,12 @@ pub fn run(arguments: &InterfacesArguments) -> Result<(), BenchError> {
     let mut results = Vec::new();
     for &size in &arguments.size {
         let measured = measure(arguments, &mut interfaces, &rows, size)?;
-        if !arguments.json {
+        if !arguments.site.json {
             print(size, &measured);
         }
         results.extend(measured.iter().map(RowTurns::json));
     }
-    if arguments.json {
+    if arguments.site.json {
         let not_run = Value::from_iter(not_run.iter().map(|(row, why)| json!({ "row": row, "reason": why })));
         shape::print_json(shape, json!({ "turns": arguments.turns, "rows": results, "not_run": not_run }));
     }

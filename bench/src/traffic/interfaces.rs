@@ -3,6 +3,7 @@
 //! A turn moves a batch of images from end to end, and its time ends at the last arrival. Both ends run at once,
 //! except that replays and the archiver begin with stored images.
 
+pub mod arguments;
 mod arrivals;
 mod background;
 pub mod batch;
