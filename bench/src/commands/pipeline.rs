@@ -1,29 +1,27 @@
 //! `bench pipeline`: compares each kind of pipeline stage with the rate that limits it, in alternating turns.
 //!
-//! A worker begins with a full pool. Its time lasts until its last result has reached a receiver, and that of a command until it ends.
+//! Most stages are rows of `bench interfaces`, on the same cluster. `trials` has the others.
 
 mod trials;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
-use cluster::ledger::bytes_of;
 use serde_json::json;
 
-use self::trials::PipelineTrials;
 use crate::failure::BenchError;
-use crate::harness::testbed::{Gateways, TestbedLayout};
-use crate::harness::{delay, programs};
+use crate::harness::programs;
 use crate::measure::rounds;
 use crate::report::comparison::RateComparison;
 use crate::report::shape;
-use crate::traffic::sending::Workload;
+use crate::traffic::interfaces::batch::{Batch, RESULT_BYTES};
+use crate::traffic::interfaces::modules::Interpreters;
+use crate::traffic::interfaces::{Interface, Interfaces};
 
-const ROUND_TRIP: Duration = Duration::from_millis(20);
+const IN_FLIGHT: usize = 64;
 
-/// `bench pipeline`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
-/// order.
+/// `bench pipeline`. Starts three nodes with keys and history. Exit code 1 if an image was lost, changed, or came twice
+/// or out of order.
 #[derive(Args, Debug)]
 pub struct PipelineArguments {
     /// The program to measure [default: the `helio` beside this program]
@@ -51,53 +49,49 @@ pub struct PipelineArguments {
 
 /// Measures and prints.
 pub fn run(arguments: &PipelineArguments) -> Result<(), BenchError> {
-    if arguments.size < trials::RESULT_BYTES {
-        return Err(BenchError::Check(format!("--size is at least {}", trials::RESULT_BYTES)));
+    if arguments.size < RESULT_BYTES {
+        return Err(BenchError::Check(format!("--size is at least {RESULT_BYTES}")));
     }
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed =
-        TestbedLayout { gateways: Gateways::InThisProcess, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
-    let load = Workload {
-        image: bytes_of(1, arguments.size),
-        in_flight: 64,
-        duration: Duration::from_secs(2),
-        python: arguments.python.clone(),
-    };
-    let turns = PipelineTrials::new(&testbed, load, arguments.images)?;
-    let near = testbed.gateways[0].to_string();
-    let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
-    turns.engine()?; // Files, connections and caches are ready after this.
+    let interpreters = Interpreters { python: arguments.python.clone(), node: "node".into(), source: None };
+    Interface::PythonWork.check(&interpreters)?;
+    let python_rows = [Interface::PythonWork, Interface::PythonSend];
+    let mut rows = Interfaces::start(&helio, &arguments.dir, &interpreters, &python_rows)?;
+    let mut distant = trials::start_distant_python(&rows.site, &interpreters)?;
+    let batch = &Batch::new(arguments.size, arguments.images, IN_FLIGHT);
+    rows.measure(Interface::Rust, batch)?; // Files, connections and caches are ready after this.
     let medians = rounds::measure(arguments.rounds, |_| {
         Ok([
-            turns.engine()?,
-            turns.python_worker(&near)?,
-            turns.xargs()?,
-            turns.python_worker(&far)?,
-            turns.python_sender(&near)?,
-            turns.rust_worker(heliograph::limits::PREFETCH)?,
-            turns.rust_worker(0)?,
-            turns.command(&helio)?,
-            turns.command_with_results(&helio)?,
-            turns.three_pools()?,
+            rows.measure(Interface::Rust, batch)?,
+            rows.measure(Interface::PythonWork, batch)?,
+            trials::xargs(batch)?,
+            trials::python_worker(&rows.site, batch, &mut distant)?,
+            rows.measure(Interface::PythonSend, batch)?,
+            rows.measure(Interface::RustWork, batch)?,
+            trials::rust_worker_without_prefetch(&rows.site, batch)?,
+            trials::command(&rows.site, batch)?,
+            // Its `tail -c` costs what `wc -c` does: a process that opens the file.
+            rows.measure(Interface::Work, batch)?,
+            rows.measure(Interface::ThreePools, batch)?,
         ])
     })?;
     let [engine, python, xargs, delayed, sender, rust, no_prefetch, command, results, pools] = medians;
     let stages = [
-        RateComparison { names: ["one Python worker with small results", "bench images"], rates: [python, engine] },
+        RateComparison { names: ["one Python worker with small results", "the Rust client"], rates: [python, engine] },
         RateComparison { names: ["the same at a round trip of 20 ms", "on loopback"], rates: [delayed, python] },
-        RateComparison { names: ["one Python thread sends", "bench images"], rates: [sender, engine] },
+        RateComparison { names: ["one Python thread sends", "the Rust client"], rates: [sender, engine] },
         RateComparison {
             names: ["one Rust worker with small results", "without prefetch"],
             rates: [rust, no_prefetch],
         },
         RateComparison { names: ["helio work --jobs 4 -- wc -c {}", "xargs -P4"], rates: [command, xargs] },
         RateComparison { names: ["the same with --result-to and history", "xargs -P4"], rates: [results, xargs] },
-        RateComparison { names: ["three pools in a row that pass on", "bench images"], rates: [pools, engine] },
+        RateComparison { names: ["three pools in a row that pass on", "the Rust client"], rates: [pools, engine] },
     ];
     if arguments.json {
-        shape::print_json(shape::plain(1), json!({ "stages": stages.map(|stage| stage.json("stage")) }));
+        shape::print_json(rows.site.testbed.shape, json!({ "stages": stages.map(|stage| stage.json("stage")) }));
     } else {
-        shape::print(shape::plain(1));
+        shape::print(rows.site.testbed.shape);
         RateComparison::print(&stages, "images/s");
         say!("medians of {} rounds; lost 0, duplicates 0", arguments.rounds);
     }

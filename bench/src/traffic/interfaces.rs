@@ -4,14 +4,14 @@
 //! except that replays and the archiver begin with stored images.
 
 pub mod arguments;
-mod arrivals;
+pub mod arrivals;
 mod background;
 pub mod batch;
 mod command_line;
 mod ftp;
 mod http;
 pub mod modules;
-mod native;
+pub mod native;
 mod s3;
 pub mod site;
 
@@ -141,7 +141,7 @@ impl Interfaces {
         let mut scripts = BTreeMap::new();
         for language in rows.iter().filter_map(|row| row.language()) {
             if let Entry::Vacant(entry) = scripts.entry(language) {
-                entry.insert(Script::start(&site, interpreters, language)?);
+                entry.insert(Script::start(&site, &site.testbed.urls(), interpreters, language)?);
             }
         }
         let ftp = if rows.contains(&Interface::Ftp) { Some(FtpServer::start(&site, interpreters)?) } else { None };

@@ -117,7 +117,13 @@ fn succeeds(command: &mut Command) -> bool {
 }
 
 impl Script {
-    pub fn start(site: &Site, interpreters: &Interpreters, language: Language) -> Result<Script, BenchError> {
+    /// The script reaches the site's gateways at `urls`.
+    pub fn start(
+        site: &Site,
+        urls: &[String],
+        interpreters: &Interpreters,
+        language: Language,
+    ) -> Result<Script, BenchError> {
         if language == Language::Python && interpreters.check_python("awscrt", "").is_err() {
             note("Python lacks awscrt, so its checksums are slow: pip install awscrt");
         }
@@ -126,7 +132,7 @@ impl Script {
             Language::TypeScript => interpreters.node(include_str!("module_rows.mjs")),
         };
         let settings = json!({
-            "urls": site.testbed.urls(), "key_file": site.key_file.to_string_lossy(), "sender": SENDER,
+            "urls": urls, "key_file": site.key_file.to_string_lossy(), "sender": SENDER,
             "result_bytes": RESULT_BYTES, "is_asyncio": language == Language::Asyncio,
         });
         let log = NamedTempFile::new().map_err(failed("a log"))?;
