@@ -1,23 +1,26 @@
 //! `bench folders`: compares each command that moves folders with the rate that limits it, in alternating turns.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cluster::ledger::bytes_of;
 use serde_json::json;
+use tempfile::TempDir;
 
-use crate::failure::{BenchError, failed};
+use crate::failure::BenchError;
 use crate::harness::programs::{self, finish};
 use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::comparison::RateComparison;
 use crate::report::shape;
+use crate::traffic::interfaces::arrivals::{Arrivals, Expected};
+use crate::traffic::interfaces::batch::Batch;
+use crate::traffic::interfaces::files;
 use crate::traffic::stream::{self, StreamPlan};
 
 const POOL: &str = "bench-pool";
+const IN_FLIGHT: usize = 64;
 /// How long the rate of `bench images` is measured in each round.
 const STREAM_TIME: Duration = Duration::from_secs(2);
 /// The share of its limit that each route should reach.
@@ -53,10 +56,8 @@ struct FolderTrials {
 
 /// A folder of images.
 struct SourceFolder {
-    path: PathBuf,
-    files: u64,
-    /// The size of each file.
-    bytes: usize,
+    folder: TempDir,
+    batch: Batch,
 }
 
 /// Measures and prints.
@@ -66,8 +67,8 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), BenchError> {
     testbed.register(&[RECEIVER])?;
     testbed.register_pool(POOL)?;
     let turns = FolderTrials { helio, testbed };
-    let small = turns.source("small", arguments.files, 16 << 10)?;
-    let large = turns.source("large", arguments.files / 5, 256 << 10)?;
+    let small = turns.source(arguments.files, 16 << 10)?;
+    let large = turns.source(arguments.files / 5, 256 << 10)?;
     turns.stream(&large)?; // Files, connections and caches are ready after this.
     let [received, copied, sent, streamed, keyed, ordered, pooled] = rounds::measure(arguments.rounds, |round| {
         turns.send(RECEIVER, &small, &[])?;
@@ -102,74 +103,52 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), BenchError> {
 }
 
 impl FolderTrials {
-    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<SourceFolder, BenchError> {
-        let path = self.testbed.cluster.folder().join(name);
-        fs::create_dir(&path).map_err(failed(name))?;
-        for number in 0..files {
-            fs::write(path.join(format!("{number:06}.png")), &*bytes_of(number, bytes)).map_err(failed(name))?;
-        }
-        Ok(SourceFolder { path, files, bytes })
+    fn source(&self, count: u64, bytes: usize) -> Result<SourceFolder, BenchError> {
+        let batch = Batch::new(bytes, count, IN_FLIGHT);
+        Ok(SourceFolder { folder: files::write_settled(&self.testbed, &batch)?, batch })
     }
 
     fn send(&self, name: &str, source: &SourceFolder, flags: &[&str]) -> Result<f64, BenchError> {
-        self.rate(source, [self.testbed.helio(&self.helio, &["send", "--to", name]).args(flags).arg(&source.path)])
+        let mut command = files::send_command(self.testbed.helio(&self.helio, &[]), source.folder.path(), name);
+        self.rate(source, || finish(command.args(flags)))
     }
 
     /// Receives a folder, and compares its files and their order with the source.
     fn receive(&self, name: &str, source: &SourceFolder) -> Result<f64, BenchError> {
-        let out = self.testbed.cluster.folder().join("received");
-        let rate =
-            self.rate(source, [self.testbed.helio(&self.helio, &["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
-        let entries = fs::read_dir(&out).map_err(failed("received files"))?.flatten();
-        let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
-        names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
-        names.sort();
-        if names.len() as u64 != source.files {
-            return Err(BenchError::Check(format!("{} files arrived, {} were sent", names.len(), source.files)));
-        }
-        for (number, name) in (0..).zip(names) {
-            if fs::read(out.join(&name)).map_err(failed("received files"))? != *bytes_of(number, source.bytes) {
-                return Err(BenchError::Check(format!(
-                    "{} is not file {number} of those that were sent",
-                    name.display()
-                )));
-            }
-        }
-        remove(&out)?;
-        Ok(rate)
+        let out = self.testbed.scratch()?;
+        let mut command = self.testbed.helio(&self.helio, &["inbox", name, "--wait", "0", "--out"]);
+        self.testbed.sync()?;
+        let arrivals = Arrivals::start(&source.batch, Expected::OrderedUnlabelled);
+        finish(command.arg(out.path()))?;
+        arrivals.stop_clock();
+        // Each file's name begins with its place.
+        files::note_all(out.path(), &arrivals)?;
+        files::remove(&self.testbed, out)?;
+        arrivals.rate()
     }
 
     fn copy(&self, source: &SourceFolder) -> Result<f64, BenchError> {
-        let out = self.testbed.cluster.folder().join("copied");
-        let rate = self.rate(source, [Command::new("cp").arg("-r").args([&source.path, &out]), &mut self.sync()])?;
-        remove(&out)?;
+        let out = self.testbed.scratch()?;
+        let rate = self.rate(source, || {
+            finish(Command::new("cp").arg("-r").args([source.folder.path(), out.path()]))?;
+            self.testbed.sync()
+        })?;
+        files::remove(&self.testbed, out)?;
         Ok(rate)
     }
 
-    /// The rate of `bench images` with 64 in flight.
+    /// The rate of `bench images`.
     fn stream(&self, source: &SourceFolder) -> Result<f64, BenchError> {
-        finish(&mut self.sync())?;
-        stream::rate(
-            &self.testbed.options,
-            &StreamPlan::new(stream::noise(1, source.bytes), &[RECEIVER], 64, STREAM_TIME),
-        )
+        let contents = stream::noise(1, source.batch.image_bytes());
+        self.testbed.sync()?;
+        stream::rate(&self.testbed.options, &StreamPlan::new(contents, &[RECEIVER], IN_FLIGHT, STREAM_TIME))
     }
 
-    /// Runs these commands, and returns files per second from start to exit. Earlier writes are synced first.
-    fn rate<const N: usize>(&self, source: &SourceFolder, commands: [&mut Command; N]) -> Result<f64, BenchError> {
-        finish(&mut self.sync())?;
+    /// The files per second of `work`. Earlier writes are synced first.
+    fn rate(&self, source: &SourceFolder, work: impl FnOnce() -> Result<(), BenchError>) -> Result<f64, BenchError> {
+        self.testbed.sync()?;
         let start = Instant::now();
-        commands.into_iter().try_for_each(finish)?;
-        Ok(source.files as f64 / start.elapsed().as_secs_f64())
+        work()?;
+        Ok(source.batch.count as f64 / start.elapsed().as_secs_f64())
     }
-
-    fn sync(&self) -> Command {
-        let mut command = Command::new("sync");
-        command.arg("--file-system").arg(self.testbed.cluster.folder());
-        command
-    }
-}
-
-fn remove(folder: &Path) -> Result<(), BenchError> {
-    fs::remove_dir_all(folder).map_err(failed(&folder.display().to_string()))
 }

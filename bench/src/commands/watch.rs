@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster::NodeProcess;
-use cluster::ledger::bytes_of;
 use heliograph::Client;
 use proto::ids::InboxSeq;
 
@@ -19,8 +18,11 @@ use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, TIMEOUT, Testbed, TestbedLa
 use crate::measure::{load, rounds};
 use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
+use crate::traffic::interfaces::batch::Batch;
+use crate::traffic::interfaces::files::{self, SETTLE};
 
-const SETTLE: Duration = Duration::from_millis(200);
+const FILE_BYTES: usize = 256 << 10;
+const STAYING_FILE_BYTES: usize = 64;
 const NEW_FILES: u64 = 50;
 const DROP_EVERY: usize = 20_000;
 
@@ -83,10 +85,11 @@ pub fn run(arguments: &WatchArguments) -> Result<(), BenchError> {
     say!("{NEW_FILES} new files were accepted {middle:.0} ms after the settling time, at most {longest:.0} ms\n");
     let mut staying = arguments.staying.clone();
     staying.sort_unstable();
+    let all = Batch::new(STAYING_FILE_BYTES, staying.last().copied().unwrap_or(1), 1);
     let earlier = [0].into_iter().chain(staying.clone());
     let rows = earlier
         .zip(staying)
-        .map(|(had, count)| turns.stay(had..count, arguments.scans))
+        .map(|(had, count)| turns.stay(&all, had..count, arguments.scans))
         .collect::<Result<Vec<_>, _>>()?;
     print_table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], rows);
     say!("lost 0, duplicates 0");
@@ -98,28 +101,12 @@ impl WatchTrials {
         self.testbed.cluster.folder().join(name)
     }
 
-    /// Writes files, and returns when they have settled and are synced.
-    fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, BenchError> {
-        let source = self.path(name);
-        for number in numbers {
-            let folder = source.join((number / 1000).to_string());
-            fs::create_dir_all(&folder)
-                .and_then(|()| fs::write(folder.join(format!("IMG_{number:07}.JPG")), &*bytes_of(number, bytes)))
-                .map_err(failed(name))?;
-        }
-        fs::create_dir_all(&source)
-            .and_then(|()| Command::new("sync").arg("--file-system").arg(&source).status())
-            .map_err(failed("sync"))?;
-        sleep(2 * SETTLE);
-        Ok(source)
+    fn watcher(&self, source: &Path, journal: &str) -> Command {
+        files::watch_command(self.testbed.helio(&self.helio, &[]), source, RECEIVER, &self.path(journal))
     }
 
-    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<SendProcess, BenchError> {
-        let mut command = self.testbed.helio(&self.helio, &["send", "-r", "--to", RECEIVER]);
-        command.arg(source).args(flags);
-        if !flags.is_empty() {
-            command.arg(format!("--settle={}ms", SETTLE.as_millis())).arg("--journal").arg(self.path(journal));
-        }
+    /// Takes the command, whose end of the pipe must close for an early exit to be noticed.
+    fn start(&self, mut command: Command) -> Result<SendProcess, BenchError> {
         let (reader, writer) = std::io::pipe().map_err(failed("pipe"))?;
         command.stderr(fs::File::create(self.path("said")).map_err(failed("directory"))?);
         let process = NodeProcess::spawn(command.stdout(writer)).map_err(failed("helio"))?;
@@ -145,29 +132,35 @@ impl WatchTrials {
     /// Files a second of `helio send`, with `--watch`, and with `--watch --remove`.
     fn backlog(&mut self, arguments: &WatchArguments, round: u64) -> Result<[f64; 3], BenchError> {
         progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
-        let source = self.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
-        let mut rate = |flags: &[&str]| {
+        let folder = files::write_settled(&self.testbed, &Batch::new(FILE_BYTES, arguments.files, 1))?;
+        let source = folder.path();
+        let sender = files::send_command(self.testbed.helio(&self.helio, &[]), source, RECEIVER);
+        let watcher = self.watcher(source, &format!("journal-{round}"));
+        let mut remover = self.watcher(source, &format!("journal-{round}-remove"));
+        remover.arg("--remove");
+        let mut rate = |command: Command| {
+            let removes = command.get_args().any(|argument| argument == "--remove");
             let since = Instant::now();
-            let mut sending = self.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?;
+            let mut sending = self.start(command)?;
             sending.wait_for(arguments.files)?;
-            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < TIMEOUT {
+            while removes && has_files(source) && since.elapsed() < TIMEOUT {
                 sleep(Duration::from_millis(1));
             }
             let rate = arguments.files as f64 / since.elapsed().as_secs_f64();
             self.empty_inbox(arguments.files).map(|()| rate)
         };
-        Ok([rate(&[])?, rate(&["--watch"])?, rate(&["--watch", "--remove"])?])
+        Ok([rate(sender)?, rate(watcher)?, rate(remover)?])
     }
 
     /// Milliseconds from the end of each file's settling to its acceptance.
     fn delays(&mut self) -> Result<Vec<f64>, BenchError> {
-        let source = self.write("new", 0..1, 1)?;
-        let mut sending = self.send(&source, "journal-new", &["--watch"])?;
+        let batch = Batch::new(FILE_BYTES, NEW_FILES + 1, 1);
+        let source = files::write_settled(&self.testbed, &batch.with_count(1))?;
+        let mut sending = self.start(self.watcher(source.path(), "journal-new"))?;
         sending.wait_for(1)?;
         let mut delays = Vec::new();
-        for number in 0..NEW_FILES {
-            fs::write(source.join(format!("{number}.jpg")), &*bytes_of(number, 256 << 10))
-                .map_err(failed("new file"))?;
+        for number in 1..=NEW_FILES {
+            batch.write_file(source.path(), number)?;
             let since = Instant::now();
             sending.wait_for(1)?;
             delays.push(since.elapsed().saturating_sub(SETTLE).as_secs_f64() * 1e3);
@@ -177,10 +170,14 @@ impl WatchTrials {
     }
 
     /// Adds files to those that stay, and observes a watcher that starts when all are sent.
-    fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, BenchError> {
-        let source = self.write("staying", numbers.clone(), 64)?;
+    fn stay(&mut self, all: &Batch, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, BenchError> {
+        let source = self.path("staying");
+        numbers.clone().try_for_each(|number| all.write_file(&source, number))?;
+        files::settle(&self.testbed)?;
         let count = numbers.end;
-        let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
+        let mut watcher = self.watcher(&source, "journal-staying");
+        watcher.args(["--in-flight", "256"]);
+        let mut sending = self.start(watcher)?;
         let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
         // An inbox has a limit, and the watcher would wait for space.
         for done in (0..count - numbers.start).step_by(DROP_EVERY) {
@@ -190,7 +187,7 @@ impl WatchTrials {
         drop(sending);
         let metrics = self.path("journal-staying/metrics.prom");
         fs::remove_file(&metrics).map_err(failed("metrics"))?;
-        let sending = self.send(&source, "journal-staying", &["--watch"])?;
+        let sending = self.start(self.watcher(&source, "journal-staying"))?;
         let process = sending.process.id();
         let mut moments = Vec::new();
         for scan in [1, 1 + scans] {
@@ -239,8 +236,8 @@ fn number_in(file: &Path, metric: &str) -> Option<f64> {
     text.lines().find(|line| line.starts_with(metric))?.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Whether any subfolder contains a file.
-fn has_files(source: &Path) -> bool {
-    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
-    entries(source).any(|folder| entries(&folder.path()).next().is_some())
+/// Whether there is a file anywhere below a directory.
+fn has_files(folder: &Path) -> bool {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.any(|entry| !entry.path().is_dir() || has_files(&entry.path()))
 }

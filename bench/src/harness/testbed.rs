@@ -1,5 +1,6 @@
 //! The cluster under test. A command describes it with a `TestbedLayout`, and gets a `Testbed` whose nodes are ready.
 
+use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -178,6 +179,17 @@ impl Testbed {
         command.env("HELIO_NODES", self.options.nodes.join(","));
         command.envs(self.cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
         command
+    }
+
+    /// A directory for the files of one turn, on the nodes' disk. Its path is absolute.
+    pub fn scratch(&self) -> Result<TempDir, BenchError> {
+        let folder = std::path::absolute(self.cluster.folder()).map_err(failed("--dir"))?;
+        tempfile::Builder::new().prefix("turn-").tempdir_in(folder).map_err(failed("a directory"))
+    }
+
+    /// Waits for earlier writes and deletions of files, which would slow down the next turn.
+    pub fn sync(&self) -> Result<(), BenchError> {
+        File::open(self.cluster.folder()).and_then(|folder| Ok(rustix::fs::syncfs(folder)?)).map_err(failed("sync"))
     }
 
     /// The process ids of the running nodes.

@@ -8,6 +8,7 @@ pub mod arrivals;
 mod background;
 pub mod batch;
 mod command_line;
+pub mod files;
 mod ftp;
 mod http;
 pub mod modules;

@@ -25,6 +25,8 @@ pub enum Expected {
     Unordered,
     /// The image in any order, by a way that carries no labels.
     Unlabelled,
+    /// The same in order.
+    OrderedUnlabelled,
     /// A worker's result.
     Result,
     /// An output, which has the labels of its frame.
@@ -130,7 +132,7 @@ impl<'a> Arrivals<'a> {
     pub fn rate(&self) -> Result<f64, BenchError> {
         let state = self.state();
         let mut audit = state.tally.judge(&[self.batch.count]);
-        if self.expected != Expected::Ordered {
+        if !matches!(self.expected, Expected::Ordered | Expected::OrderedUnlabelled) {
             audit.out_of_order = 0;
         }
         audit.check()?;
@@ -144,7 +146,7 @@ impl<'a> Arrivals<'a> {
 
     fn has_labels<'l>(&self, number: u64, labels: impl Iterator<Item = (&'l str, &'l str)>) -> bool {
         let serial = match self.expected {
-            Expected::Unlabelled => return true,
+            Expected::Unlabelled | Expected::OrderedUnlabelled => return true,
             Expected::Output => number / self.batch.outputs_each(),
             Expected::Ordered | Expected::Unordered | Expected::Result => number,
         };
@@ -187,6 +189,8 @@ mod tests {
         check(Expected::Ordered, &[[0; 3], [1; 3]], None);
         check(Expected::Unordered, &[[1; 3], [0; 3]], None);
         check(Expected::Ordered, &[[1; 3], [0; 3]], Some("out of order 1"));
+        check(Expected::OrderedUnlabelled, &[[0, 1, 0], [1, 0, 1]], None);
+        check(Expected::OrderedUnlabelled, &[[1; 3], [0; 3]], Some("out of order 1"));
         check(Expected::Unordered, &[[0; 3]], Some("lost 1"));
         check(Expected::Unordered, &[[0; 3], [1; 3], [1; 3]], Some("duplicates 1"));
         check(Expected::Unordered, &[[0; 3], [1; 3], [2; 3]], Some("wrong bytes 1"));

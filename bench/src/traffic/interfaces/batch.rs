@@ -65,9 +65,9 @@ impl Batch {
         format!("line-1/{:07}/{number:07}.bin", number / self.outputs_each())
     }
 
-    /// The number of the image with this path, whatever its directory.
+    /// The number of the image with this path, whatever its directory, or the place before its name.
     pub fn number_in(&self, path: &str) -> Option<u64> {
-        let number = path.rsplit('/').next()?.strip_suffix(".bin")?.parse().ok()?;
+        let number = path.rsplit(['/', '-']).next()?.strip_suffix(".bin")?.parse().ok()?;
         if number < self.count { Some(number) } else { None }
     }
 
@@ -84,12 +84,13 @@ impl Batch {
 
     /// Writes each image to its path.
     pub fn write_files(&self, folder: &Path) -> Result<(), BenchError> {
-        let write = |number| {
-            let file = folder.join(self.path(number));
-            fs::create_dir_all(file.parent().expect("it is in the folder"))?;
-            fs::write(file, &**self.bytes(number))
-        };
-        (0..self.count).try_for_each(write).map_err(failed("writing the images"))
+        (0..self.count).try_for_each(|number| self.write_file(folder, number))
+    }
+
+    pub fn write_file(&self, folder: &Path, number: u64) -> Result<(), BenchError> {
+        let file = folder.join(self.path(number));
+        fs::create_dir_all(file.parent().expect("it is in the folder")).map_err(failed("writing the images"))?;
+        fs::write(file, &**self.bytes(number)).map_err(failed("writing the images"))
     }
 
     /// Writes each of the different contents once, for a script to read.

@@ -45,7 +45,7 @@ impl FtpServer {
     }
 
     pub fn start(site: &Site, interpreters: &Interpreters) -> Result<FtpServer, BenchError> {
-        let folder = site.scratch()?;
+        let folder = site.testbed.scratch()?;
         let mut random = [0; PASSWORD_BYTES];
         getrandom::fill(&mut random).map_err(failed("random numbers"))?;
         let password = hex::encode(random);

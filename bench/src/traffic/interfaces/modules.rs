@@ -181,7 +181,7 @@ impl Script {
     }
 
     fn prepare(&mut self, site: &Site, batch: &Batch, mut order: Value) -> Result<(), BenchError> {
-        let folder = site.scratch()?;
+        let folder = site.testbed.scratch()?;
         let image = |number| {
             let labels = Value::from_iter(batch.labels(number));
             json!({ "path": batch.path(number), "labels": labels, "variant": batch.variant(number) })

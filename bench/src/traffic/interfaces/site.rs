@@ -1,6 +1,6 @@
 //! A cluster as users deploy it, with HTTP, S3, a client's key, and the names that the rows use.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -109,16 +109,6 @@ impl Site {
         command.env("HOME", &self.folder);
         command.envs(["PATH", "TMPDIR"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command
-    }
-
-    /// A directory for the files of one turn, on the nodes' disk.
-    pub fn scratch(&self) -> Result<tempfile::TempDir, BenchError> {
-        tempfile::Builder::new().prefix("turn-").tempdir_in(&self.folder).map_err(failed("a directory"))
-    }
-
-    /// Waits for earlier writes and deletions of files, which would slow down the next turn.
-    pub fn sync(&self) -> Result<(), BenchError> {
-        File::open(&self.folder).and_then(|folder| Ok(rustix::fs::syncfs(folder)?)).map_err(failed("sync"))
     }
 
     /// The value of a line `NAME = VALUE` in the credentials for S3.
