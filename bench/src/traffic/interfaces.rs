@@ -10,7 +10,7 @@ pub mod batch;
 mod command_line;
 pub mod files;
 mod ftp;
-mod http;
+pub mod http;
 pub mod modules;
 pub mod native;
 mod s3;

@@ -92,6 +92,11 @@ pub fn keep_in_flight<P, E: Error + Send + Sync + 'static>(
     Ok(count)
 }
 
+/// Sends one image to `RECEIVER` by HTTP. `query` has its name, or its path and labels.
+pub fn post_image(connection: &mut GatewayConnection, from: &str, query: &str, image: &[u8]) -> Result<(), BenchError> {
+    connection.request(&format!("POST /v1/images?from={from}&to={RECEIVER}&{query}"), image).map(drop)
+}
+
 /// Sends by HTTP. Each sender has a name, perhaps a token, and a thread.
 pub fn post_to(
     address: SocketAddr,
@@ -106,7 +111,7 @@ pub fn post_to(
         let from = &senders[number].0;
         let mut count = 0;
         while start.elapsed() < duration {
-            connection.request(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
+            post_image(&mut connection, from, &format!("name={number}.{count}"), image)?;
             count += 1;
         }
         Ok(count)

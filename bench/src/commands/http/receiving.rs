@@ -1,7 +1,7 @@
 //! Turns in which a receiver uses HTTP.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
 use crate::traffic::audit::ArrivalTally;
 use crate::traffic::gateway_connection::GatewayConnection;
+use crate::traffic::interfaces::http::take_page;
 use crate::traffic::sending::Workload;
 
 /// Images a second while latencies are measured.
@@ -27,22 +28,16 @@ const RATE: f64 = 100.0;
 /// acknowledges.
 pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, BenchError> {
     let sent = fill(testbed, load)?;
-    let mut connection = GatewayConnection::open(testbed.gateways[0], None)?;
+    let mut connections = [GatewayConnection::open(testbed.gateways[0], None)?];
+    let tally = Mutex::new(ArrivalTally::default());
+    let lock = || tally.lock().unwrap_or_else(PoisonError::into_inner);
+    let note = |image: &Value, bytes: &[u8]| {
+        lock().note(text(&image["name"]), bytes == *load.image);
+    };
     let start = Instant::now();
-    let mut tally = ArrivalTally::default();
-    loop {
-        let list = connection.request(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
-        let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
-        let images = list["images"].as_array().map_or(&[][..], Vec::as_slice);
-        for image in images {
-            let bytes = connection.request(&format!("GET {}", text(&image["href"])), b"")?;
-            tally.note(text(&image["name"]), bytes == *load.image);
-        }
-        let Some(last) = images.last() else {
-            return Ok((sent.counts[0] as f64 / start.elapsed().as_secs_f64(), tally.judge(&sent.counts)));
-        };
-        connection.request(&format!("POST {}", text(&last["ack"])), b"")?;
-    }
+    while take_page(&mut connections, note)? > 0 {}
+    let rate = sent.counts[0] as f64 / start.elapsed().as_secs_f64();
+    Ok((rate, lock().judge(&sent.counts)))
 }
 
 /// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.

@@ -16,6 +16,7 @@ use crate::failure::{BenchError, failed};
 use crate::harness::testbed::RECEIVER;
 use crate::parallel;
 use crate::traffic::gateway_connection::GatewayConnection;
+use crate::traffic::sending::post_image;
 
 /// The most connections of a receiver.
 pub const DOWNLOADS_MAX: usize = 16;
@@ -26,37 +27,43 @@ pub fn send(site: &Site, batch: &Batch) -> Result<f64, BenchError> {
     let mut connections = connect(site, batch.in_flight)?;
     let post = |connection: &mut GatewayConnection, number| {
         let labels = String::from_iter(batch.labels(number).map(|(key, value)| format!("&label={key}={value}")));
-        let request = format!("POST /v1/images?from={SENDER}&to={RECEIVER}&path={}{labels}", batch.path(number));
-        connection.request(&request, batch.bytes(number)).map(drop)
+        post_image(connection, SENDER, &format!("path={}{labels}", batch.path(number)), batch.bytes(number))
     };
     native::receive(site, batch, Expected::Unordered, |_| share(&mut connections, batch.count, post))
 }
 
-/// Lists the inbox, downloads that page in parallel, and acknowledges it.
 pub fn receive(site: &Site, batch: &Batch) -> Result<f64, BenchError> {
     let mut connections = connect(site, batch.in_flight.min(DOWNLOADS_MAX))?;
     let arrivals = Arrivals::start(batch, Expected::Unordered);
     let take = || {
         while !arrivals.is_over() {
-            let list = connections[0].request(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
-            let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
-            let images = list["images"].as_array().ok_or("a list has no `images`")?;
-            let Some(last) = images.last() else {
+            if take_page(&mut connections, |image, bytes| arrivals.note_json(image, |sent| sent == bytes))? == 0 {
                 thread::sleep(LIST_PAUSE);
-                continue;
-            };
-            share(&mut connections, images.len() as u64, |connection, number| {
-                let image = &images[number as usize];
-                let bytes = connection.request(&format!("GET {}", image["href"].as_str().unwrap_or_default()), b"")?;
-                arrivals.note_json(image, |sent| sent == bytes);
-                Ok(())
-            })?;
-            connections[0].request(&format!("POST {}", last["ack"].as_str().unwrap_or_default()), b"")?;
+            }
         }
         Ok(())
     };
     arrivals.during(take, || native::send(site, batch, RECEIVER))?;
     arrivals.rate()
+}
+
+/// Lists `RECEIVER`, downloads that page on all connections, and acknowledges it. Returns how many images it had.
+/// `on_image` gets each one's entry in the list, and its bytes.
+pub fn take_page(
+    connections: &mut [GatewayConnection],
+    on_image: impl Fn(&Value, &[u8]) + Sync,
+) -> Result<usize, BenchError> {
+    let list = connections[0].request(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
+    let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
+    let images = list["images"].as_array().ok_or("a list has no `images`")?;
+    let Some(last) = images.last() else { return Ok(0) };
+    share(connections, images.len() as u64, |connection, number| {
+        let image = &images[number as usize];
+        on_image(image, connection.request(&format!("GET {}", image["href"].as_str().unwrap_or_default()), b"")?);
+        Ok(())
+    })?;
+    connections[0].request(&format!("POST {}", last["ack"].as_str().unwrap_or_default()), b"")?;
+    Ok(images.len())
 }
 
 /// Calls `request` for each number below `count`, on whichever connection is free.
