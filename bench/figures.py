@@ -10,10 +10,12 @@ import platform
 import re
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Callable, NamedTuple
@@ -28,6 +30,8 @@ PAGE = HERE / "README.md"
 RECORD = "build.json"
 #: Every file counts as code, except the documents and what this script writes.
 CODE = [".", ":!*.md", ":!bench/*.svg"]
+#: `bench` takes these from the checkout, not from the build.
+MODULES = ["net/python", "net/typescript", ":!*.md"]
 # Cargo's configuration files outside the repository are not checked.
 #: With these variables, `--release` would not mean the profile of Cargo.toml, or would write to another folder.
 BUILD_SETTINGS = (
@@ -38,6 +42,11 @@ BUILD_SETTINGS = (
     "CARGO_PROFILE_RELEASE_",
 )
 
+#: One stall of the disk decides the tail of a run, so commits get several short ones, each with a new cluster.
+COMMIT_RUNS = 5
+COMMIT_PERCENTILES = ("p50", "p99", "p99.9")
+#: An interface counts as slow below this share of the Rust client's rate.
+SLOW_PERCENT = 50
 #: The size of an image, and how many are in flight.
 IMAGES = [("4K", 64), ("256K", 64), ("5M", 8)]
 SYSTEMS = {"helio": "Heliograph", "rabbit": "RabbitMQ", "nats": "NATS", "s3": "MinIO"}
@@ -147,7 +156,9 @@ def name_shapes(shapes: list[Any]) -> str:
 class Bench:
     """Runs the programs of one build for one part, and keeps the commands and the shapes that they report."""
 
-    def __init__(self, programs: Path, build_name: str, folder: str) -> None:
+    def __init__(self, programs: Path, build_name: str, folder: str, paths: dict[str, Path]) -> None:
+        #: The real path for each word that stands for one in the published commands.
+        self.paths = paths
         self.programs = programs
         self.build_name = build_name
         self.folder = folder
@@ -160,7 +171,14 @@ class Bench:
 
     def run(self, command: str) -> Any:
         self.announce(f"bench {command}")
-        result = self.result_of([self.programs / "bench", *command.split()])
+        return self.run_unannounced(command)
+
+    def repeat(self, command: str, runs: int) -> list[Any]:
+        self.announce(f"bench {command}    # {runs} times")
+        return [self.run_unannounced(command) for _ in range(runs)]
+
+    def run_unannounced(self, command: str) -> Any:
+        result = self.result_of([self.programs / "bench", *(self.paths.get(word, word) for word in command.split())])
         self.shapes += [each["shape"] for each in result.get("points", [result])]
         return result
 
@@ -188,8 +206,10 @@ def table(head: list[str], rows: list[list[str]]) -> str:
     return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])
 
 
-def incidents(result: Any) -> str:
-    counts = {kind: sum(each["count"] for each in found) for kind, found in result["incidents"].items()}
+def incidents(*results: Any) -> str:
+    counts: Counter[str] = Counter()
+    for result in results:
+        counts.update({kind: sum(each["count"] for each in found) for kind, found in result["incidents"].items()})
     found = ", ".join(f"{kind}: {count:,}" for kind, count in counts.items() if count)
     return f" ({found})" if found else ""
 
@@ -198,13 +218,30 @@ def percentiles(latency: Any) -> list[str]:
     return [f"{latency[name] / 1000:.1f}" for name in ("p50_us", "p99_us")]
 
 
+def with_range(spread: Any, decimals: int, unit: str = "") -> str:
+    median, lowest, highest = (f"{spread[name]:,.{decimals}f}" for name in ("median", "min", "max"))
+    return f"{median}{unit} ({lowest}–{highest})"
+
+
+def percentiles_of_runs(latencies: list[Any]) -> list[str]:
+    cells = []
+    for name in COMMIT_PERCENTILES:
+        values = [latency[f"{name}_us"] / 1000 for latency in latencies]
+        cells.append(with_range({"median": statistics.median(values), "min": min(values), "max": max(values)}, 1))
+    return cells
+
+
 def commits(bench: Bench) -> str:
     rows = []
-    result = bench.run("commit --as-deployed --rate 1000,10000 --seconds 20")
-    for step in result["steps"]:
-        load = f"{step['rate']:,.0f}" + (", overloaded" if step["unsent"] else "") + incidents(result)
-        rows.append([load, *percentiles(step["latency"]), *percentiles(step["baseline"]["latency"])])
-    return table(["commits/s", "p50, ms", "p99, ms", "baseline p50", "baseline p99"], rows)
+    results = bench.repeat("commit --as-deployed --rate 1000,10000 --seconds 3", COMMIT_RUNS)
+    for steps in zip(*(result["steps"] for result in results)):
+        overloaded = sum(bool(step["unsent"]) for step in steps)
+        load = f"{steps[0]['rate']:,.0f}" + (f", overloaded in {overloaded}" if overloaded else "") + incidents(*results)
+        cluster = percentiles_of_runs([step["latency"] for step in steps])
+        baseline = percentiles_of_runs([step["baseline"]["latency"] for step in steps])
+        rows.append([load, *cluster, *baseline])
+    head = ["commits/s", *(f"{name}, ms" for name in COMMIT_PERCENTILES), *(f"baseline {name}" for name in COMMIT_PERCENTILES)]
+    return f"The latencies of commits are medians of {COMMIT_RUNS} runs, with their range.\n\n{table(head, rows)}"
 
 
 def images(bench: Bench) -> str:
@@ -260,7 +297,7 @@ def bold_if(is_loss: bool, text: str) -> str:
 
 def rate_with_range(turns: Any) -> str:
     rates = turns["turns_per_second"]
-    return f"{turns['images_per_second']:,.0f} ({min(rates):,.0f}–{max(rates):,.0f})"
+    return with_range({"median": turns["images_per_second"], "min": min(rates), "max": max(rates)}, 0)
 
 
 def doubts(case: Any, others_share_max: float) -> str:
@@ -329,6 +366,58 @@ def bandwidth(bench: Bench) -> str:
     return "\n\n".join([table(head, rows), f"{notes} {bench.origin([result])}"])
 
 
+def remarks(bench: Bench, result: Any) -> str:
+    """What a reader must know about a run of `interfaces` or `builds`, followed by a space."""
+    text = f"Each figure is the median of {result['turns']} turns, with their range{incidents(result)}. "
+    for each in result["not_run"]:
+        # A reason names this machine's paths, so the page does not get it.
+        print(f"not run: {each['row']}: {each['reason']}", file=sys.stderr)
+        text += f"`{each['row']}` was not run. "
+    commit = json.loads((bench.programs / RECORD).read_text())["commit"]
+    if output_of(["git", "diff", "--name-only", commit, "--", *MODULES], ROOT):
+        text += "The modules differ from those of the commit below. "
+    return text
+
+
+def is_slow(share: Any) -> bool:
+    return bool(round(share["median"]) < SLOW_PERCENT)
+
+
+def interfaces(bench: Bench) -> str:
+    result = bench.run("interfaces --size 4K,256K,5M --source . --python venv/bin/python")
+    lines: dict[str, list[Any]] = {}
+    for cell in result["rows"]:
+        lines.setdefault(cell["row"], []).append(cell)
+    rust = lines.pop("rust")
+    rows = [["`rust`, images/s", *(with_range(cell["images_per_second"], 0) for cell in rust)]]
+    all_shares = []
+    for name, cells in lines.items():
+        shares = [cell["percent_of_rust"] for cell in cells]
+        rows.append([f"`{name}`", *(bold_if(is_slow(share), with_range(share, 0, " %")) for share in shares)])
+        all_shares += shares
+    slow = sum(map(is_slow, all_shares))
+    verdict = f"The rate is below {SLOW_PERCENT} % of the Rust client's in {slow or 'none'} of these {len(all_shares)} cases"
+    verdict += ", shown in bold." if slow else "."
+    head = ["interface", *(name_size(cell["image_bytes"]) for cell in rust)]
+    return "\n\n".join([verdict, table(head, rows), remarks(bench, result) + bench.origin()])
+
+
+def builds(bench: Bench) -> str:
+    other = output_of([bench.paths["old/helio"], "--version"], ROOT).strip()
+    result = bench.run("builds --beside old/helio --source . --beside-source old --python venv/bin/python")
+    rows = []
+    losses = 0
+    for row in result["rows"]:
+        is_loss = round(row["ratio"]["median"], 2) < 1
+        losses += is_loss
+        rates = [with_range(row[side], 0) for side in ("per_second", "beside_per_second")]
+        rows.append([f"`{row['row']}`", bold_if(is_loss, with_range(row["ratio"], 2)), *rates])
+    verdict = f"This build is slower than {other} in {losses or 'none'} of these {len(rows)} cases"
+    verdict += ", shown in bold." if losses else "."
+    head = ["load", f"factor over {other}", "this build, per second", f"{other}, per second"]
+    return "\n\n".join([verdict, table(head, rows), remarks(bench, result) + bench.origin()])
+
+
 class Part(NamedTuple):
     measure: Callable[[Bench], str]
     #: The flags of each `compare` that it runs.
@@ -337,9 +426,11 @@ class Part(NamedTuple):
 
 PARTS = {
     "own": Part(own_figures, []),
+    "interfaces": Part(interfaces, []),
     "peers": Part(peers, [comparison.flags for comparison in COMPARISONS]),
     "scaling": Part(scaling, []),
     "bandwidth": Part(bandwidth, [BANDWIDTH_FLAGS]),
+    "builds": Part(builds, []),
 }
 
 
@@ -364,13 +455,44 @@ def parse_arguments() -> argparse.Namespace:
     parts = f"the parts to renew (default: {','.join(PARTS)})"
     parser.add_argument("--only", type=parse_parts, default=list(PARTS), metavar="LIST", help=parts)
     parser.add_argument("--dir", type=Path, help="a directory on the disk to measure (default: cargo's target directory)")
+    python = "for `interfaces` and `builds`: a Python with the module's extras `asyncio` and `ftp` (default: this one)"
+    parser.add_argument("--python", default=sys.executable, metavar="PROGRAM", help=python)
+    parser.add_argument("--beside", metavar="PROGRAM", help="for `builds`: the last release's `helio`")
+    parser.add_argument("--beside-source", type=Path, metavar="DIR", help="for `builds`: that release's checkout")
     add = parser.add_mutually_exclusive_group().add_argument
     add("--build", type=Path, metavar="DIR", help="only build the programs, and keep them in DIR with their name")
     add("--programs", type=Path, metavar="DIR", help="measure the programs that --build has put there")
     options = parser.parse_args()
     if options.dir and not options.dir.is_dir():
         parser.error(f"{options.dir} is not a directory")
+    if "builds" in options.only and not options.build and not (options.beside and options.beside_source):
+        parser.error("the part `builds` needs --beside and --beside-source; give them, or choose other parts with --only")
     return options
+
+
+def find_program(name: str) -> Path:
+    """Keeps a symbolic link, since a virtual environment's Python is one."""
+    return Path(shutil.which(name) or sys.exit(f"{name} is not a program")).absolute()
+
+
+def checked_paths(options: argparse.Namespace) -> dict[str, Path]:
+    """The paths of `Bench`. Ends this script now if rows of the chosen parts would be missing after a long run."""
+    if not {"interfaces", "builds"} & set(options.only):
+        return {}
+    python = find_program(options.python)
+    find_program("node")
+    paths = {".": ROOT, "venv/bin/python": python}
+    checkouts = [ROOT]
+    if "builds" in options.only:
+        paths.update({"old/helio": find_program(options.beside), "old": options.beside_source.resolve()})
+        checkouts.append(paths["old"])
+    modules = "awscrt, aiohttp, pyftpdlib, PIL" if "interfaces" in options.only else "awscrt"
+    if subprocess.run([python, "-c", f"import {modules}"], stderr=subprocess.DEVNULL).returncode != 0:
+        sys.exit(f"{python} cannot import {modules}: pip install './net/python[asyncio,ftp]', or name another with --python")
+    for checkout in checkouts:
+        if not (checkout / "net/typescript/dist/index.js").is_file():
+            sys.exit(f"TypeScript is not compiled in {checkout}: run `npm install --prefix net/typescript` there")
+    return paths
 
 
 def main() -> None:
@@ -384,6 +506,7 @@ def main() -> None:
         return
     for name in options.only:
         around_section(name)
+    paths = checked_paths(options)
     for flags in comparisons:
         output_of([COMPARE, *flags.split(), "--check"], ROOT)
     TARGET.mkdir(parents=True, exist_ok=True)
@@ -393,7 +516,7 @@ def main() -> None:
             build(programs, bool(comparisons))
         for name in options.only:
             started = time.monotonic()
-            section = PARTS[name].measure(Bench(programs, name_build(programs, bool(comparisons)), folder))
+            section = PARTS[name].measure(Bench(programs, name_build(programs, bool(comparisons)), folder, paths))
             # First on the screen: somebody may have changed the page meanwhile.
             print(f"\n{section}\n", flush=True)
             before, after = around_section(name)
