@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sender`, `pending`, `shared` | the public calls; an image's outcome; the state shared with the driver |
 //! | `image`, `source`, `identity` | what is sent; where its bytes come from; idempotency keys and tracks |
+//! | `numbering` | how an image gets its id, and waits for its key |
 //! | `session`, `events` | ordering, retries and flow control; their inputs and events |
 //! | `in_flight`, `session_opens`, `window` | one image's progress; requests that open sessions; congestion control |
 //! | `bundling` | which small images travel together |
@@ -20,6 +21,7 @@ pub(crate) mod identity;
 pub(crate) mod image;
 pub(crate) mod in_flight;
 pub(crate) mod known_receivers;
+pub(crate) mod numbering;
 pub(crate) mod pending;
 pub(crate) mod sealed_cache;
 pub(crate) mod sealer;

@@ -30,6 +30,7 @@ mod garbage;
 mod handlers;
 mod history;
 mod http;
+mod idempotency;
 mod inspector;
 mod key_files;
 mod last_copies;

@@ -1,6 +1,6 @@
 //! The thread or task of a sender. It drives the session, and reads each image a chunk at a time, when credit allows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,9 @@ use crate::connecting::driver::{ConnectionDriver, DriverInput};
 use crate::connecting::runtime::Runtime;
 use crate::error::{ClientError, SendError};
 use crate::limits::SENDER_INPUTS_PER_FLUSH_MAX;
-use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput, SenderSession};
+use crate::sending::events::{ImageJob, SenderEvent, SenderInput, SenderSession};
+use crate::sending::identity::OpenKey;
+use crate::sending::numbering::Numbering;
 use crate::sending::sealer::Outgoing;
 use crate::sending::source::bytes_of;
 
@@ -47,8 +49,9 @@ pub(crate) struct SubmittedImage {
     /// When the image was submitted, and from `SenderEvent::Begun` on, when it was begun.
     pub begun: Instant,
     pub slot: Arc<OutcomeSlot>,
-    pub keyed: Option<KeyedId>,
-    pub input: Option<PoolInput>,
+    pub numbering: Numbering,
+    /// A call of `start` that waits until the image has its id, or needs none.
+    pub starter: Option<oneshot::Sender<Result<(), SendError>>>,
 }
 
 impl SubmittedImage {
@@ -78,6 +81,16 @@ impl SubmittedImage {
         }
         Ok((buffer, found))
     }
+
+    fn end(mut self, outcome: Result<Receipt, SendError>) {
+        match (self.starter.take(), outcome) {
+            (Some(starter), Err(error)) => _ = starter.send(Err(error)),
+            (starter, outcome) => {
+                self.slot.finish(outcome);
+                _ = starter.map(|starter| starter.send(Ok(())));
+            }
+        }
+    }
 }
 
 impl std::fmt::Debug for SubmittedImage {
@@ -98,6 +111,8 @@ pub(crate) struct SenderDriver {
     session: SenderSession,
     shared: Arc<SenderShared>,
     running: BTreeMap<RequestKey, Box<SubmittedImage>>,
+    /// Those of `running` that have no id yet, and all after them, in their order.
+    held: VecDeque<ImageJob>,
     opening: BTreeMap<RequestKey, KeyWaiter>,
     buffer: Vec<u8>,
     /// The memory of the last bundle's body. Fresh memory would cost a page fault for each small image.
@@ -119,6 +134,7 @@ impl SenderDriver {
             session,
             shared,
             running: BTreeMap::new(),
+            held: VecDeque::new(),
             opening: BTreeMap::new(),
             buffer: Vec::new(),
             bundle_body: Vec::new(),
@@ -162,12 +178,13 @@ impl SenderDriver {
                 self.shared.lock().connections += u64::from(matches!(input, ConnectionInput::Connected { .. }));
                 self.step(SenderInput::Connection(input)).await;
             }
-            DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
-                let details = image.image.description.details().clone();
-                let keyed = image.keyed;
-                let input = image.input.take();
+            DriverInput::Command(SenderCommand::Submit(job, image)) => {
+                if let Numbering::Opening(secret) = image.numbering {
+                    self.session.take(self.io.now(), SenderInput::OpenKey { key: job.key, secret }, &mut self.actions);
+                }
                 self.running.insert(job.key, image);
-                self.step(SenderInput::Submit { job, details, keyed, input }).await;
+                self.held.push_back(job);
+                self.release_held();
             }
             DriverInput::Command(SenderCommand::OpenKey(key, secret, waiter)) => {
                 self.opening.insert(key, waiter);
@@ -232,12 +249,37 @@ impl SenderDriver {
     }
 
     async fn turn(&mut self) {
+        self.release_held();
         self.session.turn(self.io.now(), &mut self.actions);
         while !self.actions.is_empty() {
-            if self.execute().await {
+            let has_withdrawn = self.execute().await;
+            if self.release_held() || has_withdrawn {
                 self.session.turn(self.io.now(), &mut self.actions);
             }
         }
+    }
+
+    /// Gives the session the images whose turn it is. Returns whether there were any.
+    fn release_held(&mut self) -> bool {
+        let mut has_released = false;
+        while self.failure.is_none()
+            && let Some(job) = self.held.pop_front()
+        {
+            let Some(image) = self.running.get_mut(&job.key) else { continue };
+            let Some((keyed, input)) = image.numbering.advance() else {
+                self.held.push_front(job);
+                break;
+            };
+            if image.numbering.awaits_answer() {
+                self.held.push_front(job.clone());
+            } else if let Some(starter) = image.starter.take() {
+                let _ = starter.send(Ok(())); // Fails only if the call was cancelled.
+            }
+            let details = image.image.description.details().clone();
+            self.session.take(self.io.now(), SenderInput::Submit { job, details, keyed, input }, &mut self.actions);
+            has_released = true;
+        }
+        has_released
     }
 
     /// Carries out the session's actions. Returns whether images could not be read, and were withdrawn.
@@ -345,6 +387,11 @@ impl SenderDriver {
             }
             SenderEvent::KeyOpened { key, session, next, accepted } => {
                 let next = ImageId { session, sequence: next };
+                if let Some(image) = self.running.get_mut(&key)
+                    && let Numbering::Opening(secret) = image.numbering
+                {
+                    image.numbering = Numbering::Opened(OpenKey { secret, next });
+                }
                 // Fails only if nobody wants to know any more.
                 let _ = self.take_waiter(key).map(|waiter| waiter.send(Ok((next, accepted))));
             }
@@ -394,6 +441,15 @@ impl SenderDriver {
             }
             return;
         };
+        let Some(outcome) = image.numbering.on_finished(outcome) else {
+            self.running.insert(key, image);
+            return;
+        };
+        let is_decided = matches!(outcome, Ok(_) | Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }));
+        if image.numbering.awaits_answer() && !is_decided {
+            self.session.on_key_failed();
+            image.image.cache_files = None; // They stay, since an earlier attempt may have been accepted.
+        }
         if !matches!(outcome, Err(SendError::Refused { .. } | SendError::Unconfirmed { begun: false, .. })) {
             self.shared.bind();
         }
@@ -402,7 +458,7 @@ impl SenderDriver {
             let is_accepted = outcome.is_ok();
             self.io.runtime.offload(true, move || repeat.settle(is_accepted)).await;
         }
-        image.slot.finish(outcome);
+        image.end(outcome);
     }
 }
 
@@ -423,7 +479,7 @@ impl Drop for SenderDriver {
                 None if panicking => ClientError::ThreadEnded,
                 None => ClientError::Closed,
             };
-            image.slot.finish(Err(error.into()));
+            image.end(Err(error.into()));
         }
     }
 }

@@ -9,6 +9,7 @@ use futures_lite::future::block_on;
 use proto::ids::{ImageId, Sequence};
 
 use crate::error::{ClientError, SendError};
+use crate::sending::events::KeyedId;
 
 /// An idempotency key that the cluster is being asked about.
 #[derive(Debug)]
@@ -45,6 +46,17 @@ impl OpenKey {
     /// Whether an image was accepted or refused under it.
     pub fn was_used(&self) -> bool {
         self.next.sequence > Sequence(1)
+    }
+
+    /// The id for a new image.
+    pub(super) fn next_id(&self) -> KeyedId {
+        KeyedId { image: self.next, secret: self.secret, is_recall: false }
+    }
+
+    /// The id with which to ask about the last image, if the key `was_used`.
+    pub(super) fn last_id(&self) -> KeyedId {
+        let image = ImageId { sequence: Sequence(self.next.sequence.0 - 1), ..self.next };
+        KeyedId { image, secret: self.secret, is_recall: true }
     }
 }
 

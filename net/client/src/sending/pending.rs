@@ -37,14 +37,6 @@ pub struct PendingImage {
 }
 
 impl PendingImage {
-    /// A finished handle for an image that was accepted earlier.
-    pub(crate) fn accepted(receipt: Receipt) -> PendingImage {
-        let length = receipt.fingerprint.length;
-        let state =
-            OutcomeState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..OutcomeState::default() };
-        PendingImage { slot: Arc::new(OutcomeSlot { state: Mutex::new(state), changed: Condvar::new() }), length }
-    }
-
     /// Blocks until the image is accepted or not. In a task, await it instead: this could stall the sender.
     pub fn wait(self) -> Result<Receipt, SendError> {
         self.wait_with(|_, _| {})

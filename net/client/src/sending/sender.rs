@@ -27,23 +27,14 @@ use crate::connecting::runtime::Runtime;
 use crate::error::{ClientError, SendError};
 use crate::limits::CHOOSE_AGAIN;
 use crate::sending::driver::{SenderCommand, SenderDriver, SubmittedImage};
-use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderSession, too_large};
+use crate::sending::events::{ImageJob, KeyedId, SenderSession, too_large};
 pub use crate::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
 use crate::sending::image::{Image, ImageIdentity};
+use crate::sending::numbering::Numbering;
+pub use crate::sending::numbering::Recalled;
 pub use crate::sending::pending::{PendingImage, Receipt};
 use crate::sending::sealer::{Outgoing, Sealer};
 use crate::sending::shared::SenderShared;
-
-/// What an idempotency key stands for: see `Sender::recall`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Recalled {
-    /// Exactly this image was accepted under the key.
-    Accepted(Receipt),
-    /// Another image was accepted under the key.
-    Other,
-    /// The key is free for an image.
-    Nothing,
-}
 
 /// A sender: one session, driven by a thread of its own. Dropping it ends the connection, and does not wait for images
 /// that are not accepted yet. May be shared by threads.
@@ -154,45 +145,34 @@ impl AsyncSender {
     /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are
     /// accepted in the order of these calls. It waits while `PENDING_IMAGES_MAX` are under way. An image larger than
     /// the cluster accepts is not read.
+    ///
+    /// If no other image is under way, it also waits until the cluster has answered about the image's idempotency key.
+    /// So a program that repeats its images hears at once of a key that another image has.
     pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
         let identity = image.identities.pop();
         if !image.identities.is_empty() {
             return Err(invalid("an image has at most one idempotency key, track or input"));
         }
         let _choosing = self.choose_for(&image.receivers).await?;
-        let key = match (identity, image.previous) {
+        let numbering = match (identity, image.previous) {
             (Some(ImageIdentity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
                 let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
                 if id.session.0 == 0 || id.sequence.0 > SEQUENCE_MAX {
                     return Err(invalid(format!("no image follows {previous}")));
                 }
-                let keyed = KeyedId { image: id, secret: session_key(&self.name, &key), is_recall: false };
-                return self.submit(image, Numbering::Key(keyed)).await;
+                Numbering::Key(KeyedId { image: id, secret: session_key(&self.name, &key), is_recall: false })
             }
             (_, Some(_)) => return Err(invalid("`Image::after` needs `idempotency_key` and `fingerprint`")),
-            (None, None) => return self.submit(image, Numbering::Session(None)).await,
-            (Some(ImageIdentity::Result(input)), None) => {
-                return self.submit(image, Numbering::Session(Some(input))).await;
-            }
+            (None, None) => Numbering::Session(None),
+            (Some(ImageIdentity::Result(input)), None) => Numbering::Session(Some(input)),
             (Some(ImageIdentity::Track(track)), None) => {
-                let keyed =
-                    KeyedId { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
-                return self.submit(image, Numbering::Track(keyed)).await;
+                let secret = track_secret(&self.name, track.name);
+                Numbering::Track(KeyedId { image: track.image, secret, is_recall: false })
             }
-            (Some(ImageIdentity::Key(key)), None) => self.open(session_key(&self.name, &key)).await?.await?,
-            (Some(ImageIdentity::OpenKey(key)), None) => key,
+            (Some(ImageIdentity::Key(key)), None) => Numbering::Opening(session_key(&self.name, &key)),
+            (Some(ImageIdentity::OpenKey(key)), None) => Numbering::Opened(key),
         };
-        match self.recall(key, &image).await? {
-            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
-            Recalled::Other => {
-                let text = "another image was accepted under this key; use a new key".to_owned();
-                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
-            }
-            Recalled::Nothing => {
-                self.submit(image, Numbering::Key(KeyedId { image: key.next, secret: key.secret, is_recall: false }))
-                    .await
-            }
-        }
+        self.submit(image, numbering).await
     }
 
     /// Asks whether this image was accepted under the key, and never sends it.
@@ -200,17 +180,10 @@ impl AsyncSender {
         if !key.was_used() {
             return Ok(Recalled::Nothing);
         }
-        let id = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
-        let keyed = KeyedId { image: id, secret: key.secret, is_recall: true };
-        let pending = self.submit(image.clone(), Numbering::Key(keyed)).await?;
+        let pending = self.submit(image.clone(), Numbering::Key(key.last_id())).await?;
         // The cluster would not be asked about an image that sealing has made too large.
         self.check_length(pending.length)?;
-        match pending.await {
-            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
-            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
-            Err(SendError::Refused { refusal, .. }) if refusal != Refusal::SessionUnknown => Ok(Recalled::Nothing),
-            Err(error) => Err(error),
-        }
+        Recalled::from_outcome(pending.await)
     }
 
     /// Opens an idempotency key for `Image::under`. That takes a commit, so open keys some images ahead.
@@ -302,26 +275,30 @@ impl AsyncSender {
     }
 
     async fn submit(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
-        let (keyed, secret, input) = match numbering {
-            Numbering::Session(input) => (None, None, input),
-            Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
-            Numbering::Track(keyed) => (Some(keyed), None, None),
-        };
-        if input.is_none() {
+        if !matches!(numbering, Numbering::Session(Some(_))) {
             self.count_invalid_length(image.source.length());
         }
         if image.fingerprint.is_none() {
             self.check_length(image.source.length())?;
         }
-        let mut image = self.sealer().prepare(image, secret).await?;
-        self.shared.acquire_slot().await?;
+        let mut image = self.sealer().prepare(image, numbering.key_secret()).await?;
+        let under_way = self.shared.acquire_slot().await?;
+        let waits_for_key = match numbering {
+            Numbering::Opening(_) => under_way == 1,
+            Numbering::Opened(key) => key.was_used(),
+            Numbering::Session(_) | Numbering::Track(_) | Numbering::Key(_) | Numbering::Recalling(_) => false,
+        };
+        let (starter, answer) = waits_for_key.then(oneshot::channel).unzip();
         let Outgoing { fingerprint, seals, .. } = image;
         let receivers = std::mem::take(&mut image.receivers);
         let job =
             ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
         let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
-        let upload = SubmittedImage { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
+        let upload = SubmittedImage { image, begun: Instant::now(), slot: pending.slot.clone(), numbering, starter };
         self.command(SenderCommand::Submit(job, Box::new(upload)))?;
+        if let Some(answer) = answer {
+            answer.await.map_err(|_| self.shared.end_error())??;
+        }
         Ok(pending)
     }
 
@@ -394,14 +371,6 @@ impl AsyncSender {
         handled.await.map_err(|_| self.shared.end_error())?;
         self.shared.wait_opened(self.runtime, self.options.deadline).await
     }
-}
-
-/// Where an image's id comes from.
-enum Numbering {
-    /// The sender's own session, with the pool image whose result this is, if any.
-    Session(Option<PoolInput>),
-    Key(KeyedId),
-    Track(KeyedId),
 }
 
 impl Drop for AsyncSender {

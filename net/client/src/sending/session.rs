@@ -282,6 +282,11 @@ impl SenderSession {
         self.is_strict = true;
     }
 
+    /// An image has failed before it got an id. A strict session takes no later one.
+    pub(crate) fn on_key_failed(&mut self) {
+        self.is_halted |= self.is_strict;
+    }
+
     /// The connection, if it is up.
     pub(crate) fn connection(&self) -> Option<ConnectionId> {
         self.connector.up().map(|up| up.connection)

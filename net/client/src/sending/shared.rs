@@ -83,15 +83,16 @@ impl SenderShared {
         }
     }
 
-    /// Waits for one of the `PENDING_IMAGES_MAX` slots, for an image or a key that is being opened.
-    pub(crate) async fn acquire_slot(&self) -> Result<(), ClientError> {
+    /// Waits for one of the `PENDING_IMAGES_MAX` slots, for an image or a key that is being opened. Returns how many
+    /// are taken then.
+    pub(crate) async fn acquire_slot(&self) -> Result<usize, ClientError> {
         loop {
             let changed = {
                 let mut state = self.lock();
                 state.check()?;
                 if state.under_way < PENDING_IMAGES_MAX {
                     state.under_way += 1;
-                    return Ok(());
+                    return Ok(state.under_way);
                 }
                 self.changed.listen()
             };
