@@ -41,6 +41,7 @@ mod files;
 mod filesystem;
 mod folders;
 mod held;
+mod in_flight;
 mod inboxes;
 #[doc(hidden)]
 pub mod inputs;
@@ -73,6 +74,8 @@ pub use description::describe;
 pub use error::{Error, LabelError};
 pub use event::Event;
 pub use filesystem::may_hide_growth;
+#[doc(hidden)]
+pub use in_flight::may_begin;
 pub use journal::JournalError;
 #[doc(hidden)]
 pub use metrics::write_sample_metrics;

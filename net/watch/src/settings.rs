@@ -42,7 +42,7 @@ pub struct Settings {
     pub include: Vec<String>,
     /// Leave out files and subdirectories that match one of these patterns.
     pub exclude: Vec<String>,
-    /// Images to send at the same time: 32 by default, and never more than 256.
+    /// Images to send at the same time; never more than 256. The default is 0, which means 32, or up to 128 small ones.
     pub in_flight: usize,
     /// A file is complete when it has not changed for this long: 5 s by default.
     pub settle: Duration,
@@ -109,7 +109,7 @@ impl Settings {
             hidden: false,
             include: Vec::new(),
             exclude: Vec::new(),
-            in_flight: 32,
+            in_flight: 0,
             settle: Duration::from_secs(5),
             scan_every: None,
             remove_after: None,

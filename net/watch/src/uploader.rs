@@ -29,6 +29,7 @@ use crate::disposal::{Removers, SKIP_RETRY_DELAY, reinspect, requeue, skip, star
 use crate::error::Error;
 use crate::event::Event;
 use crate::files::SharedFiles;
+use crate::in_flight;
 use crate::inboxes::{DeliveryProof, InboxSet};
 use crate::inspection::{self, FileInspector, FileUpload, FileVerdict, InspectedFile};
 use crate::journal::{JournalRecord, UnconfirmedAttempt, WatchJournal};
@@ -220,7 +221,7 @@ impl<'a> FolderUploader<'a> {
         self.has_unrouted &= counts.passed_over > 0;
         // It may have reached a cluster that was restored.
         let has_reconnected = sender.connections() != self.connections;
-        if self.free_slots() == 0 || counts.ready == 0 && !self.has_unrouted && !has_reconnected {
+        if !self.has_room() || counts.ready == 0 && !self.has_unrouted && !has_reconnected {
             return false;
         }
         self.connections = sender.connections();
@@ -309,9 +310,9 @@ impl<'a> FolderUploader<'a> {
         let mut uploads = Vec::new();
         let mut bytes = 0;
         let mut has_taken = false;
-        let free_slots = self.free_slots();
+        let bytes_in_flight = self.bytes_in_flight();
         for _ in self.in_flight.len() + self.done.len()..=IN_FLIGHT_MAX {
-            if uploads.len() >= free_slots || bytes >= ROUND_BYTES {
+            if !self.may_begin(self.in_flight.len() + uploads.len(), bytes_in_flight + bytes) || bytes >= ROUND_BYTES {
                 break;
             }
             let Some((name, waiting)) = self.shared.lock().backlog.take(Instant::now()) else { break };
@@ -325,15 +326,22 @@ impl<'a> FolderUploader<'a> {
         (uploads, has_taken)
     }
 
-    /// How many more images may be in flight now.
-    fn free_slots(&self) -> usize {
+    /// Whether another image may begin now, beside so many `files` that have `bytes` together.
+    fn may_begin(&self, files: usize, bytes: u64) -> bool {
         let now = Instant::now();
-        let window = match &self.backoff {
-            _ if self.shared.lock().opens_at.is_none_or(|at| now < at) => 0,
-            Some(backoff) => usize::from(now >= backoff.until),
-            None => self.settings.in_flight.clamp(1, IN_FLIGHT_MAX),
-        };
-        window.saturating_sub(self.in_flight.len())
+        match &self.backoff {
+            _ if self.shared.lock().opens_at.is_none_or(|at| now < at) => false,
+            Some(backoff) => files == 0 && now >= backoff.until,
+            None => in_flight::may_begin(self.settings.in_flight.min(IN_FLIGHT_MAX), files, bytes),
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.may_begin(self.in_flight.len(), self.bytes_in_flight())
+    }
+
+    fn bytes_in_flight(&self) -> u64 {
+        self.in_flight.iter().map(|file| file.upload.source.length()).sum()
     }
 
     /// The time until the next file may be due.
@@ -342,7 +350,7 @@ impl<'a> FolderUploader<'a> {
         let files = self.shared.lock();
         let times = [files.backlog.next_due(), files.opens_at, self.backoff.as_ref().map(|backoff| backoff.until)];
         drop(files);
-        let is_due = times[0].is_some_and(|due| due <= now) && self.free_slots() > 0;
+        let is_due = times[0].is_some_and(|due| due <= now) && self.has_room();
         let waits = times.into_iter().flatten().filter_map(|time| time.checked_duration_since(now));
         if is_due { Duration::ZERO } else { waits.fold(FORGET_EVERY, Duration::min) }
     }

@@ -83,7 +83,8 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let sender = &sender;
         let report = &mut report;
         let in_flight = VecDeque::new();
-        SendRun { arguments, given, sender, keys, in_flight, monitor, writers, report }.send(images.into());
+        SendRun { arguments, given, sender, keys, in_flight, bytes_in_flight: 0, monitor, writers, report }
+            .send(images.into());
         pasts = sender.pasts();
     }
     let receipts = std::mem::take(&mut report.receipts);
@@ -100,6 +101,7 @@ struct SendRun<'a, 't> {
     sender: &'a Sender,
     keys: Option<IdempotencyKeys<'a>>,
     in_flight: VecDeque<InFlightImage>,
+    bytes_in_flight: u64,
     monitor: StallMonitor,
     writers: WriterCheck,
     report: &'a mut SendReport<'t>,
@@ -128,7 +130,9 @@ impl SendRun<'_, '_> {
             }
         }
         while let Some(image) = images.pop_front() {
-            self.drain_to(self.arguments.in_flight.max(1) - 1);
+            while !watch::may_begin(self.arguments.in_flight(), self.in_flight.len(), self.bytes_in_flight) {
+                self.drain_to(self.in_flight.len() - 1);
+            }
             if let Some(keys) = &mut self.keys {
                 if let Some(later) = images.get(IMAGES_AHEAD - 1) {
                     keys.prepare(later);
@@ -161,7 +165,10 @@ impl SendRun<'_, '_> {
             }
         };
         match pending {
-            Ok(pending) => self.in_flight.push_back(InFlightImage { image, description, pending, reserved }),
+            Ok(pending) => {
+                self.bytes_in_flight += image.bytes();
+                self.in_flight.push_back(InFlightImage { image, description, pending, reserved });
+            }
             Err(error) => self.failed(&image, reserved, &send_failure(&error)),
         }
         Ok(())
@@ -186,6 +193,7 @@ impl SendRun<'_, '_> {
         while self.in_flight.len() > count {
             let InFlightImage { image, description, pending, reserved } =
                 self.in_flight.pop_front().expect("there are some");
+            self.bytes_in_flight -= image.bytes();
             match self.wait(&image, pending) {
                 Ok(receipt) => self.accepted(&image, &description, receipt),
                 Err(failure) => self.failed(&image, reserved, &failure),

@@ -107,9 +107,9 @@ pub struct SendArguments {
     /// Send at most this many bytes a second, such as 500K or 2M.
     #[arg(long, value_name = "SIZE", value_parser = parse_rate, help_heading = "Transfer")]
     pub limit_rate: Option<u64>,
-    /// How many images to send at the same time. They still arrive in order.
-    #[arg(long, default_value_t = 32, value_name = "N", help_heading = "Transfer")]
-    pub in_flight: usize,
+    /// How many images to send at the same time. They still arrive in order [default: 32, or up to 128 small ones]
+    #[arg(long, value_name = "N", help_heading = "Transfer")]
+    in_flight: Option<usize>,
     /// Send only to receivers with this public key (age1...), and remember it. Without it, this machine trusts the
     /// first public key that it sees for each receiver.
     #[arg(long, value_delimiter = ',', value_name = "KEY,...", value_parser = parse_receiver_key)]
@@ -162,6 +162,11 @@ pub struct WatchArguments {
 }
 
 impl SendArguments {
+    /// As `watch::Settings::in_flight`.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.map_or(0, |limit| limit.max(1))
+    }
+
     pub(super) fn request(&self) -> InputOptions<'_> {
         InputOptions {
             files: &self.files,

@@ -280,7 +280,8 @@ impl FrameStream<'_> {
 
     fn has_capacity(&self, bytes: usize) -> bool {
         let held: usize = self.in_flight.iter().map(|frame| frame.bytes).sum();
-        self.in_flight.len() < self.arguments.in_flight && held + bytes <= IN_FLIGHT_BYTES_MAX
+        watch::may_begin(self.arguments.in_flight(), self.in_flight.len(), held as u64)
+            && held + bytes <= IN_FLIGHT_BYTES_MAX
     }
 
     /// Reports the results that have come, without waiting.

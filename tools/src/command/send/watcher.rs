@@ -76,7 +76,7 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
     settings.hidden = arguments.hidden;
     settings.include = arguments.include.clone();
     settings.exclude = arguments.exclude.clone();
-    settings.in_flight = arguments.in_flight;
+    settings.in_flight = arguments.in_flight();
     settings.settle = options.settle;
     settings.scan_every = options.scan_every;
     settings.remove_after = options.remove_after;
