@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import select
 import socket
 import threading
 import time
@@ -32,9 +33,9 @@ class Slot:
         """False as soon as the camera hangs up, within so long."""
         until = time.monotonic() + seconds
         while self._state() == _TCP_ESTABLISHED:
-            if time.monotonic() >= until:
+            if (left := until - time.monotonic()) <= 0:
                 return True
-            time.sleep(_POLL_SECONDS)
+            self._await_hang_up(left)
         return False
 
     def is_reset(self) -> bool:
@@ -47,6 +48,16 @@ class Slot:
 
     def close(self) -> None:
         self._socket.close()
+
+    def _await_hang_up(self, seconds: float) -> None:
+        """It may return early."""
+        # To `poll`, an eviction looks like a hang-up.
+        if self.is_evicted or not hasattr(select, "POLLRDHUP"):
+            time.sleep(_POLL_SECONDS)
+            return
+        poller = select.poll()
+        poller.register(self._socket, select.POLLRDHUP)
+        poller.poll(seconds * 1000)
 
     def _state(self) -> int | None:
         try:

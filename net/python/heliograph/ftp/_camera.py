@@ -79,7 +79,7 @@ class Camera:
         """The reply to an upload whose transfer has ended, in whatever way. It blocks until that is known."""
         deadline = time.monotonic() + self._config.timeout
         try:
-            with self._order.place() as is_first, open(upload.file, "rb") as file:
+            with self._order.place() as is_first, upload.open() as file:
                 self._check(upload, file, waits)
                 has_waited = False
                 while not is_first(HANG_UP_SECONDS):

@@ -11,6 +11,7 @@ import random
 import socket
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -19,6 +20,8 @@ OnWait = Callable[[], None]
 _TICK_SECONDS = 0.1
 _CONNECT_SECONDS = 10.0
 _PIECE_BYTES = 256 << 10
+#: A small upload does not pay for clearing a large buffer.
+_FIRST_PIECE_BYTES = 16 << 10
 
 
 class TransferError(Exception):
@@ -32,9 +35,11 @@ class DataConnection:
 
     def pieces(self, on_wait: OnWait) -> Iterator[memoryview]:
         """The bytes up to the end. Each piece is valid until the next."""
-        buffer = memoryview(bytearray(_PIECE_BYTES))
-        while count := self._retrying(lambda: self._read(buffer), on_wait):
+        buffer = memoryview(bytearray(_FIRST_PIECE_BYTES))
+        while count := self._retrying(partial(self._read, buffer), on_wait):
             yield buffer[:count]
+            if count == len(buffer) < _PIECE_BYTES:
+                buffer = memoryview(bytearray(_PIECE_BYTES))
 
     def send(self, data: bytes, on_wait: OnWait) -> None:
         sent = 0

@@ -74,7 +74,7 @@ class Delivery:
         self._doubts = OrderedDict.fromkeys(sorted(folder.glob("*.json"), key=os.path.getmtime))
 
     def doubt_about(self, payload: Payload, path: str) -> Doubt | None:
-        return self._read(self._note_of(payload, path))
+        return self._read(self._note_of(payload, path)) if self._doubts else None
 
     def forget(self, payload: Payload, path: str) -> None:
         """The camera hears 226, so the same upload is a new image from now on."""
@@ -127,7 +127,10 @@ class Delivery:
 
     def _write(self, note: Path, ticket: Ticket, modified_ns: int) -> None:
         # A torn note is harmless: it is only replaced when its former ticket cannot have arrived.
-        note.write_text(json.dumps({"key": ticket.key, "after": ticket.after, "modified_ns": modified_ns}))
+        rest = json.dumps({"key": ticket.key, "after": ticket.after, "modified_ns": modified_ns}).encode()
+        with open(note, "wb", buffering=0) as file:
+            while rest:
+                rest = rest[file.write(rest) :]
         self._doubts[note] = None
         if len(self._doubts) > _DOUBTS_MAX:
             self._remove(next(iter(self._doubts)))

@@ -11,15 +11,17 @@ None of this is synced: until its 226, the camera is responsible for an image.
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import threading
 import time
 from collections import OrderedDict
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from .._files import folders
 from .._files.names import safe_name
+from .._shared.runtime import LIGHT_BYTES_MAX
 
 _UNFINISHED_FILES_MAX = 1000
 #: After so long, a camera probably means another image by the same name.
@@ -37,6 +39,8 @@ class Upload:
         self._bytes_max = bytes_max
         #: Where this transfer has begun.
         self.offset = self.length = self._writer.tell()
+        #: The file's bytes, while they are few. Each system call lets another connection's thread take the interpreter.
+        self._copy = None if self.offset else bytearray()
         #: The reply, once it can take no more bytes.
         self.failure: str | None = None
         #: Why its transfer did not end in the ordinary way.
@@ -56,9 +60,17 @@ class Upload:
             while data:
                 count = self._writer.write(data)
                 self.length += count
+                if self.length > LIGHT_BYTES_MAX:
+                    self._copy = None
+                elif self._copy is not None:
+                    self._copy += data[:count]
                 data = data[count:]
         except OSError as error:
             self.failure = f"452 The server cannot write the file: {error.strerror}."
+
+    def open(self) -> IO[bytes]:
+        """To read all that was written."""
+        return open(self.file, "rb") if self._copy is None else io.BytesIO(self._copy)
 
     def close(self) -> None:
         self._writer.close()

@@ -7,8 +7,8 @@ Any other file passes, and so does a whole image in an encoding that Pillow does
 from __future__ import annotations
 
 import argparse
-import contextlib
 import importlib.util
+import io
 import logging
 import os
 import shutil
@@ -68,20 +68,25 @@ def _lacks_pixels(file: IO[bytes], name: str) -> bool:
     if not _DECODERS.acquire(timeout=_DECODER_WAIT_SECONDS):
         return False
     try:
+        if isinstance(file, io.BytesIO):
+            return _decodes_short(name, input=file.getvalue())
         # The decoder shares the descriptor's position, of which a buffered file keeps its own account.
         position = os.lseek(file.fileno(), 0, os.SEEK_CUR)
         os.lseek(file.fileno(), 0, os.SEEK_SET)
-        said = b""
-        with contextlib.suppress(subprocess.TimeoutExpired, OSError):
-            command = [sys.executable, "-B", _DECODER, name]
-            ended = subprocess.run(
-                command, stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=_DECODER_SECONDS
-            )
-            said = ended.stdout
+        is_short = _decodes_short(name, stdin=file)
         os.lseek(file.fileno(), position, os.SEEK_SET)
-        return said.strip() == b"truncated"
+        return is_short
     finally:
         _DECODERS.release()
+
+
+def _decodes_short(name: str, *, stdin: IO[bytes] | None = None, input: bytes | None = None) -> bool:
+    command = [sys.executable, "-B", _DECODER, name]
+    try:
+        ended = subprocess.run(command, stdin=stdin, input=input, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=_DECODER_SECONDS)
+    except (subprocess.TimeoutExpired, OSError):
+        return False
+    return ended.stdout.strip() == b"truncated"
 
 
 def _main() -> None:

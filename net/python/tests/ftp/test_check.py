@@ -109,6 +109,13 @@ def test_pixels_that_end_too_early_are_found_by_decoding():
     assert flaw_of(bmp_with_runs(stated=False)) is None and "pixels" in flaw_of(bmp_with_runs(stated=False)[:-12])
 
 
+def test_decoder_also_reads_a_file_in_memory():
+    whole = bmp_with_runs(stated=False)
+    assert check.flaw_of(io.BytesIO(whole)) is None and "pixels" in check.flaw_of(io.BytesIO(whole[:-12]))
+    assert check.flaw_of(io.BytesIO(tiff({279: None}, bytes(64)))) is None
+    assert "pixels" in check.flaw_of(io.BytesIO(tiff({279: None}, bytes(60))))
+
+
 def test_pngs_and_other_files_never_reach_the_decoder(monkeypatch):
     monkeypatch.setattr(subprocess, "run", None)
     for data in (WHOLE["png"], b"GIF89a", b"%!PS-Adobe-3.0 EPSF-3.0", b"BMW 320i, second shift", b"BMW 320i", b"{}", bytes(100)):
