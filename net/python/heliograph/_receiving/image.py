@@ -149,9 +149,9 @@ class BaseImage:
 
     async def _read(self) -> builtins.bytes:
         if (data := self._fresh_bytes()) is not None:
-            with self._reads.attempt(self.place):
-                self._is_read = True
-                return data
+            self._reads.on_read(self.place)
+            self._is_read = True
+            return data
         file = io.BytesIO()
         await self._spool(file)
         return file.getvalue()

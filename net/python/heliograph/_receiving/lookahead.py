@@ -3,7 +3,7 @@
 A batch has no more images and bytes than the handler has read in the last half second of work, downloads included. So
 batches double while line and handler keep up, and there are none for a handler that is slow or reads nothing.
 
-The answer is read one image at a time, just before that image's turn. The rest waits in the connection: the gateway
+Only the next image of the answer is waited for, just before its turn. The rest waits in the connection: the gateway
 works beside the handler, and a thin line does not delay a stop or a takeover for a whole batch.
 """
 
@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from .._shared.errors import HeliographError
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX
-from .._transport.transport import Answer, Transport, is_final
-from .bulk_read import ask_for_bytes, read_end, take_bytes
+from .._transport.transport import Transport, is_final
+from .bulk_read import BulkAnswer, ask_for_bytes
 from .image import BaseImage
 
 # One request prefetches at most this many images, and at most 8 MiB.
@@ -47,7 +47,7 @@ class Lookahead:
         self._transport = transport
         self._costs: deque[_Cost] = deque(maxlen=_IMAGES_MAX)  # since the last unread image; the newest first
         self._began_at = 0.0  # of the present image
-        self._answer: Answer | None = None
+        self._answer: BulkAnswer | None = None
         self._left = 0  # images in the answer; they are the next ones of the list
         self._fresh_until = 0.0
         self._pause_seconds = 0.0
@@ -111,15 +111,15 @@ class Lookahead:
             batch.append(image)
         return batch
 
-    async def _take(self, answer: Answer, image: BaseImage) -> None:
-        image._prefetched = await take_bytes(self._transport.runtime, answer, image)
+    async def _take(self, answer: BulkAnswer, image: BaseImage) -> None:
+        image._prefetched = await answer.take(image)
         # An image that has only just crossed a thin line must not cross it again.
         image._prefetched_until = max(self._fresh_until, time.monotonic() + _AHEAD_SECONDS)
         if image._prefetched is None:
             self._pause(_PAUSE_SECONDS_MIN)
         self._left -= 1
         if not self._left:
-            await read_end(answer)
+            await answer.read_end()
             self.close()
 
     def _pause(self, seconds_min: float) -> None:

@@ -21,7 +21,8 @@ class Reads:
     """
 
     def __init__(self, page: Mapping[str, Any]) -> None:
-        self._listing = f"{inbox_path(page['name'])}?inbox={page['inbox']}"
+        self._name: str = page["name"]
+        self._inbox: str = page["inbox"]
         self._running: list[int] = []
         self._unawaited: list[tuple[int, str]] = []  # place and call
         #: By place: why the last attempt failed.
@@ -48,6 +49,10 @@ class Reads:
         finally:
             self._running.remove(place)
 
+    def on_read(self, place: int) -> None:
+        """As an `attempt` that succeeds at once."""
+        self.failures.pop(place, None)
+
     def promised(self, place: int, name: str, call: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
         """A coroutine that keeps its image from being acknowledged until it is awaited."""
 
@@ -61,6 +66,8 @@ class Reads:
 
     async def check(self, transport: Transport, upto: int) -> None:
         """Waits for others that read images up to this place. Fails if one is unread, and the cluster may still have it."""
+        if not (self._running or self._unawaited or self.failures):
+            return
         while any(place <= upto for place in self._running.copy()):
             await transport.runtime.sleep(_POLL_SECONDS)
         for place, name in self._unawaited:
@@ -82,7 +89,8 @@ class Reads:
 
     async def is_gone(self, transport: Transport, place: int) -> bool:
         """Asks the inbox itself. A 404 may also come from another cluster at the same address."""
-        page = await transport.json("GET", f"{self._listing}&after={place - 1}&limit=1", expects="received_upto")
+        path = f"{inbox_path(self._name)}?inbox={self._inbox}&after={place - 1}&limit=1"
+        page = await transport.json("GET", path, expects="received_upto")
         return all(image["place"] != place or image.get("is_erased") for image in page["images"])
 
 

@@ -147,7 +147,7 @@ def parts_of(value: object) -> list[Part]:
         return []
     value = unwrapped(value)
     if isinstance(value, BYTES):
-        value = Result(value)
+        return [Part("result", _bytes_of(value, "the result"), "")]
     if isinstance(value, Result):
         last = Part("result", _bytes_of(value.data, "the result"), _query_of(value, value.content_type))
     elif isinstance(value, PassOn):

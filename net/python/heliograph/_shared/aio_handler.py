@@ -30,8 +30,12 @@ class TaskHandler:
         ended = self._ended = asyncio.Event()
         task = self._task = asyncio.create_task(call.run(self._handle), name="heliograph-handler")
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(lambda _: ended.set())
+
+        def on_done(_: object) -> None:
+            self._tasks.discard(task)
+            ended.set()
+
+        task.add_done_callback(on_done)
         try:
             await ended.wait()
         except asyncio.CancelledError:

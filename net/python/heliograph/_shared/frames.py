@@ -66,6 +66,8 @@ def is_pair(value: object) -> bool:
 
 def unwrapped(value: Any) -> Any:
     """A copy of the bytes of an encoded array. Any other array is refused, and what is no array is returned as it is."""
+    if isinstance(value, bytes):
+        return value
     if is_pair(value):
         is_encoded, value = value
         if not is_encoded:

@@ -16,6 +16,7 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from multiprocessing.pool import AsyncResult
 from multiprocessing.process import BaseProcess
+from types import CoroutineType
 from typing import Any, Protocol
 
 from .log import Frames
@@ -74,8 +75,9 @@ class Call(abc.ABC):
         return value
 
     async def _finish_one(self, value: Any) -> object:
-        while value is not None:
-            if asyncio.isfuture(value):
+        # The usual values come first, since asking an abstract class about an instance is slow.
+        while value is not None and type(value) is not bytes:
+            if type(value) is CoroutineType or asyncio.isfuture(value):
                 value = await self.wait_for(value)
             elif callable(getattr(type(value), "done", None)) and callable(getattr(type(value), "result", None)):
                 value = await self.result_of(value)

@@ -6,10 +6,10 @@ import contextlib
 from collections import deque
 from collections.abc import Sequence
 
-from .._receiving.bulk_read import ask_for_bytes, read_end, take_bytes
+from .._receiving.bulk_read import BulkAnswer, ask_for_bytes
 from .._shared.errors import HeliographError
 from .._transport.bundle import ITEM_BYTES_MAX
-from .._transport.transport import Answer, Transport
+from .._transport.transport import Transport
 from .background import Background
 from .job import Job
 
@@ -39,17 +39,17 @@ class Prefetcher:
         if not jobs:
             return
         images = [job.image for job in jobs]
-        with contextlib.suppress(HeliographError), await ask_for_bytes(self._transport, images) as answer:
+        with contextlib.suppress(HeliographError), contextlib.closing(await ask_for_bytes(self._transport, images)) as answer:
             await self._receive(answer, jobs)
         for job in jobs:
             job.is_fetching = False
 
-    async def _receive(self, answer: Answer, jobs: Sequence[Job]) -> None:
+    async def _receive(self, answer: BulkAnswer, jobs: Sequence[Job]) -> None:
         unannounced = 0
         for job in jobs:
             if not job.is_fetching:
                 return
-            data = await take_bytes(self._transport.runtime, answer, job.image)
+            data = await answer.take(job.image)
             if data and job.is_fetching:
                 job.image._prefetched = data
                 unannounced += len(data)
@@ -57,4 +57,4 @@ class Prefetcher:
             if unannounced >= _WAKE_BYTES:
                 unannounced = 0
                 self._background.changed.notify()
-        await read_end(answer)
+        await answer.read_end()
