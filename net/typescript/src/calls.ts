@@ -2,6 +2,7 @@
 
 import type { Observer } from "./transport.js";
 import { type HeliographError, MisuseError } from "./errors.js";
+import type { Abortable } from "./handler.js";
 import { Image, checkRead, lateReadsOf, prefetched, readsOf, requested } from "./image.js";
 import type { LateReads } from "./late_reads.js";
 import type { Input, Setup } from "./leasing.js";
@@ -60,14 +61,14 @@ export class Calls {
   async run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung"> {
     this.#lateReads.check();
     const abort = new AbortController();
-    const jobs = inputs.map((input) => this.#jobOf(input, abort.signal));
+    const jobs = inputs.map((input) => this.#jobOf(input, abort));
     const images = jobs.map(({ image }) => image);
     const { lease, subject } = inputs[0]!;
     const began = performance.now();
     let outcomes: Outcome[];
     try {
       this.#running++;
-      outcomes = await lease.renewer.limit(subject, abort, () => this.#call(images, abort.signal).finally(() => this.#running--));
+      outcomes = await lease.renewer.limit(subject, abort, () => this.#call(images, abort).finally(() => this.#running--));
     } catch (error) {
       if (error instanceof MisuseError) throw error;
       return this.#judgeFailure(jobs, error, abort.signal.aborted);
@@ -78,26 +79,26 @@ export class Calls {
     return Promise.all(jobs.map((job, index) => this.#judge(job, outcomes[index]!)));
   }
 
-  #jobOf(input: Input, signal: AbortSignal): Job {
+  #jobOf(input: Input, abort: Abortable): Job {
     const { transport, pool, outages } = this.#setup;
     const reading = new Reading(outages);
-    const image = new Image(transport.observed(reading), { name: pool, inbox: input.inbox }, input.facts, undefined, signal);
+    const image = new Image(transport.observed(reading), { name: pool, inbox: input.inbox }, input.facts, undefined, abort);
     if (input.prefetched) prefetched.set(image, input.prefetched);
     // The function may change the bytes, so a second call fetches them again.
     input.prefetched = undefined;
     return { input, image, reading };
   }
 
-  async #call(images: Image[], signal: AbortSignal): Promise<Outcome[]> {
+  async #call(images: Image[], abort: Abortable): Promise<Outcome[]> {
     const handle = this.#handle;
     const partsFrom = async (run: () => unknown): Promise<Sent> => {
-      const value = await collect(run, signal, this.#hasReceivers);
+      const value = await collect(run, abort, this.#hasReceivers);
       if (this.#setup.session.batch && value instanceof Error) throw value;
       if (value === undefined) return this.#hasReceivers ? "lacks a result" : [];
       return this.#hasReceivers || value === NO_RESULT ? partsOf(value) : "lacks receivers";
     };
     if (!this.#setup.session.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
-    return collectEach((handle as BatchHandler)([...images]), images, signal, (member) => partsFrom(() => member));
+    return collectEach((handle as BatchHandler)([...images]), images, abort, (member) => partsFrom(() => member));
   }
 
   async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {

@@ -21,16 +21,21 @@ export class Checksum {
     let low = this.#low;
     let high = this.#high;
     let at = 0;
-    for (; at + 8 <= bytes.length; at += 8) {
+    const table = TABLE;
+    for (const last = bytes.length - 8; at <= last; at += 8) {
       const first = low ^ words.getInt32(at, true);
       const second = high ^ words.getInt32(at + 4, true);
-      low = high = 0;
-      for (let n = 0; n < 4; n++) {
-        const one = 512 * (7 - n) + 2 * ((first >>> (8 * n)) & 255);
-        const other = 512 * (3 - n) + 2 * ((second >>> (8 * n)) & 255);
-        low ^= TABLE[one]! ^ TABLE[other]!;
-        high ^= TABLE[one + 1]! ^ TABLE[other + 1]!;
-      }
+      // Written out, since the compiler does not unroll a loop.
+      const a = ((7 << 8) | (first & 255)) << 1;
+      const b = ((6 << 8) | ((first >>> 8) & 255)) << 1;
+      const c = ((5 << 8) | ((first >>> 16) & 255)) << 1;
+      const d = ((4 << 8) | (first >>> 24)) << 1;
+      const e = ((3 << 8) | (second & 255)) << 1;
+      const f = ((2 << 8) | ((second >>> 8) & 255)) << 1;
+      const g = ((1 << 8) | ((second >>> 16) & 255)) << 1;
+      const h = ((0 << 8) | (second >>> 24)) << 1;
+      low = table[a]! ^ table[b]! ^ table[c]! ^ table[d]! ^ table[e]! ^ table[f]! ^ table[g]! ^ table[h]!;
+      high = table[a | 1]! ^ table[b | 1]! ^ table[c | 1]! ^ table[d | 1]! ^ table[e | 1]! ^ table[f | 1]! ^ table[g | 1]! ^ table[h | 1]!;
     }
     for (; at < bytes.length; at++) {
       const entry = 2 * ((low ^ bytes[at]!) & 255);
@@ -44,6 +49,11 @@ export class Checksum {
 
   /** 16 hex digits, as the gateway writes them. */
   toString(): string {
-    return [this.#high, this.#low].map((half) => (~half >>> 0).toString(16).padStart(8, "0")).join("");
+    return hexOf(~this.#high) + hexOf(~this.#low);
   }
+}
+
+/** In two parts, since the digits of a large number take a slow path. */
+function hexOf(word: number): string {
+  return (word >>> 16).toString(16).padStart(4, "0") + (word & 0xffff).toString(16).padStart(4, "0");
 }

@@ -3,6 +3,7 @@
 import type { Transport } from "./transport.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError, UPGRADE } from "./errors.js";
+import type { Abortable } from "./handler.js";
 import type { State } from "./history.js";
 import type { LateReads } from "./late_reads.js";
 import { safeName, safePath } from "./names.js";
@@ -104,13 +105,13 @@ export class Image {
   /** How many attempts workers have begun with it, if it is in a pool. */
   readonly attempt: number;
   readonly #transport: Transport;
-  #signal: AbortSignal | undefined;
+  #abort: Abortable | undefined;
 
   /** @internal */
-  constructor(transport: Transport, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(transport, page), signal?: AbortSignal) {
+  constructor(transport: Transport, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(transport, page), abort?: Abortable) {
     // Such a gateway may hide labels, ignore a filter, and delete without proof.
     if (!facts.id) throw new HeliographError(501, `the gateway is too old for this module: ${UPGRADE}`);
-    this.#signal = signal;
+    this.#abort = abort;
     readsOf.set(this, reads);
     proofs.set(this, facts.proof);
     this.to = page.name;
@@ -144,7 +145,7 @@ export class Image {
 
   /** Aborts when a worker's function has used up the pool's time for an attempt. Outside `work` it never does. */
   get signal(): AbortSignal {
-    return (this.#signal ??= new AbortController().signal);
+    return (this.#abort ??= new AbortController()).signal;
   }
 
   /** The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes. */

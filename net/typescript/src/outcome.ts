@@ -1,7 +1,7 @@
 // Turns the return value of a worker's function into requests. The gateway adds what is inherited from the input.
 
 import { MisuseError } from "./errors.js";
-import { finish, finishOne } from "./handler.js";
+import { type Abortable, finish, finishOne } from "./handler.js";
 import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
 
 /** No cluster takes a larger image. */
@@ -85,7 +85,7 @@ export function isOutcome(value: unknown): boolean {
 }
 
 /** What the function returns, or all that it yields. */
-export async function collect(run: () => unknown, signal: AbortSignal, hasReceivers: boolean): Promise<unknown> {
+export async function collect(run: () => unknown, abort: Abortable, hasReceivers: boolean): Promise<unknown> {
   const pieces: Uint8Array[] = [];
   let length = 0;
   let declined: typeof NO_RESULT | undefined;
@@ -100,7 +100,7 @@ export async function collect(run: () => unknown, signal: AbortSignal, hasReceiv
     }
     if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
   };
-  const value = (await finish(run(), { onYield, signal })) ?? declined;
+  const value = (await finish(run(), { onYield, abort })) ?? declined;
   if (!pieces.length) return value;
   if (value !== undefined) throw new TypeError("a worker's function yields its result or returns it, but not both");
   return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
@@ -114,14 +114,14 @@ export async function collect(run: () => unknown, signal: AbortSignal, hasReceiv
 export async function collectEach<T>(
   returned: unknown,
   images: readonly unknown[],
-  signal: AbortSignal,
+  abort: Abortable,
   outcomeOf: (member: unknown) => Promise<T>,
 ): Promise<PromiseSettledResult<T>[]> {
   const refuse = (): never => {
     const remedy = "return a Map, such as new Map(images.map((image) => [image, outcomeOf(image)]))";
     throw new MisuseError(`the function did not say which outcome belongs to which image, so the images stay: ${remedy}`);
   };
-  const value = (await finishOne(returned, { onYield: refuse, signal })) ?? undefined;
+  const value = (await finishOne(returned, { onYield: refuse, abort })) ?? undefined;
   // A batch function may return NO_RESULT instead of the Map, or nothing if there is no `resultTo`.
   const byImage = value === undefined || value === NO_RESULT ? new Map(images.map((image) => [image, value])) : value;
   if (!(byImage instanceof Map)) {
@@ -148,11 +148,11 @@ function overlap(one: Uint8Array, other: Uint8Array): boolean {
 }
 
 /** The outputs, and then the result. Empty if there is no result. */
-export function partsOf(value: unknown): Part[] {
-  if (value === NO_RESULT) return [];
-  const outcome = value instanceof Uint8Array ? new Result(value) : value;
+export function partsOf(outcome: unknown): Part[] {
+  if (outcome === NO_RESULT) return [];
+  if (outcome instanceof Uint8Array) return [{ endpoint: "result", data: bytesOf(outcome, "the result"), query: "" }];
   if (!(outcome instanceof Result || outcome instanceof PassOn)) {
-    throw new TypeError(`the result has the type ${typeof value}: return a Uint8Array, a Result, a PassOn or NO_RESULT`);
+    throw new TypeError(`the result has the type ${typeof outcome}: return a Uint8Array, a Result, a PassOn or NO_RESULT`);
   }
   const data = outcome instanceof Result ? outcome.data : undefined;
   const query = queryOf(outcome.options);

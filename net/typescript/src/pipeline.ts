@@ -128,10 +128,13 @@ export class Pipeline {
   /** How many images have waited long. Giving back fresh ones would make each failure cost their bytes. */
   #stale(): number {
     const leasedBefore = performance.now() - PREFETCH_HOLD_MAX;
-    return this.#waiting.filter(({ leasedAt }) => leasedAt < leasedBefore).length;
+    // The oldest come first.
+    const fresh = this.#waiting.findIndex(({ leasedAt }) => leasedAt >= leasedBefore);
+    return fresh < 0 ? this.#waiting.length : fresh;
   }
 
   #askAhead(): void {
+    if (this.#asking) return;
     const { ahead } = this.#setup.session;
     if (this.#waiting.length >= ahead || this.#retries.length || performance.now() - (this.#emptyAt ?? -Infinity) < POLL_MS) return;
     if (this.#waiting.reduce((sum, { facts }) => sum + facts.bytes, 0) < WAITING_BYTES_MAX) this.#ask(ahead);

@@ -38,7 +38,7 @@ export async function* fetchAll(
   try {
     const read = readerOf(answer);
     for (const facts of images) {
-      const length = new DataView((await read(4)).buffer).getUint32(0);
+      const length = (await read(4)).reduce((high, byte) => high * 256 + byte, 0);
       if (length && length !== facts.bytes) return;
       const bytes = await read(length);
       yield length && String(new Checksum().add(bytes)) === facts.checksum ? bytes : undefined;

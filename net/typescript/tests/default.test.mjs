@@ -1,3 +1,4 @@
+import "./checksum.mjs";
 import "./dispatchers.mjs";
 import "./refusals.mjs";
 import { describeScenarios } from "./scenarios.mjs";
