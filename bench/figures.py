@@ -404,7 +404,7 @@ def interfaces(bench: Bench) -> str:
 
 def builds(bench: Bench) -> str:
     other = output_of([bench.paths["old/helio"], "--version"], ROOT).strip()
-    result = bench.run("builds --beside old/helio --source . --beside-source old --python venv/bin/python")
+    result = bench.run("builds --beside old/helio --source . --beside-source old --python venv/bin/python --turns 18 --seconds 0.7")
     rows = []
     losses = 0
     for row in result["rows"]:

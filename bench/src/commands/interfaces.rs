@@ -180,13 +180,15 @@ fn warm_up(
     let in_flight = arguments.in_flight.map_or((IN_FLIGHT_BYTES_MAX / size).clamp(1, IN_FLIGHT_MAX), usize::from);
     let first = Batch::new(size, images_max(size).min(in_flight as u64), in_flight);
     let mut count_max = images_max(size);
-    let mut all = Vec::new();
+    let mut all: Vec<RowTurns> = Vec::new();
     for &row in rows {
         progress::stage(format!("{size} bytes, warming up: {}", name_of(&row)));
         let trial = |count| rate_of(interfaces, row, &first.with_count(count));
-        let count = match arguments.images {
-            Some(count) => count,
-            None => rounds::count_for(arguments.seconds, first.count..=count_max, trial)?,
+        let count = match (arguments.images, all.first()) {
+            (Some(count), _) => count,
+            // The archiver's start would fill a turn of few images.
+            (None, Some(rust)) if row == Interface::Archive && rust.row == Interface::Rust => rust.batch.count,
+            (None, _) => rounds::count_for(arguments.seconds, first.count..=count_max, trial)?,
         };
         if row == Interface::Rust {
             // A replay can be much faster, but its images must first be sent.
