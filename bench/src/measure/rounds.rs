@@ -7,7 +7,7 @@ use crate::report::numbers::median;
 use crate::report::progress;
 
 /// The most trials that `count_for` makes.
-const TRIALS_MAX: usize = 4;
+const TRIALS_MAX: usize = 5;
 
 /// Runs the rounds from 1 on, and shows their progress. Returns the median of each figure.
 pub fn measure<const N: usize>(
@@ -42,9 +42,10 @@ pub fn count_for(
 ) -> Result<u64, BenchError> {
     let mut count = *counts.start();
     for trial in 0..TRIALS_MAX {
-        let fitting = ((rate_of(count)? * seconds) as u64).clamp(*counts.start(), *counts.end());
+        // It never falls, so that one stall does not shorten all turns.
+        let fitting = ((rate_of(count)? * seconds) as u64).clamp(count, *counts.end());
         // The first trial is cold, and a much shorter one has mostly measured its start.
-        let is_reliable = trial > 0 && fitting <= count * 3;
+        let is_reliable = trial > 0 && fitting <= count * 2;
         count = fitting;
         if is_reliable {
             break;
@@ -64,5 +65,11 @@ mod tests {
         };
         assert!((750..=900).contains(&count(1000.0)), "{}", count(1000.0));
         assert_eq!([1.0, 1e9].map(count), [10, 5000]);
+    }
+
+    #[test]
+    fn stall_in_the_last_trial_does_not_lower_the_count() {
+        let mut rates = [400.0, 900.0, 50.0].into_iter();
+        assert_eq!(count_for(1.0, 10..=5000, |_| Ok(rates.next().expect("three trials"))).expect("no failure"), 900);
     }
 }
