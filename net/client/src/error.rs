@@ -232,6 +232,12 @@ impl SendError {
         if let SendError::Refused { refusal, text } = self { Reason::from_refusal(*refusal, text) } else { None }
     }
 
+    /// Whether this is a refusal of the kind that `Sender::halt_at_temporary_refusal` describes.
+    #[doc(hidden)]
+    pub fn halts_strict_sender(&self) -> bool {
+        matches!(self, SendError::Refused { refusal, .. } if may_clear_up(*refusal))
+    }
+
     /// Reading the image failed.
     pub(crate) fn source(name: &str, error: io::Error) -> SendError {
         match error.kind() {
@@ -282,6 +288,11 @@ fn describe_address_error(last_error: &AddressError) -> String {
     format!("{}: {said}", last_error.address)
 }
 
+/// Whether a refusal is final for its image, but the same bytes may be accepted as a new one.
+pub(crate) fn may_clear_up(refusal: Refusal) -> bool {
+    matches!(refusal, Refusal::NoSpace | Refusal::SessionUnknown | Refusal::Withdrawn)
+}
+
 /// What a refusal means for people, the node's own words, and what to do.
 #[doc(hidden)]
 pub fn describe_refusal(refusal: Refusal, text: &str) -> String {
@@ -294,6 +305,7 @@ pub fn describe_refusal(refusal: Refusal, text: &str) -> String {
         text if text.contains(": ") && matches!(refusal, Refusal::NotPermitted | Refusal::WrongSeal) => {
             format!("{meaning}: {text}")
         }
+        text if refusal == Refusal::DifferentBytes && text.contains("; use a new ") => format!("{meaning}: {text}"),
         text => format!("{meaning} ({text}): {remedy}"),
     }
 }

@@ -69,6 +69,8 @@ pub struct FolderUploader<'a> {
     backoff: Option<UploadBackoff>,
     /// The connection is to be made anew.
     needs_reconnect: bool,
+    /// The sender gives up all files after a refused one, so that none overtakes it.
+    is_halted: bool,
     /// Whether some tracks may be idle.
     has_idle_tracks: bool,
     /// Whether some files may be waiting for a route to change.
@@ -129,6 +131,7 @@ impl<'a> FolderUploader<'a> {
             done: Vec::new(),
             backoff: None,
             needs_reconnect: false,
+            is_halted: false,
             has_idle_tracks: true,
             has_unrouted: false,
             connections: 0,
@@ -159,7 +162,9 @@ impl<'a> FolderUploader<'a> {
                 thread::park_timeout(pause);
                 continue;
             }
-            self.diagnose_cluster();
+            if !std::mem::take(&mut self.is_halted) {
+                self.diagnose_cluster();
+            }
             match self.connect(own) {
                 Ok((sender, lookup)) => {
                     own.set(sender.cluster());
@@ -182,6 +187,7 @@ impl<'a> FolderUploader<'a> {
 
     fn connect(&mut self, own: &PinnedCluster) -> Result<(Sender, ReceiverLookup<'a>), Error> {
         let sender = own.sender(self.connector, &self.settings.to)?;
+        sender.halt_at_temporary_refusal();
         self.connections = sender.connections();
         let mut lookup = ReceiverLookup::new(self.connector.options(), &self.settings.to, sender.cluster())?;
         self.look_up(&mut lookup)?;
@@ -294,7 +300,12 @@ impl<'a> FolderUploader<'a> {
                 Err(SendError::Refused { refusal, text }) if is_unrouted(refusal, &text) => {
                     self.on_unrouted(&upload.file.name, &revisions, &text);
                 }
-                Err(error) => self.on_failed(&[&upload.file.name], error),
+                Err(_) if self.is_halted => requeue(self.shared, &upload.file.name, Duration::ZERO, None),
+                Err(error) => {
+                    self.is_halted = error.halts_strict_sender();
+                    self.needs_reconnect |= self.is_halted;
+                    self.on_failed(&[&upload.file.name], error);
+                }
             }
         }
         if !self.done.is_empty() {

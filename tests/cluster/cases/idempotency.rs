@@ -15,7 +15,7 @@ fn refusal_of<T>(outcome: Result<T, SendError>) -> Option<Refusal> {
 
 #[test]
 fn images_do_not_wait_for_their_keys_and_keep_their_order_whatever_those_stand_for() {
-    let cluster = cluster();
+    let mut cluster = cluster();
     let options = cluster.options(Routing::Home, TIMEOUT);
     let mut client = Client::new(options.clone()).unwrap();
     client.register("gallery").unwrap();

@@ -296,6 +296,28 @@ fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over(
 }
 
 #[test]
+fn no_file_overtakes_one_that_a_full_inbox_has_refused() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.helio("register archive --max-images 20").ok();
+    let names = Vec::from_iter((1..=400).map(|number| format!("{number:03}.bin")));
+    (1..).zip(&names).for_each(|(second, name)| fixture.write(name, "one", second));
+    std::thread::sleep(Duration::from_millis(150));
+    let mut receiver = fixture.command("inbox archive --out out --follow");
+    let _receiver = NodeProcess::start(&mut receiver, &fixture.path("receiver.txt")).unwrap();
+    let watcher = fixture.watch("--remove");
+    let saved = |fixture: &Fixture| {
+        let files = if fixture.path("out").exists() { fixture.left("out") } else { Vec::new() };
+        Vec::from_iter(files.iter().filter(|file| !file.starts_with('.')).map(|file| file[13..].to_owned()))
+    };
+    for count in (50..=400).step_by(50) {
+        fixture.until("files arrive", |fixture| saved(fixture).len() >= count);
+    }
+    assert_eq!(saved(&fixture), names);
+    assert!(fixture.said().contains("no space") && !fixture.said().contains("unconfirmed"), "{}", fixture.said());
+    end(watcher);
+}
+
+#[test]
 fn folder_that_is_replaced_is_reported_and_its_files_are_remembered() {
     let mut fixture = Fixture::new(&[]);
     fixture.write("a.jpg", "one", 1);

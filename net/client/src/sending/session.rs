@@ -37,6 +37,7 @@ use crate::connecting::actions::{
 };
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
+use crate::error::may_clear_up;
 use crate::limits::{
     ASK_AFTER, IMAGES_SUBMITTED_MAX, MOVE_AFTER, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_RETRY,
     SENDER_QUIET_TICK, SENDER_TICK, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
@@ -537,8 +538,7 @@ impl SenderSession {
             return;
         }
         if !refusal.is_transient() {
-            let may_clear_up = matches!(refusal, Refusal::NoSpace | Refusal::SessionUnknown | Refusal::Withdrawn);
-            if self.is_strict && may_clear_up && self.flights[&order].is_chained() {
+            if self.is_strict && may_clear_up(refusal) && self.flights[&order].is_chained() {
                 self.halt_after(order, actions);
             }
             let InFlight { job, description, keyed, input, has_prior_outcome, .. } = self.abandon(now, order);
