@@ -112,8 +112,8 @@ struct RowRates {
 
 /// Measures and prints.
 pub fn run(arguments: &BuildsArguments) -> Result<(), BenchError> {
-    if arguments.seconds > 30.0 {
-        return Err("--seconds is at most 30: for a longer run, raise --turns".into());
+    if arguments.seconds == 0.0 || arguments.seconds > 30.0 {
+        return Err("--seconds is above 0, and at most 30: for a longer run, raise --turns".into());
     }
     let site = &arguments.site;
     let programs = programs::builds(site.helio.as_deref(), [arguments.beside.as_path()])?;

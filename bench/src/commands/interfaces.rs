@@ -117,8 +117,8 @@ impl InterfacesArguments {
                 );
             }
         }
-        if self.seconds > 30.0 {
-            return Err("--seconds is at most 30: for a longer run, raise --turns".into());
+        if self.seconds == 0.0 || self.seconds > 30.0 {
+            return Err("--seconds is above 0, and at most 30: for a longer run, raise --turns".into());
         }
         Ok(())
     }
