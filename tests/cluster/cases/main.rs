@@ -40,6 +40,7 @@ mod log_recovery;
 mod logs;
 mod lowered_limits;
 mod majority;
+mod many_files;
 mod members;
 mod mistakes;
 mod moved_files;

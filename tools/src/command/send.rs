@@ -10,6 +10,7 @@ mod watcher;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin::access::connect::{self, StallMonitor};
 use admin::text::details;
@@ -22,8 +23,13 @@ use watch::inputs::{IMAGES_AHEAD, IdempotencyKeys, InputImage, KeyLookup, Reserv
 
 pub use self::arguments::SendArguments;
 use self::report::SendReport;
+use crate::process::signals::DelayedEnd;
 use crate::terminal::exit::{Cause, Failure, send_failure};
 use crate::terminal::notices;
+
+/// How long an interrupted command waits for the outcomes of the images in flight.
+const GRACE: Duration = Duration::from_secs(2);
+const OUTCOMES_UNKNOWN: &str = "interrupted; images that are not listed may have been accepted, too: with --idempotency-key, a second run sends none twice";
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
@@ -83,8 +89,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let sender = &sender;
         let report = &mut report;
         let in_flight = VecDeque::new();
+        let end = DelayedEnd::start(GRACE, OUTCOMES_UNKNOWN)?;
         SendRun { arguments, given, sender, keys, in_flight, bytes_in_flight: 0, monitor, writers, report }
-            .send(images.into());
+            .send(images.into(), end);
         pasts = sender.pasts();
     }
     let receipts = std::mem::take(&mut report.receipts);
@@ -122,8 +129,8 @@ struct InFlightImage {
 }
 
 impl SendRun<'_, '_> {
-    /// Sends the images in their order, several at a time.
-    fn send(&mut self, mut images: VecDeque<InputImage>) {
+    /// Sends the images in their order, several at a time. After a signal it only reports those in flight.
+    fn send(&mut self, mut images: VecDeque<InputImage>, end: DelayedEnd) {
         if let Some(keys) = &mut self.keys {
             for image in images.iter().take(IMAGES_AHEAD) {
                 keys.prepare(image);
@@ -132,6 +139,11 @@ impl SendRun<'_, '_> {
         while let Some(image) = images.pop_front() {
             while !watch::may_begin(self.arguments.in_flight(), self.in_flight.len(), self.bytes_in_flight) {
                 self.drain_to(self.in_flight.len() - 1);
+            }
+            if end.is_due() {
+                self.drain_to(0);
+                self.report.bar.finish_and_clear();
+                return self.report.warn(&image.subject, "interrupted; this image and all after it were not sent");
             }
             if let Some(keys) = &mut self.keys {
                 if let Some(later) = images.get(IMAGES_AHEAD - 1) {

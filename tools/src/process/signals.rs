@@ -2,13 +2,14 @@
 
 use std::os::unix::process::parent_id;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag::{register, register_conditional_shutdown};
+use signal_hook::flag::{register, register_conditional_default, register_conditional_shutdown, register_usize};
 use signal_hook::iterator::Signals;
+use signal_hook::low_level::emulate_default_handler;
 
 use crate::terminal::exit::{Cause, Failure};
 
@@ -37,6 +38,51 @@ pub fn on_stop(stop: Arc<AtomicBool>, second: SecondSignal) -> Result<Arc<Atomic
         register(signal, stop.clone()).map_err(failed)?;
     }
     Ok(stop)
+}
+
+/// Delays the end of the process by SIGINT or SIGTERM until this is dropped. A second signal ends it at once.
+pub struct DelayedEnd {
+    /// The signal that has come, or 0.
+    signal: Arc<AtomicUsize>,
+    ends_at_once: Arc<AtomicBool>,
+}
+
+impl DelayedEnd {
+    /// The delay lasts at most `grace`. If that is not enough, the process ends with `last_words`.
+    pub fn start(grace: Duration, last_words: &'static str) -> Result<DelayedEnd, Failure> {
+        let delayed = DelayedEnd { signal: Arc::default(), ends_at_once: Arc::default() };
+        let handled = Vec::from_iter([SIGINT, SIGTERM].into_iter().filter(|signal| !is_ignored(*signal)));
+        for &signal in &handled {
+            let failed = |error| unhandled(signal, &error);
+            register_conditional_default(signal, delayed.ends_at_once.clone()).map_err(failed)?;
+            register(signal, delayed.ends_at_once.clone()).map_err(failed)?;
+            register_usize(signal, delayed.signal.clone(), signal as usize).map_err(failed)?;
+        }
+        let failed = |error| unhandled(SIGTERM, &error);
+        let mut signals = Signals::new(handled).map_err(failed)?;
+        let end_late = move || {
+            let Some(signal) = signals.forever().next() else { return };
+            thread::sleep(grace);
+            note!("helio: {last_words}");
+            _ = emulate_default_handler(signal); // It fails only for an unknown signal.
+        };
+        thread::Builder::new().name("signals".to_owned()).spawn(end_late).map_err(failed)?;
+        Ok(delayed)
+    }
+
+    /// Whether a signal has come.
+    pub fn is_due(&self) -> bool {
+        self.signal.load(Ordering::SeqCst) != 0
+    }
+}
+
+impl Drop for DelayedEnd {
+    fn drop(&mut self) {
+        self.ends_at_once.store(true, Ordering::SeqCst);
+        if self.is_due() {
+            _ = emulate_default_handler(self.signal.load(Ordering::SeqCst) as i32);
+        }
+    }
 }
 
 /// A flag that is set `DUPLICATE_WINDOW` after the first signal.

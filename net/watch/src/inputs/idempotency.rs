@@ -99,8 +99,9 @@ impl<'a> IdempotencyKeys<'a> {
             return Ok(KeyLookup::Accepted(receipt));
         }
         let Some(&(mut number)) = self.stems[&image.inner_path].free.front() else {
-            let text =
-                "other bytes, another path, other labels or other receivers; use a new image id or key".to_owned();
+            let text = "other bytes, another path, other labels or other receivers; use a new image id or key for \
+                        this file alone"
+                .to_owned();
             return Err(SendError::Refused { refusal: Refusal::DifferentBytes, text });
         };
         let key = self.opener.fresh(&mut number, &image.inner_path)?;
