@@ -29,6 +29,11 @@ fn node_that_starts_behind_a_slow_port_is_avoided() {
 }
 
 #[test]
+fn node_whose_slow_port_first_raises_the_round_trip_is_avoided() {
+    at_follower_and_leader(Defect::SlowAfterDelay);
+}
+
+#[test]
 fn node_whose_network_flaps_is_avoided() {
     at_follower_and_leader(Defect::Flapping);
 }

@@ -28,6 +28,8 @@ pub enum Defect {
     SlowPort,
     /// It has that speed when its node starts again.
     SlowFromStart,
+    /// Its queue raises the round-trip time for three seconds before images wait in it.
+    SlowAfterDelay,
     /// It fails for four seconds in ten.
     Flapping,
     /// A firewall forgets all connections between the nodes.
@@ -38,10 +40,11 @@ pub enum Defect {
 
 impl Defect {
     /// All kinds.
-    pub const ALL: [Defect; 6] = [
+    pub const ALL: [Defect; 7] = [
         Defect::WrongMtu,
         Defect::SlowPort,
         Defect::SlowFromStart,
+        Defect::SlowAfterDelay,
         Defect::Flapping,
         Defect::Forgotten,
         Defect::ForgottenData,
@@ -74,7 +77,11 @@ impl Run {
                     |issue| matches!(issue, HealthIssue::SmallPackets { node, .. } if *node == victim),
                 );
             }
-            Defect::SlowPort | Defect::SlowFromStart => {
+            Defect::SlowPort | Defect::SlowFromStart | Defect::SlowAfterDelay => {
+                if defect == Defect::SlowAfterDelay {
+                    self.world.lines.nodes.delay = Duration::from_millis(10);
+                    self.run_cameras(Duration::from_secs(3));
+                }
                 self.world.limit_port(victim, 250_000);
                 self.node(victim).pace.was_slowed = true;
                 if defect == Defect::SlowFromStart {

@@ -32,6 +32,8 @@ const PEAK_PART: u64 = 4;
 const NODES_PEAK_PART: u64 = 2;
 /// Each sample reduces the peaks by one part in this many, which halves them in about an hour.
 const FADING_PART: u64 = 10_000;
+/// A lasting RTT outweighs this many samples of the other kind. A slow port raises the RTT seconds before images queue.
+const RTT_VOTES_MAX: i8 = 10;
 /// How long a port counts as slow. Without images it cannot be measured, and each new try delays other senders.
 const FINDING_TTL: Duration = Duration::from_secs(30);
 
@@ -56,9 +58,9 @@ pub(crate) struct PortMonitor {
     queued_at: SmallMap<NodeId, Timestamp>,
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
-    /// Whether the RTT to the others was high when this node last had no backlog, since a backlog raises the RTT. A
-    /// port that is slow from the start has a backlog until its node is marked.
-    has_high_rtt: bool,
+    /// Samples with a high RTT to the others, less those with a low one. Those with a backlog do not count, since it
+    /// raises the RTT. A port that is slow from the start has a backlog until its node is marked.
+    high_rtt_votes: i8,
     slow_until: Timestamp,
     last_silent_at: Timestamp,
 }
@@ -100,8 +102,9 @@ impl PortMonitor {
             times.retain(|_, at| now.mono < *at + LANE_MOVING_WINDOW);
         }
         self.of_peers.retain(|peer, _| self.active_at.contains_key(peer));
-        if self.queued_at.is_empty() {
-            self.has_high_rtt = is_near.map_or(self.has_high_rtt, |is_near| !is_near);
+        if let Some(is_near) = is_near.filter(|_| self.queued_at.is_empty()) {
+            let vote = if is_near { -1 } else { 1 };
+            self.high_rtt_votes = (self.high_rtt_votes + vote).clamp(-RTT_VOTES_MAX, RTT_VOTES_MAX);
         }
         if bytes.from_nodes == 0 {
             self.last_silent_at = now.mono;
@@ -113,7 +116,7 @@ impl PortMonitor {
         let recent = rate_of(self.samples.iter().take(SAMPLES));
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
-        if is_queued && !self.has_high_rtt && self.seems_slow() {
+        if is_queued && self.high_rtt_votes <= 0 && self.seems_slow() {
             self.slow_until = now.mono + FINDING_TTL;
         }
     }
