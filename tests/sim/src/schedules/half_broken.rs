@@ -28,7 +28,7 @@ pub enum Defect {
     SlowPort,
     /// It has that speed when its node starts again.
     SlowFromStart,
-    /// Its queue raises the round-trip time for three seconds before images wait in it.
+    /// Clients fill it first, which raises the round-trip time long before images of other nodes wait there.
     SlowAfterDelay,
     /// It fails for four seconds in ten.
     Flapping,
@@ -81,6 +81,7 @@ impl Run {
                 if defect == Defect::SlowAfterDelay {
                     self.world.lines.nodes.delay = Duration::from_millis(10);
                     self.run_cameras(Duration::from_secs(3));
+                    self.pass(Duration::from_secs(10));
                 }
                 self.world.limit_port(victim, 250_000);
                 self.node(victim).pace.was_slowed = true;

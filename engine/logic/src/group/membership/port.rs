@@ -58,8 +58,8 @@ pub(crate) struct PortMonitor {
     queued_at: SmallMap<NodeId, Timestamp>,
     peaks: PeakRates,
     of_peers: SmallMap<NodeId, PeakRates>,
-    /// Samples with a high RTT to the others, less those with a low one. Those with a backlog do not count, since it
-    /// raises the RTT. A port that is slow from the start has a backlog until its node is marked.
+    /// Samples with a high RTT to the others, less those with a low one. A full port raises the RTT, too, so a high one
+    /// counts neither with a backlog nor far below the peak, where clients alone may fill a slow port.
     high_rtt_votes: i8,
     slow_until: Timestamp,
     last_silent_at: Timestamp,
@@ -102,10 +102,6 @@ impl PortMonitor {
             times.retain(|_, at| now.mono < *at + LANE_MOVING_WINDOW);
         }
         self.of_peers.retain(|peer, _| self.active_at.contains_key(peer));
-        if let Some(is_near) = is_near.filter(|_| self.queued_at.is_empty()) {
-            let vote = if is_near { -1 } else { 1 };
-            self.high_rtt_votes = (self.high_rtt_votes + vote).clamp(-RTT_VOTES_MAX, RTT_VOTES_MAX);
-        }
         if bytes.from_nodes == 0 {
             self.last_silent_at = now.mono;
         }
@@ -116,6 +112,13 @@ impl PortMonitor {
         let recent = rate_of(self.samples.iter().take(SAMPLES));
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
+        let may_be_full = !self.queued_at.is_empty() || recent.received.max(recent.sent) < self.peaks.all / PEAK_PART;
+        let vote = match is_near {
+            Some(true) => -1,
+            Some(false) if !may_be_full => 1,
+            _ => 0,
+        };
+        self.high_rtt_votes = (self.high_rtt_votes + vote).clamp(-RTT_VOTES_MAX, RTT_VOTES_MAX);
         if is_queued && self.high_rtt_votes <= 0 && self.seems_slow() {
             self.slow_until = now.mono + FINDING_TTL;
         }
