@@ -33,6 +33,9 @@ use crate::traffic::python;
 
 /// The longest that a script may take for a turn.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+/// A receiver's time to claim its inbox. If images wait there first, Python pauses for a former receiver, which would
+/// take most of a turn.
+const CLAIM_TIME: Duration = Duration::from_millis(200);
 /// How much of standard error shows why a script has ended.
 const LAST_LINES: usize = 8;
 
@@ -152,8 +155,9 @@ impl Script {
 
     pub fn receive(&mut self, site: &Site, batch: &Batch) -> Result<f64, BenchError> {
         self.prepare(site, batch, json!({ "action": "receive", "name": RECEIVER, "count": batch.count }))?;
-        let arrivals = Arrivals::start(batch, Expected::Ordered);
         self.tell("")?;
+        thread::sleep(CLAIM_TIME);
+        let arrivals = Arrivals::start(batch, Expected::Ordered);
         native::send(site, batch, RECEIVER)?;
         self.answer()?;
         arrivals.stop_clock();
