@@ -81,6 +81,8 @@ pub(crate) const ASK_AFTER: Duration = Duration::from_secs(6);
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
 /// Small images travel in bundles only while so many are under way or waiting, since a bundle takes one more hop.
 pub(crate) const BUNDLE_CONCURRENT_IMAGES_MIN: usize = 3;
+/// A bundle of up to so many may take all of a program's images. Smaller ones would cost more flushes than they gain.
+pub(crate) const BUNDLE_UNDIVIDED_IMAGES_MAX: usize = 32;
 /// How long a small image waits at most for others to join its bundle.
 pub(crate) const BUNDLE_LINGER: Duration = Duration::from_millis(5);
 /// How long the successors of accepted images are awaited.

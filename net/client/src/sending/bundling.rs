@@ -6,13 +6,18 @@
 //! A program that keeps many images in flight replaces those that were accepted, but needs a moment for that. So their
 //! successors gather, too (`Refill`). Otherwise they would leave in bundles of 1, 1, 2, 4 and so on, each with flushes
 //! of its own.
+//!
+//! Yet a large bundle takes at most half of a program's images. So the CPUs work on one half while the other waits for
+//! the drives.
+
+use std::collections::VecDeque;
 
 use proto::bundles::{BUNDLE_IMAGE_BYTES_MAX, BUNDLE_IMAGES_MAX, BUNDLE_RECEIVERS_MAX};
 use proto::description::Description;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, CLIENT_META_BYTES_MAX};
 use proto::time::Timestamp;
 
-use crate::limits::{BUNDLE_CONCURRENT_IMAGES_MIN, BUNDLE_LINGER, BUNDLE_REFILL};
+use crate::limits::{BUNDLE_CONCURRENT_IMAGES_MIN, BUNDLE_LINGER, BUNDLE_REFILL, BUNDLE_UNDIVIDED_IMAGES_MAX};
 use crate::sending::events::{ImageJob, KeyedId, PoolInput};
 
 /// A bound on what an image adds to the meta of a frame, without its description.
@@ -65,19 +70,20 @@ impl Refill {
 }
 
 /// Decides about the first of the `waiting` images. The window admits `window_left` more beside those `in_flight`.
-pub(super) fn departure<'a>(
+pub(super) fn departure(
     now: Timestamp,
-    waiting: impl IntoIterator<Item = &'a QueuedImage>,
+    waiting: &VecDeque<QueuedImage>,
     in_flight: usize,
     window_left: usize,
     refill: Refill,
 ) -> Departure {
-    let mut waiting = waiting.into_iter().peekable();
-    let Some(&first) = waiting.peek() else { return Departure::Alone };
+    let Some(first) = waiting.front() else { return Departure::Alone };
+    let concurrent = in_flight + waiting.len().max(refill.expected(now));
+    let images_max = concurrent.div_ceil(2).clamp(BUNDLE_UNDIVIDED_IMAGES_MAX, BUNDLE_IMAGES_MAX);
     let mut size = BundleSize::default();
     let mut is_full = false;
-    for image in waiting.take(window_left) {
-        is_full = !image.may_travel_with(first) || !size.add(image);
+    for image in waiting.iter().take(window_left) {
+        is_full = size.images == images_max || !image.may_travel_with(first) || !size.add(image);
         if is_full {
             break;
         }
@@ -131,9 +137,7 @@ impl BundleSize {
             disk_bytes: self.disk_bytes + (CHUNK_HEADER_BYTES + length).next_multiple_of(BLOCK_BYTES),
             meta_bytes: self.meta_bytes + IMAGE_META_BYTES + image.description.encoded_bytes_max(),
         };
-        let fits = grown.images <= BUNDLE_IMAGES_MAX
-            && grown.disk_bytes <= CHUNK_BYTES_MAX
-            && grown.meta_bytes <= META_BYTES_MAX;
+        let fits = grown.disk_bytes <= CHUNK_BYTES_MAX && grown.meta_bytes <= META_BYTES_MAX;
         if fits {
             *self = grown;
         }

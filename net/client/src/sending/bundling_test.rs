@@ -91,6 +91,16 @@ fn full_bundle_leaves_at_once() {
 }
 
 #[test]
+fn large_bundle_takes_half_of_the_images_and_is_replaced_while_the_other_is_under_way() {
+    check(&mut open(), &format!("1 {}", burst(1..=32, 9, "a")), "32");
+    let script = &mut open();
+    check(script, &format!("1 {}", burst(1..=100, 9, "a")), "50 50");
+    let first = Vec::from_iter((1..=50).map(|sequence| sequence.to_string())).join(" ");
+    check(script, &format!("2 bundled {first}\n 2 {}", burst(101..=149, 9, "a")), "");
+    check(script, "2 submit 150 9 a", "50");
+}
+
+#[test]
 fn image_that_cannot_join_ends_the_bundle_and_keeps_its_place() {
     let first = burst(1..=3, 9, "a");
     let last = burst(6..=10, 9, "a");
@@ -175,7 +185,7 @@ fn bundle_with_many_labels_fits_into_a_frame() {
         let details = (0..labels).fold(Details::default().with_modified_ns(1), label);
         let mut session = open().session;
         let mut actions = Vec::new();
-        for key in 1..=120 {
+        for key in 1..=240 {
             let job = ImageJob {
                 key: RequestKey(key),
                 receivers: receivers.clone(),
@@ -200,7 +210,7 @@ fn bundle_with_many_labels_fits_into_a_frame() {
             let header = FrameHeader::parse(header, FrameLimits::CLIENT_REQUEST).unwrap();
             assert_eq!(decode_client_request(&header, meta).unwrap(), request);
         }
-        assert_eq!(sizes.iter().sum::<usize>(), 120, "{labels} labels");
-        assert!(labels < LABELS_MAX || sizes.len() > 1, "the labels never fill a frame");
+        assert_eq!(sizes.iter().sum::<usize>(), 240, "{labels} labels");
+        assert!(labels < LABELS_MAX || sizes.len() > 2, "the labels never fill a frame");
     }
 }
