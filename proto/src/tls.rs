@@ -30,6 +30,11 @@ const RECORD_BYTES: usize = 16 << 10;
 /// Where records begin in an empty send buffer. At 0, every fourth one would be copied to just past the page offset of
 /// its source, which is slow on some processors.
 const OUTGOING_OFFSET: usize = 2 << 10;
+/// `rustls` copies a full record to 5 bytes past the start of a page. From the same place in another page, or just before
+/// it, that is 25 times slower on AMD's Zen 3. So bytes that begin within this distance of a page's start are shifted by
+/// a first record of twice this size.
+const ALIASING_BYTES: usize = 64;
+const PAGE_BYTES: usize = 4 << 10;
 /// Send buffers that a thread keeps for its connections.
 const SPARE_BUFFERS_MAX: usize = 8;
 /// The first byte of an encrypted connection. No frame begins with it.
@@ -178,7 +183,13 @@ impl TlsConnection {
         if self.pending_output().is_empty() {
             self.outgoing = TlsBuffer::spare();
         }
-        self.process(&mut [], bytes).map(|_| ())
+        let is_aliased = bytes.as_ptr().addr().wrapping_add(ALIASING_BYTES) % PAGE_BYTES < 2 * ALIASING_BYTES;
+        let (first, rest) =
+            bytes.split_at(if is_aliased && bytes.len() >= RECORD_BYTES { 2 * ALIASING_BYTES } else { 0 });
+        for part in [first, rest].into_iter().filter(|part| !part.is_empty()) {
+            self.process(&mut [], part)?;
+        }
+        Ok(())
     }
 
     /// Encrypted bytes for the socket.

@@ -103,6 +103,25 @@ fn bytes_arrive_in_order_in_both_directions() {
 }
 
 #[test]
+fn bytes_that_begin_near_a_page_get_a_short_first_record_and_arrive_whole() {
+    let authority = Authority::new();
+    let (mut client, mut server) = authority.ends(&authority);
+    shake_hands(&mut client, &mut server, 1 << 20).unwrap();
+    let memory: Vec<u8> = (0..60_000).map(|at: u32| (at / 251 * 7 + at) as u8).collect();
+    let page = memory.as_ptr().align_offset(4096);
+    for (offset, is_shifted) in [(0, true), (4, true), (4090, true), (512, false)] {
+        let bytes = &memory[page + offset..][..40_000];
+        client.write(bytes).unwrap();
+        let first_record = u16::from_be_bytes([client.pending_output()[3], client.pending_output()[4]]);
+        assert_eq!(first_record < 1000, is_shifted, "at {offset}");
+        carry(&mut client, &mut server, 1 << 20);
+        let mut read = vec![0; 50_000];
+        let count = server.read(&mut read).unwrap();
+        assert!(read[..count] == *bytes, "at {offset}");
+    }
+}
+
+#[test]
 fn who_cannot_be_trusted_is_refused_with_the_remedy() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let (mut client, mut server) = theirs.ends(&ours);
