@@ -11,6 +11,7 @@
 
 use std::rc::Rc;
 
+use transport::limits::BODY_COPIED_BYTES_MAX;
 use transport::{MeshError, OutBody, SendQueueError};
 
 use logic::io::events::{Body, CoreNote, Input};
@@ -117,4 +118,12 @@ pub(crate) fn out_body(core: &Core, body: Body, purpose: BufferPurpose) -> OutBo
         return OutBody::new(Rc::new(bytes), 0, body.length);
     }
     OutBody::new(Rc::new(used), body.offset as usize, body.length)
+}
+
+/// As `out_body`, for a reply that enters its send queue at once. The queue copies a small body by itself.
+pub(crate) fn reply_body(core: &Core, body: Body) -> OutBody {
+    if body.length as usize > BODY_COPIED_BYTES_MAX {
+        return out_body(core, body, BufferPurpose::Serve);
+    }
+    OutBody::new(Rc::new(core.buffers.use_for(body.buf, BufferPurpose::Serve)), body.offset as usize, body.length)
 }

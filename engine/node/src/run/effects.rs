@@ -43,11 +43,10 @@ pub(crate) fn execute(core: &Rc<Core>, effects: &mut Vec<Effect>) {
 fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
-            let body = body.map(|body| route::out_body(core, body, BufferPurpose::Serve));
             let is_queued = if RelayRegistry::is_relay(conn) {
-                core.relays.send(conn, message, body)
+                core.relays.send(conn, message, body.map(|body| route::out_body(core, body, BufferPurpose::Serve)))
             } else {
-                core.replies.send(conn, message, body)
+                core.replies.send(conn, message, body.map(|body| route::reply_body(core, body)))
             };
             if !is_queued {
                 core.discarded.count(DiscardReason::ClientGone);
