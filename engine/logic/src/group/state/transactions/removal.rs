@@ -81,6 +81,13 @@ impl State {
     /// Removes a received image from its inbox, and retains it if the inbox has a history. The image must have left the
     /// queue, and must not be dispatched.
     pub(crate) fn receive(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
+        if self.receive_unscheduled(place, freed) {
+            self.schedule_trim(place.0);
+        }
+    }
+
+    /// As `receive`, but returns true instead of calling `schedule_trim`.
+    fn receive_unscheduled(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) -> bool {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
         let is_damaged = self.images.is_damaged(record);
         let is_retained = !is_damaged && self.retains(place.0) && !self.is_beyond_history(place.0, record);
@@ -89,9 +96,9 @@ impl State {
             self.inboxes.remember_deleted(place.0, record);
         } else if is_retained {
             self.history.insert(place, record, self.images.length_of(record), self.apply_context());
-            self.schedule_trim(place.0);
         }
         self.vacate(place, is_retained, freed);
+        is_retained
     }
 
     /// Deletes the first image of the queue, or one of a pool that is dispatched.
@@ -163,9 +170,13 @@ impl State {
     /// Takes everything up to `seq` out of an ordered inbox.
     fn receive_upto(&mut self, inbox: InboxId, seq: InboxSeq, freed: &mut Vec<Freed>) {
         let Some(state) = self.inboxes.get(inbox).filter(|state| !state.is_pool()) else { return };
+        let mut has_retained = false;
         for place in (state.acked.0 + 1..=seq.min(state.last).0).map(InboxSeq) {
             self.inboxes.dequeue((inbox, place));
-            self.receive((inbox, place), freed);
+            has_retained |= self.receive_unscheduled((inbox, place), freed);
+        }
+        if has_retained {
+            self.schedule_trim(inbox);
         }
         if Mutant::AckUnclamped.is_planted() {
             self.inboxes.skip_to(inbox, seq);
