@@ -168,7 +168,7 @@ fn repeated_send_of_a_sealed_image_has_the_same_bytes_and_arrives_once() {
     assert_eq!(checksum(camera.helio(&send).ok()), once);
     assert_eq!(count(&camera.home.join(".local/state/heliograph/sealed")), 1, "only the note is kept");
     camera.write("a.png", b"another picture");
-    camera.helio(&send).fails(3, "new one");
+    camera.helio(&send).fails(3, "use a new image id or key");
     gallery.helio(&["inbox", "gallery", "--out", "in"]).ok();
     assert_eq!(count(&gallery.home.join("in")), 2, "one picture, and the record");
     assert!(helio(&camera.nodes, &["list", "gallery"]).ok().stdout.contains("0 images waiting"));

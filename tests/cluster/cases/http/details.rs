@@ -259,11 +259,11 @@ fn repeated_request_may_differ_in_its_type_but_not_in_name_path_or_labels() {
     };
     let [one, two] = ["1", "2"].map(|key| ("Idempotency-Key", key));
     image("", &[one]);
-    gallery.ask(SEND, &[one, ("Content-Disposition", "attachment; filename=b")], b"abc").fails(422, "new one");
+    gallery.ask(SEND, &[one, ("Content-Disposition", "attachment; filename=b")], b"abc").fails(422, "use a new key");
 
     assert_eq!(image("&path=a/c&label=a=1", &[two]), image("&path=a/c&label=a=1&content_type=a/b", &[two]));
     for query in ["path=b/c&label=a=1", "path=a/c&label=a=2"] {
-        gallery.ask(&format!("{SEND}&{query}"), &[two], b"abc").fails(422, "new one");
+        gallery.ask(&format!("{SEND}&{query}"), &[two], b"abc").fails(422, "use a new key");
     }
     gallery.has(&[("", b"abc"), ("c", b"abc")]);
 }

@@ -28,7 +28,7 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
         })
         .collect();
     assert_eq!(receipts[0], receipts[1]);
-    ask(&endpoints[2], to, &key, b"another picture").fails(422, "new one");
+    ask(&endpoints[2], to, &key, b"another picture").fails(422, "use a new key");
     assert_eq!(ask(&endpoints[2], to, &[], b"<svg onload='alert(1)'>").status, 201);
 
     let list = ask(&endpoints[1], "GET /v1/inboxes/gallery?limit=1", &[], b"").json();
@@ -78,7 +78,7 @@ fn idempotency_keys_stay_apart() {
     assert_eq!(receipts, repeated);
     send("d", "nobody").fails(404, "register it first");
     assert_eq!(send("d", "gallery").status, 201, "a refusal does not use the key up");
-    send("d", "gallery,nobody").fails(422, "new one");
+    send("d", "gallery,nobody").fails(422, "use a new key");
     gallery.has(&[("a", b"a"), ("b", b"b"), ("c", b"c"), ("d", b"d")]);
 }
 
