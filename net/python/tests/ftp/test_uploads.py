@@ -300,6 +300,7 @@ def test_full_disk_confirms_nothing(server):
     for name, partial in (("a.bmp", "spool/spool.partial"), ("a.tmp", "held/partial")):
         (server.folder / "state/gate" / partial).symlink_to("/dev/full")
         assert put(camera, name, BMP) == 451
+    camera.voidcmd("NOOP")  # An upload is deleted after its reply.
     (server.folder / "state/gate/incoming").rmdir()
     assert put(camera, "a.bmp", BMP) == 452 and server.arrived() == []
 
