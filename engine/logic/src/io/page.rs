@@ -30,7 +30,7 @@ pub struct PackedPage<const N: usize> {
     offsets: [u8; N],
     stride: usize,
     rows: usize,
-    /// Bytes of removed rows before the first one: a queue should not move its rows at each step.
+    /// Unused bytes before the first row, so that adding and removing rows near the front moves few others.
     head: usize,
     bytes: Vec<u8>,
 }
@@ -41,7 +41,7 @@ impl<const N: usize> PackedPage<N> {
     }
 
     /// Packs rows with headroom for each column that has left its former bounds: downwards as far as that is free, and
-    /// upwards by its span. Otherwise a queue would be repacked every few rows.
+    /// upwards by its span. Otherwise a queue would be repacked every few rows, and a lone counter at each step.
     fn pack_after(rows: &[[u64; N]], stamp: u64, old_bases: [u64; N], old_limits: [u64; N]) -> PackedPage<N> {
         let mut bases = [u64::MAX; N];
         let mut maxima = [0; N];
@@ -54,7 +54,7 @@ impl<const N: usize> PackedPage<N> {
         let mut widths = [0; N];
         for column in 0..N {
             let span = maxima[column] - bases[column];
-            let wanted = if maxima[column] > old_limits[column] { span.saturating_mul(2) } else { span };
+            let wanted = if maxima[column] > old_limits[column] { span.saturating_mul(2).max(1) } else { span };
             widths[column] = 8 - (wanted.leading_zeros() / 8) as u8;
             if bases[column] < old_bases[column] {
                 bases[column] = bases[column].saturating_sub((mask(widths[column]) - span) / 2);
@@ -163,16 +163,47 @@ impl<const N: usize> PackedPage<N> {
     }
 
     pub(super) fn insert(&mut self, at: usize, row: &[u64; N]) {
+        if at < self.rows / 4 {
+            self.move_forwards(at);
+        } else {
+            self.move_backwards(at);
+        }
+        self.rows += 1;
+        self.set(at, row);
+    }
+
+    /// Opens a gap at a row, by moving those before it.
+    fn move_forwards(&mut self, at: usize) {
+        if self.head < self.stride {
+            let head = self.growth();
+            let mut bytes = Vec::with_capacity(head + self.bytes.capacity() - self.head);
+            bytes.resize(head, 0);
+            bytes.extend_from_slice(&self.bytes[self.head..]);
+            self.bytes = bytes;
+            self.head = head;
+        }
+        let moved = self.head..self.start(at);
+        self.head -= self.stride;
+        self.bytes.copy_within(moved, self.head);
+    }
+
+    /// Opens a gap at a row, by moving it and those after it.
+    fn move_backwards(&mut self, at: usize) {
         if self.bytes.capacity() < self.bytes.len() + self.stride {
-            self.drop_head();
-            self.bytes.reserve_exact(self.stride + SPARE_BYTES.max(self.bytes.len() / 8));
+            if self.head > self.growth() {
+                self.drop_head();
+            }
+            self.bytes.reserve_exact(self.growth());
         }
         let start = self.start(at);
         let length = self.bytes.len();
         self.bytes.resize(length + self.stride, 0);
         self.bytes.copy_within(start..length - PADDING, start + self.stride);
-        self.rows += 1;
-        self.set(at, row);
+    }
+
+    /// The bytes by which a full page grows.
+    fn growth(&self) -> usize {
+        self.stride + SPARE_BYTES.max(self.bytes.len() / 8)
     }
 
     /// Removes a row, which must not be the only one.

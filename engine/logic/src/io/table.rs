@@ -4,9 +4,8 @@
 //! A clone shares the pages, which are copied on write. Where pages end depends on the order of the changes, so it must
 //! decide nothing.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::fmt;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::io::limits::PAGE_ROWS_MAX;
@@ -16,8 +15,9 @@ use crate::io::page::PackedPage;
 /// Rows of `N` columns, of which the first `K` are the key.
 #[derive(Clone, Default)]
 pub struct PackedTable<const K: usize, const N: usize> {
-    // No page is empty. The last key of the page before < its key here <= its first key.
-    pages: BTreeMap<[u64; K], Arc<PackedPage<N>>>,
+    /// Each page with its fence: the last key of the page before < its fence <= its first key. No page is empty.
+    // A tree would make splitting a page cheaper, but hundreds of searches come with each split.
+    pages: VecDeque<([u64; K], Arc<PackedPage<N>>)>,
     rows: u64,
     /// The last stamp that a page got.
     stamp: u64,
@@ -32,14 +32,14 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
     }
 
     pub fn get(&self, key: [u64; K]) -> Option<[u64; N]> {
-        let (_, page) = self.pages.range(..=key).next_back()?;
+        let (_, page) = &self.pages[self.position_of(key)?];
         Some(page.row(page.find(key).ok()?))
     }
 
     /// The rows from one key up to another. None if they are in the wrong order.
     pub fn range(&self, first: [u64; K], last: [u64; K]) -> impl DoubleEndedIterator<Item = [u64; N]> + use<'_, K, N> {
-        let start = self.fence_of(first).unwrap_or(first);
-        self.pages.range(start..=last.max(start)).flat_map(move |(_, page)| {
+        let start = self.position_of(first).unwrap_or(0);
+        self.pages.range(start..self.count_upto(last).max(start)).flat_map(move |(_, page)| {
             let start = page.find(first).unwrap_or_else(|at| at);
             page.rows(start..page.find(last).map_or_else(|at| at, |at| at + 1))
         })
@@ -63,7 +63,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
             *steps_left = steps_left.saturating_sub(1);
             *steps_left == 0 || fits(low, top)
         };
-        let in_page = |(_, page): (_, &Arc<PackedPage<N>>)| {
+        let in_page = |(_, page): &(_, Arc<PackedPage<N>>)| {
             let (low, top) = page.bounds();
             if !stops_at(low, top) {
                 return None;
@@ -76,9 +76,9 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
             }
         };
         let row = if is_backwards {
-            self.pages.range(..=from).rev().find_map(in_page)
+            self.pages.range(..self.count_upto(from)).rev().find_map(in_page)
         } else {
-            self.pages.range(self.fence_of(from).unwrap_or(from)..).find_map(in_page)
+            self.pages.range(self.position_of(from).unwrap_or(0)..).find_map(in_page)
         };
         row.as_ref().map(key_of)
     }
@@ -86,15 +86,17 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
     /// Returns the row that had this key.
     pub fn insert(&mut self, row: [u64; N]) -> Option<[u64; N]> {
         let key = key_of(&row);
-        if self.pages.first_key_value().is_none_or(|(fence, _)| key < *fence) {
-            let Some((_, first)) = self.pages.pop_first() else {
-                self.rows = 1;
-                self.put([0; K], &[row]);
-                return None;
-            };
-            self.pages.insert([0; K], first);
+        let Some((first_fence, _)) = self.pages.front_mut() else {
+            self.rows = 1;
+            let page = self.pack(&[row]);
+            self.pages.push_back(([0; K], page));
+            return None;
+        };
+        if key < *first_fence {
+            *first_fence = [0; K];
         }
-        let (fence, page) = self.page_mut(key);
+        let position = self.position_of(key).expect("no key lies before the first fence");
+        let page = self.page_mut(position);
         match page.find(key) {
             Ok(at) => {
                 let previous = page.row(at);
@@ -107,8 +109,9 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
                 rows.insert(at, row);
                 // Ascending keys leave nearly full pages.
                 let (left, right) = rows.split_at(if at == page.len() { at - at.div_ceil(64) } else { rows.len() / 2 });
-                self.put(fence, left);
-                self.put(key_of(&right[0]), right);
+                self.pages[position].1 = self.pack(left);
+                let page = self.pack(right);
+                self.pages.insert(position + 1, (key_of(&right[0]), page));
             }
         }
         self.rows += 1;
@@ -118,7 +121,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
 
     /// Changes the other columns of a row that exists.
     pub fn update(&mut self, key: [u64; K], update: impl FnOnce(&mut [u64; N])) {
-        let (_, page) = self.page_mut(key);
+        let page = self.page_mut(self.position_of(key).expect("the caller found it"));
         let at = page.find(key).expect("the caller found it");
         let mut row = page.row(at);
         update(&mut row);
@@ -126,18 +129,19 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
     }
 
     pub fn remove(&mut self, key: [u64; K]) -> Option<[u64; N]> {
-        let (&fence, page) = self.pages.range(..=key).next_back()?;
+        let position = self.position_of(key)?;
+        let (_, page) = &self.pages[position];
         let at = page.find(key).ok()?;
         let row = page.row(at);
         let left = page.len() - 1;
         self.rows -= 1;
         if left == 0 {
-            self.pages.remove(&fence);
+            self.pages.remove(position);
             return Some(row);
         }
-        self.page_mut(key).1.remove(at);
+        self.page_mut(position).remove(at);
         if left <= rows_max() / 4 {
-            self.merge(fence);
+            self.merge(position);
         }
         Some(row)
     }
@@ -155,7 +159,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
 
     /// Removes the first page.
     pub fn take_page(&mut self) -> Option<Arc<PackedPage<N>>> {
-        let (_, page) = self.pages.pop_first()?;
+        let (_, page) = self.pages.pop_front()?;
         self.rows -= page.len() as u64;
         Some(page)
     }
@@ -168,7 +172,7 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         for row in &rows {
             page.update_maxima(row);
         }
-        let last = self.pages.last_key_value().map(|(_, last)| last.row::<K>(last.len() - 1));
+        let last = self.pages.back().map(|(_, last)| last.row::<K>(last.len() - 1));
         if !last.into_iter().chain(rows.iter().map(key_of)).is_sorted_by(|one, next| one < next) {
             return None;
         }
@@ -176,42 +180,50 @@ impl<const K: usize, const N: usize> PackedTable<K, N> {
         self.stored_stamp = self.stamp;
         page.stamp = self.stamp;
         self.rows += rows.len() as u64;
-        self.pages.insert(key_of(&rows[0]), Arc::new(page));
+        self.pages.push_back((key_of(&rows[0]), Arc::new(page)));
         Some((self.stamp, rows))
     }
 
-    fn fence_of(&self, key: [u64; K]) -> Option<[u64; K]> {
-        self.pages.range(..=key).next_back().map(|(fence, _)| *fence)
+    /// The page that has this key, or would get it. `None` if it lies before the first fence.
+    fn position_of(&self, key: [u64; K]) -> Option<usize> {
+        self.count_upto(key).checked_sub(1)
     }
 
-    fn page_mut(&mut self, key: [u64; K]) -> ([u64; K], &mut PackedPage<N>) {
-        let (fence, page) = self.pages.range_mut(..=key).next_back().expect("the caller found it");
+    /// The number of pages whose fence is at most this key.
+    fn count_upto(&self, key: [u64; K]) -> usize {
+        // Most keys are among the newest.
+        if self.pages.back().is_none_or(|(fence, _)| *fence <= key) {
+            return self.pages.len();
+        }
+        self.pages.partition_point(|(fence, _)| *fence <= key)
+    }
+
+    fn page_mut(&mut self, position: usize) -> &mut PackedPage<N> {
+        let (_, page) = &mut self.pages[position];
         if page.stamp <= self.stored_stamp {
             self.changed_rows += page.len() as u64;
         }
         self.stamp += 1;
         let page = Arc::make_mut(page);
         page.stamp = self.stamp;
-        (*fence, page)
+        page
     }
 
-    fn put(&mut self, fence: [u64; K], rows: &[[u64; N]]) {
+    fn pack(&mut self, rows: &[[u64; N]]) -> Arc<PackedPage<N>> {
         self.stamp += 1;
-        self.pages.insert(fence, Arc::new(PackedPage::pack(rows, self.stamp)));
+        Arc::new(PackedPage::pack(rows, self.stamp))
     }
 
     /// Joins a small page with a neighbour that has space for it.
-    fn merge(&mut self, fence: [u64; K]) {
-        let before = self.pages.range(..fence).next_back();
-        let after = self.pages.range((Excluded(fence), Unbounded)).next();
-        let Some((&other, page)) = before.into_iter().chain(after).find(|(_, page)| page.len() <= rows_max() / 2)
-        else {
-            return;
-        };
-        self.changed_rows += page.len() as u64;
-        let mut rows = self.pages[&fence.min(other)].unpack();
-        rows.extend(self.pages.remove(&fence.max(other)).expect("both were found").unpack());
-        self.put(fence.min(other), &rows);
+    fn merge(&mut self, position: usize) {
+        let has_space = |other: &usize| self.pages.get(*other).is_some_and(|(_, page)| page.len() <= rows_max() / 2);
+        let Some(other) = position.checked_sub(1).into_iter().chain([position + 1]).find(has_space) else { return };
+        self.changed_rows += self.pages[other].1.len() as u64;
+        let first = position.min(other);
+        let (_, second) = self.pages.remove(first + 1).expect("both were found");
+        let mut rows = self.pages[first].1.unpack();
+        rows.extend(second.unpack());
+        self.pages[first].1 = self.pack(&rows);
     }
 }
 
@@ -232,6 +244,8 @@ fn rows_max() -> usize {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proto::checksum::crc64;
 
     use super::*;
@@ -289,6 +303,17 @@ mod tests {
             }
             assert!(loaded.from([0]).eq((5000 - length..5000).map(|key| [key, key * key])), "{length}");
         }
+    }
+
+    #[test]
+    fn ascending_runs_may_come_in_descending_order() {
+        let mut table = PackedTable::<1, 2>::default();
+        for run in (0..100u64).rev() {
+            for key in run * 37..(run + 1) * 37 {
+                assert_eq!(table.insert([key, key * key]), None);
+            }
+        }
+        assert!(table.from([0]).eq((0..3700).map(|key| [key, key * key])));
     }
 
     #[test]
