@@ -16,14 +16,14 @@ use std::sync::Arc;
 
 use proto::copies::MISSING_PAGE;
 use proto::description::Description;
-use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, Sequence, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId};
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
 pub(crate) use self::descriptions::{DescriptionPage, Descriptions};
 pub(crate) use self::packed_descriptions::PackedDescriptions;
 use self::row::{
     COLUMNS, DESCRIBED, FLAGS, HOLDERS, INBOX, INPUT, ImageRow, LENGTH, OWNER, PARTIES, Parties, RECORD,
-    RETAINED_COUNT, SEQUENCE, SESSION, WAITING_COUNT,
+    RETAINED_COUNT, WAITING_COUNT,
 };
 pub(crate) use self::row::{ImageEntry, ReceiverInboxes};
 use super::shared::{Freed, HolderList, Interned};
@@ -62,6 +62,16 @@ struct ImageCounts {
     damaged_waiting: u64,
     /// Damaged images that are retained, and wait nowhere.
     damaged_retained: u64,
+}
+
+impl ImageCounts {
+    /// Adds or removes what depends on the inboxes that have an image.
+    fn update_waits(&mut self, row: &ImageRow, is_lost: bool, is_added: bool) {
+        let waits = row[WAITING_COUNT] > 0;
+        update(&mut self.waiting, waits.into(), is_added);
+        update(&mut self.damaged_waiting, (is_lost && waits).into(), is_added);
+        update(&mut self.damaged_retained, (is_lost && !waits && row[RETAINED_COUNT] > 0).into(), is_added);
+    }
 }
 
 impl ImageTable {
@@ -210,8 +220,14 @@ impl ImageTable {
         Some(self.decode(self.owner_row(self.table.get([index.0])?)))
     }
 
+    /// The length of an image that is in some inbox; `None` if it is damaged.
+    pub(crate) fn intact_length(&self, index: LogIndex) -> Option<u64> {
+        let row = self.table.get([index.0])?;
+        if self.holders.get(self.owner_row(row)[HOLDERS]).complete.is_empty() { None } else { Some(row[LENGTH]) }
+    }
+
     pub(crate) fn is_damaged(&self, index: LogIndex) -> bool {
-        self.holders_of(index).is_none_or(<[Holder]>::is_empty)
+        self.intact_length(index).is_none()
     }
 
     pub(crate) fn forwards_of(&self, owner: LogIndex) -> impl Iterator<Item = LogIndex> {
@@ -309,25 +325,27 @@ impl ImageTable {
 
     /// Notes that the image waits in one inbox fewer, which may retain it instead. Returns its length.
     pub(crate) fn end_wait(&mut self, index: LogIndex, is_retained: bool, freed: &mut Vec<Freed>) -> u64 {
-        let mut entry = self.at(index);
-        entry.waiting_count -= 1;
-        entry.retained_count += u32::from(is_retained);
+        let old = self.table.get([index.0]).expect("an image in an inbox has its row");
+        let mut new = old;
+        new[WAITING_COUNT] -= 1;
+        new[RETAINED_COUNT] += u64::from(is_retained);
         // Writing a row that is about to go would often have its whole page packed anew.
-        if self.is_used(index, &entry) {
-            self.change(index, |row| {
-                row[WAITING_COUNT] -= 1;
-                row[RETAINED_COUNT] += u64::from(is_retained);
-            });
+        if !self.is_used(index, new[WAITING_COUNT] + new[RETAINED_COUNT]) {
+            self.remove(index, freed);
+            return new[LENGTH];
         }
-        let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
-            || entry.waiting_count == 0
-                && if entry.retained_count > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }
-                    .is_planted();
-        if !self.remove_if_unused(index, &entry, freed) && (entry.waiting_count == 0 || is_freed_early) {
-            let holders = if is_freed_early { entry.holders.all().collect() } else { Arc::default() };
-            freed.push(Freed { image: entry.id, index, holders });
+        self.table.insert(new);
+        let is_lost = self.is_lost(&self.owner_row(new));
+        self.counts.update_waits(&old, is_lost, false);
+        self.counts.update_waits(&new, is_lost, true);
+        let is_over = new[WAITING_COUNT] == 0;
+        let early_free = if new[RETAINED_COUNT] > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded };
+        if Mutant::FreeAtFirstAck.is_planted() || is_over && early_free.is_planted() {
+            freed.push(self.freed(&new));
+        } else if is_over {
+            freed.push(Freed { image: row::id_of(&new), index, holders: Arc::default() });
         }
-        entry.fingerprint.length
+        new[LENGTH]
     }
 
     /// Notes that one inbox fewer retains the image. Returns its length.
@@ -341,20 +359,33 @@ impl ImageTable {
 
     /// Removes a row that no inbox and no forward needs, and then its owner likewise. Returns whether it did.
     pub(crate) fn remove_if_unused(&mut self, index: LogIndex, entry: &ImageEntry, freed: &mut Vec<Freed>) -> bool {
-        if self.is_used(index, entry) {
-            return false;
+        let is_unused = !self.is_used(index, u64::from(entry.waiting_count + entry.retained_count));
+        if is_unused {
+            self.remove(index, freed);
         }
+        is_unused
+    }
+
+    /// Removes a row, and then its owner if that is unused.
+    fn remove(&mut self, index: LogIndex, freed: &mut Vec<Freed>) {
         let row = self.table.remove([index.0]).expect("the caller looked at it");
+        freed.push(self.freed(&row));
         self.update_counts(&row, false);
         self.update_relations(&row, false);
         self.parties.release(row[PARTIES]);
         self.holders.release(row[HOLDERS]);
-        self.descriptions.release(entry.described, |first, last| described(&self.table, &self.borrowed, first, last));
-        freed.push(Freed { image: entry.id, index, holders: entry.holders.all().collect() });
-        if entry.owner != index {
-            self.remove_if_unused(entry.owner, &self.at(entry.owner), freed);
+        let record = LogIndex(index.0 - row[DESCRIBED]);
+        self.descriptions.release(record, |first, last| described(&self.table, &self.borrowed, first, last));
+        if row[OWNER] != 0 {
+            let owner = LogIndex(index.0 - row[OWNER]);
+            self.remove_if_unused(owner, &self.at(owner), freed);
         }
-        true
+    }
+
+    /// Tells the holders of a row to free its bytes.
+    fn freed(&self, row: &ImageRow) -> Freed {
+        let holders = self.holders.get(row[HOLDERS]).all().collect();
+        Freed { image: row::id_of(row), index: LogIndex(row[RECORD]), holders }
     }
 
     pub(crate) fn set_holders(&mut self, index: LogIndex, holders: &HolderList) {
@@ -473,8 +504,9 @@ impl ImageTable {
         self.decode(new)
     }
 
-    fn is_used(&self, index: LogIndex, entry: &ImageEntry) -> bool {
-        entry.waiting_count + entry.retained_count > 0 || self.forwards_of(index).next().is_some()
+    /// Whether a row is needed, if its image waits or is retained in so many inboxes.
+    fn is_used(&self, index: LogIndex, inboxes: u64) -> bool {
+        inboxes > 0 || self.forwards_of(index).next().is_some()
     }
 
     fn owner_row(&self, row: ImageRow) -> ImageRow {
@@ -492,26 +524,21 @@ impl ImageTable {
     fn update_counts(&mut self, row: &ImageRow, is_added: bool) {
         let is_lost = self.is_lost(&self.owner_row(*row));
         if is_lost && row[OWNER] == 0 && row[DESCRIBED] == 0 {
-            let image = ImageId { session: SessionId(row[SESSION]), sequence: Sequence(row[SEQUENCE]) };
-            let pair = (image, LogIndex(row[RECORD]));
+            let pair = (row::id_of(row), LogIndex(row[RECORD]));
             if is_added {
                 self.lost.insert(pair);
             } else {
                 self.lost.remove(&pair);
             }
         }
-        let waits = row[WAITING_COUNT] > 0;
         let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
         let held = self.bytes_by_holders.entry(row[HOLDERS]).or_default();
-        *held = if is_added { *held + bytes } else { *held - bytes };
+        update(held, bytes, is_added);
         if *held == 0 {
             self.bytes_by_holders.remove(&row[HOLDERS]);
         }
-        let update = |sum: &mut u64, count: u64| *sum = if is_added { *sum + count } else { *sum - count };
-        update(&mut self.counts.bytes, bytes);
-        update(&mut self.counts.waiting, waits.into());
-        update(&mut self.counts.damaged_waiting, (is_lost && waits).into());
-        update(&mut self.counts.damaged_retained, (is_lost && !waits && row[RETAINED_COUNT] > 0).into());
+        update(&mut self.counts.bytes, bytes, is_added);
+        self.counts.update_waits(row, is_lost, is_added);
     }
 
     /// Updates the indexes from an image to its forwards, results and descendants.
@@ -545,6 +572,10 @@ impl ImageTable {
             self.erasing.remove(&owner);
         }
     }
+}
+
+fn update(sum: &mut u64, count: u64, is_added: bool) {
+    *sum = if is_added { *sum + count } else { *sum - count };
 }
 
 fn described(

@@ -32,6 +32,10 @@ pub(crate) const MODIFIED: usize = 15;
 /// The lowest bit says that the image is erased. The others are the distance back to its ancestor; 0 if it has none.
 pub(super) const FLAGS: usize = 16;
 
+pub(super) fn id_of(row: &ImageRow) -> ImageId {
+    ImageId { session: SessionId(row[SESSION]), sequence: Sequence(row[SEQUENCE]) }
+}
+
 pub(super) fn is_erased(row: &ImageRow) -> bool {
     row[FLAGS] & 1 != 0
 }
@@ -126,9 +130,9 @@ pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders:
 /// Decodes a row, given the interned values that it refers to.
 pub(crate) fn decode(row: ImageRow, parties: &Parties, holders: Arc<HolderList>) -> ImageEntry {
     let (sender, several) = parties;
-    let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
+    let [index, _, _, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
     ImageEntry {
-        id: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
+        id: id_of(&row),
         fingerprint: Fingerprint { length, checksum },
         sender: sender.clone(),
         described: LogIndex(index.saturating_sub(described)),

@@ -81,21 +81,23 @@ impl State {
     /// Removes a received image from its inbox, and retains it if the inbox has a history. The image must have left the
     /// queue, and must not be dispatched.
     pub(crate) fn receive(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) {
-        if self.receive_unscheduled(place, freed) {
+        let record = self.inboxes.record_at(place).expect("the caller found an image");
+        if self.receive_unscheduled(place, record, freed) {
             self.schedule_trim(place.0);
         }
     }
 
     /// As `receive`, but returns true instead of calling `schedule_trim`.
-    fn receive_unscheduled(&mut self, place: InboxPlace, freed: &mut Vec<Freed>) -> bool {
-        let record = self.inboxes.record_at(place).expect("the caller found an image");
-        let is_damaged = self.images.is_damaged(record);
-        let is_retained = !is_damaged && self.retains(place.0) && !self.is_beyond_history(place.0, record);
-        if is_damaged {
+    fn receive_unscheduled(&mut self, place: InboxPlace, record: LogIndex, freed: &mut Vec<Freed>) -> bool {
+        let Some(length) = self.images.intact_length(record) else {
             // Its receiver got only a notice that it was lost or erased.
             self.inboxes.remember_deleted(place.0, record);
-        } else if is_retained {
-            self.history.insert(place, record, self.images.length_of(record), self.apply_context());
+            self.leave_inbox(place, freed);
+            return false;
+        };
+        let is_retained = self.retains(place.0) && !self.is_beyond_history(place.0, record, length);
+        if is_retained {
+            self.history.insert(place, record, length, self.apply_context());
         }
         self.vacate(place, is_retained, freed);
         is_retained
@@ -172,8 +174,8 @@ impl State {
         let Some(state) = self.inboxes.get(inbox).filter(|state| !state.is_pool()) else { return };
         let mut has_retained = false;
         for place in (state.acked.0 + 1..=seq.min(state.last).0).map(InboxSeq) {
-            self.inboxes.dequeue((inbox, place));
-            has_retained |= self.receive_unscheduled((inbox, place), freed);
+            let record = self.inboxes.dequeue((inbox, place));
+            has_retained |= self.receive_unscheduled((inbox, place), record, freed);
         }
         if has_retained {
             self.schedule_trim(inbox);

@@ -244,7 +244,7 @@ impl State {
     }
 
     /// Whether an image would be trimmed at once if an inbox retained it. Such an image must not evict others.
-    pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
+    pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex, length: u64) -> bool {
         if !ApplyRule::OversizedImagesSkipHistory.applies_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
             return false;
         }
@@ -253,7 +253,7 @@ impl State {
             None => self.default_limits().bytes.saturating_sub(BLOCK_BYTES as u64),
         };
         let has_expired = |keep_ms| self.waiting_since(inbox, record) + Duration::from_millis(keep_ms) <= self.log_time;
-        self.images.length_of(record) > bytes_max || self.inboxes.rules_of(inbox).keep_ms.is_some_and(has_expired)
+        length > bytes_max || self.inboxes.rules_of(inbox).keep_ms.is_some_and(has_expired)
     }
 
     pub(crate) fn trim_schedule(&self, inbox: InboxId) -> TrimSchedule {
