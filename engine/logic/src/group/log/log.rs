@@ -552,10 +552,12 @@ impl Storage for LogStore {
 
 /// Clones entries up to `max_size` bytes as raft counts them, at least one.
 fn clone_limited<'a>(entries: impl Iterator<Item = &'a Entry>, max_size: Option<u64>) -> Vec<Entry> {
+    /// The most that raft's measure adds to a payload: a tag and a number each for term, index and length.
+    const PROTOBUF_BYTES_MAX: u64 = 3 * 11;
     let bound = max_size.unwrap_or(u64::MAX);
     // The payload alone is less than raft's measure, so this takes at least enough; then raft's own measure decides.
     let mut payload = 0u64;
-    let mut taken: Vec<Entry> = Vec::new();
+    let mut taken: Vec<Entry> = Vec::with_capacity(entries.size_hint().0.min(1024));
     for entry in entries {
         if !taken.is_empty() && payload > bound {
             break;
@@ -563,6 +565,9 @@ fn clone_limited<'a>(entries: impl Iterator<Item = &'a Entry>, max_size: Option<
         payload += entry.data.len() as u64;
         taken.push(entry.clone());
     }
-    limit_size(&mut taken, max_size);
+    // Measuring an entry costs more than cloning it.
+    if payload + taken.len() as u64 * PROTOBUF_BYTES_MAX > bound {
+        limit_size(&mut taken, max_size);
+    }
     taken
 }
