@@ -33,7 +33,7 @@ use crate::io::events::{
 };
 use crate::io::lag::LagMeter;
 use crate::io::lanes::{Lanes, Suspicion};
-use crate::io::limits::REPORT_INTERVAL;
+use crate::io::limits::{REPORT_INTERVAL, YIELD_IMAGES_MIN};
 use crate::io::mutant::Mutant;
 use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
@@ -655,6 +655,10 @@ impl ShardStages {
                         let holders = holders.to_vec();
                         self.on_answer(cx, request, LeaderReply::Ready { index, holders, full: Vec::new(), timeline });
                     }
+                }
+                // The senders refill their windows while this core delivers.
+                if accepted.images.len() >= YIELD_IMAGES_MIN {
+                    cx.out.push(Effect::Yield);
                 }
             }
             PeerMessage::StoredBatch { objects, incarnation } => {

@@ -725,6 +725,7 @@ impl World {
             // Connections on which bytes arrive are spared, and an idle one loses nothing.
             Effect::Reconnect { node } => return self.replace_connections(at, node, |_, _| true),
             Effect::SmallPackets { node, is_small } => return self.set_small_packets(at, node, is_small),
+            Effect::Yield => return,
             Effect::TestPackets { node } => return self.test_packets(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
                 let credit_guard =

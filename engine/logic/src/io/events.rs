@@ -629,6 +629,9 @@ pub enum Effect {
         /// True for small packets.
         is_small: bool,
     },
+    /// A hint: others wait for the effects so far, and longer work follows. So the core handles its I/O before the next
+    /// input. It counts only as the last effect of a step.
+    Yield,
     /// Tests which packet sizes reach a node, on separate connections, to detect a path MTU black hole.
     TestPackets {
         /// The node.

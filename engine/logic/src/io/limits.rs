@@ -99,6 +99,9 @@ pub const BUNDLE_STORING_MAX: Duration = HEDGE_AFTER;
 /// Any bundle dissolves after this time, at its ingest and its holders. So every later timeout finds ordinary uploads.
 pub const BUNDLE_AGE_MAX: Duration = Duration::from_millis(400);
 const _: () = assert!(micros(BUNDLE_AGE_MAX) + micros(TICK) <= micros(REPORT_INTERVAL));
+/// When so many images are accepted together, their senders hear it before the core goes on (`Effect::Yield`). For
+/// fewer, the system calls would take longer than the work that they pass.
+pub const YIELD_IMAGES_MIN: usize = 12;
 /// Bytes of images that one client may have on their way through a core without being accepted.
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
 /// The time in which `UNACCEPTED_BYTES_MAX` of a client's abandoned bytes are forgotten.

@@ -71,6 +71,7 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             core.overflow.forget(node);
             core.peers.set_small_packets(node, is_small);
         }
+        Effect::Yield => {} // The shard's loop has seen it.
         Effect::TestPackets { node } => core.peers.probe_mtu(node),
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
         Effect::Overwrite { extents, reserve_bytes } => storage::overwrite(core, extents, reserve_bytes),

@@ -3,7 +3,8 @@
 //! ```text
 //! wait for an input -> step each, carry out the effects, take new inputs ... -> Turn -> carry out -> again
 //! ```
-//! A turn ends when no input is left, or after `TURN_TIME_MAX`. The executor then handles I/O before the next turn.
+//! A turn ends when no input is left, after `TURN_TIME_MAX`, or at `Effect::Yield`. The executor then handles I/O
+//! before the next turn.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -44,9 +45,9 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
             busy_since = core.clock.mono();
             continue;
         }
-        turn(core, shard, &mut taken, &mut effects, busy_since + TURN_TIME_MAX);
+        let yields = turn(core, shard, &mut taken, &mut effects, busy_since + TURN_TIME_MAX);
         let is_late = core.clock.mono() >= busy_since + TURN_TIME_MAX;
-        if is_late && !(taken.is_empty() && core.inputs.is_empty()) {
+        if (is_late || yields) && !(taken.is_empty() && core.inputs.is_empty()) {
             yield_to_io().await;
             busy_since = core.clock.mono();
         }
@@ -54,16 +55,17 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
 }
 
 /// Passes the waiting inputs to logic, and those that they cause at once, until `deadline`. Then lets logic send what
-/// it gathered.
+/// it gathered. Returns whether logic asked to yield.
 fn turn(
     core: &Rc<Core>,
     shard: &mut Shard,
     taken: &mut VecDeque<Input>,
     effects: &mut Vec<Effect>,
     deadline: Timestamp,
-) {
+) -> bool {
     core.buffers.collect_loans();
     let mut now = core.clock.now();
+    let mut yields = false;
     for count in 1.. {
         if taken.is_empty() {
             core.inputs.take(TURN_INPUTS_MAX, taken);
@@ -73,17 +75,20 @@ fn turn(
             now = core.clock.now();
         }
         shard.step(now, input.split_bundle(|whole, lengths| core.buffers.split(whole, lengths)), effects);
+        yields = matches!(effects.last(), Some(Effect::Yield));
+        let is_over = yields || now.mono >= deadline;
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
         // `deadline`.
-        if taken.is_empty() || now.mono >= deadline {
+        if taken.is_empty() || is_over {
             execute(core, effects);
         }
-        if now.mono >= deadline || core.shutdown.is_due() {
+        if is_over || core.shutdown.is_due() {
             break;
         }
     }
     shard.step(core.clock.now(), Input::Turn, effects);
     execute(core, effects);
+    yields
 }
 
 /// Waits until the disk works again, or the node must end.
