@@ -82,7 +82,7 @@ pub const CRC64_EMPTY: u64 = 0;
 /// Computes both checksums of bytes that arrive in pieces. Much cheaper than combining the checksums of small pieces.
 pub struct ChunkChecksums {
     crc32: crc32fast::Hasher,
-    crc64: u64,
+    crc64: Option<u64>,
 }
 
 impl Default for ChunkChecksums {
@@ -94,18 +94,23 @@ impl Default for ChunkChecksums {
 impl ChunkChecksums {
     /// The checksums of no bytes.
     pub fn new() -> ChunkChecksums {
-        ChunkChecksums { crc32: crc32fast::Hasher::new(), crc64: CRC64_EMPTY }
+        ChunkChecksums { crc32: crc32fast::Hasher::new(), crc64: Some(CRC64_EMPTY) }
+    }
+
+    /// As `new`, but the CRC-64 stays that of no bytes.
+    pub fn without_crc64() -> ChunkChecksums {
+        ChunkChecksums { crc64: None, ..ChunkChecksums::new() }
     }
 
     /// Adds the next piece.
     pub fn update(&mut self, piece: &[u8]) {
         self.crc32.update(piece);
-        self.crc64 = crc64_extend(self.crc64, piece);
+        self.crc64 = self.crc64.map(|head| crc64_extend(head, piece));
     }
 
     /// CRC-32 and CRC-64 of all pieces.
     pub fn finish(self) -> (u32, u64) {
-        (self.crc32.finalize(), self.crc64)
+        (self.crc32.finalize(), self.crc64.unwrap_or(CRC64_EMPTY))
     }
 }
 

@@ -17,7 +17,7 @@ use futures_lite::future::poll_once;
 use glommio::allocate_dma_buffer_global;
 use glommio::io::DmaBuffer;
 use proto::checksum::ChunkChecksums;
-use proto::frame::{BodyMismatch, BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
+use proto::frame::{BodyMismatch, BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
 use crate::credit::{CreditGuard, CreditMeter};
@@ -72,7 +72,7 @@ pub struct ReceivedBody<B> {
     pub length: u32,
     /// CRC-32 of the payload.
     pub crc32: u32,
-    /// CRC-64 of the payload.
+    /// CRC-64 of the payload. A bundle has none, since each of its images gets its own.
     pub crc64: u64,
     /// Keep it for as long as the bytes are kept: dropping it gives the credit back.
     pub credit: Option<CreditGuard>,
@@ -256,7 +256,8 @@ impl FrameReader {
         let payload = &mut body.buffer().as_mut()[CHUNK_HEADER_BYTES..][..length];
         payload[omitted..omitted + copied].copy_from_slice(&self.ahead[self.head..self.head + copied]);
         self.head += copied;
-        let mut sums = ChunkChecksums::new();
+        let is_bundle = matches!(header.kind(), FrameKind::RequestBundle | FrameKind::PeerStoreBundle);
+        let mut sums = if is_bundle { ChunkChecksums::without_crc64() } else { ChunkChecksums::new() };
         sums.update(&payload[..omitted + copied]);
         let mut is_slow = false;
         while body.filled < length {
