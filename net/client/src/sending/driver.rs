@@ -15,7 +15,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use proto::refusal::Refusal;
 use proto::timelines::TimelinePosition;
 
-use super::pending::{OutcomeSlot, Receipt};
+use super::pending::{OutcomeSlot, OutcomeWakeup, Receipt};
 use super::shared::SenderShared;
 use crate::connecting::actions::{ConnectionId, ConnectionInput, RequestKey, SessionAction, SessionFailure};
 use crate::connecting::driver::{ConnectionDriver, DriverInput};
@@ -82,12 +82,16 @@ impl SubmittedImage {
         Ok((buffer, found))
     }
 
-    fn end(mut self, outcome: Result<Receipt, SendError>) {
+    fn end(mut self, outcome: Result<Receipt, SendError>) -> OutcomeWakeup {
         match (self.starter.take(), outcome) {
-            (Some(starter), Err(error)) => _ = starter.send(Err(error)),
+            (Some(starter), Err(error)) => {
+                _ = starter.send(Err(error));
+                OutcomeWakeup::default()
+            }
             (starter, outcome) => {
-                self.slot.finish(outcome);
+                let wakeup = self.slot.finish(outcome);
                 _ = starter.map(|starter| starter.send(Ok(())));
+                wakeup
             }
         }
     }
@@ -118,6 +122,8 @@ pub(crate) struct SenderDriver {
     /// The memory of the last bundle's body. Fresh memory would cost a page fault for each small image.
     bundle_body: Vec<u8>,
     actions: Vec<SessionAction<SenderEvent>>,
+    /// Of images that were accepted together. A thread that woke at the first one would sleep again for each next one.
+    wakeups: Vec<OutcomeWakeup>,
     failure: Option<SessionFailure>,
     deadline_seconds: u64,
 }
@@ -139,6 +145,7 @@ impl SenderDriver {
             buffer: Vec::new(),
             bundle_body: Vec::new(),
             actions: Vec::new(),
+            wakeups: Vec::new(),
             failure: None,
             deadline_seconds,
         }
@@ -293,6 +300,9 @@ impl SenderDriver {
         // The unsent bytes of each image that failed.
         let mut unread: BTreeMap<RequestKey, u64> = BTreeMap::new();
         for action in actions.drain(..) {
+            if !matches!(action, SessionAction::Event(SenderEvent::Accepted { .. })) {
+                self.wakeups.clear(); // Other actions may wait for the network.
+            }
             match self.io.execute(action) {
                 None => {}
                 Some(SenderEvent::SendChunk { connection, key, image, offset, length }) => {
@@ -307,6 +317,7 @@ impl SenderDriver {
                 Some(event) => self.on_event(event).await,
             }
         }
+        self.wakeups.clear();
         self.actions = actions;
         for (&key, &unsent) in &unread {
             self.session.take(self.io.now(), SenderInput::Withdraw { key, unsent }, &mut self.actions);
@@ -456,9 +467,10 @@ impl SenderDriver {
         self.shared.release_slot();
         if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.cache_files.take(), &outcome) {
             let is_accepted = outcome.is_ok();
+            self.wakeups.clear();
             self.io.runtime.offload(true, move || repeat.settle(is_accepted)).await;
         }
-        image.end(outcome);
+        self.wakeups.push(image.end(outcome));
     }
 }
 

@@ -131,21 +131,32 @@ impl OutcomeSlot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The first outcome counts.
-    pub(crate) fn finish(&self, outcome: Result<Receipt, SendError>) {
+    /// Sets the outcome, unless there is one. Whoever waits for it wakes up when the result is dropped.
+    pub(crate) fn finish(self: &Arc<Self>, outcome: Result<Receipt, SendError>) -> OutcomeWakeup {
         let mut state = self.lock();
-        if !state.done {
-            state.done = true;
-            state.outcome = Some(outcome);
-            let waker = state.waker.take();
-            let has_thread = state.has_thread;
-            drop(state); // First, or whoever wakes up waits for the lock.
-            if has_thread {
-                self.changed.notify_all();
-            }
-            if let Some(waker) = waker {
-                waker.wake();
-            }
+        if state.done {
+            return OutcomeWakeup::default();
+        }
+        state.done = true;
+        state.outcome = Some(outcome);
+        OutcomeWakeup { thread: if state.has_thread { Some(self.clone()) } else { None }, task: state.waker.take() }
+    }
+}
+
+/// Wakes those who wait for an outcome, when it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct OutcomeWakeup {
+    thread: Option<Arc<OutcomeSlot>>,
+    task: Option<Waker>,
+}
+
+impl Drop for OutcomeWakeup {
+    fn drop(&mut self) {
+        if let Some(slot) = &self.thread {
+            slot.changed.notify_all();
+        }
+        if let Some(task) = self.task.take() {
+            task.wake();
         }
     }
 }
