@@ -132,7 +132,12 @@ fn at_least_one(field: &'static str, found: u64) -> Result<(), CheckError> {
     range(field, found, 1, u64::MAX)
 }
 
-fn distinct<T: Ord>(field: &'static str, items: impl Iterator<Item = T>) -> Result<(), CheckError> {
+fn distinct<T: Ord>(field: &'static str, items: impl Iterator<Item = T> + Clone) -> Result<(), CheckError> {
+    // Every record has a receiver and two or three holders. So few are compared without an allocation.
+    let is_repeated = |(position, item): (usize, T)| items.clone().take(position).any(|earlier| earlier == item);
+    if items.size_hint().1.is_some_and(|count| count <= 4) && !items.clone().enumerate().any(is_repeated) {
+        return Ok(());
+    }
     let mut sorted: Vec<(T, usize)> = items.enumerate().map(|(position, item)| (item, position)).collect();
     sorted.sort_unstable();
     match sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {

@@ -186,7 +186,11 @@ impl SendQueue {
             let mut queue = inner.queue.borrow_mut();
             let joins = |last: &QueuedFrames| last.body.is_none() && last.bytes.len() < PIECE_BYTES;
             if body.is_some() || !queue.back().is_some_and(joins) {
-                let bytes = inner.spare.borrow_mut().pop().unwrap_or_default();
+                let mut bytes = inner.spare.borrow_mut().pop().unwrap_or_default();
+                // After a full segment, the next one is likely to fill up, too. Growing would copy it several times.
+                if body.is_none() && queue.back().is_some_and(|last| last.bytes.len() >= PIECE_BYTES) {
+                    bytes.reserve(PIECE_BYTES + 2 * BODY_COPIED_BYTES_MAX);
+                }
                 queue.push_back(QueuedFrames { bytes, body: None, body_bytes: 0, frames: 0, written: 0 });
             }
             let entry = queue.back_mut().expect("one was pushed if there was none to join");

@@ -1,7 +1,7 @@
 //! The replies under way to the clients of one core: a send queue for each open connection.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use transport::{OutBody, SendQueue, SendQueueError};
 
@@ -13,7 +13,7 @@ use proto::frame::BodyPrefix;
 /// The client connections of one core that logic knows.
 #[derive(Default)]
 pub(crate) struct ClientReplies {
-    open: RefCell<HashMap<ConnId, SendQueue>>,
+    open: RefCell<BTreeMap<ConnId, SendQueue>>,
     throttled: RefCell<BTreeSet<ConnId>>, // not read from for a moment
     welcomed: RefCell<BTreeSet<ConnId>>,  // admitted by logic; no request yet
     encoder: RefCell<Encoder>,

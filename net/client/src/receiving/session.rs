@@ -207,8 +207,7 @@ impl InboxSession {
         self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
         self.grant_credit(actions);
         self.ask_end(now, actions);
-        let name = self.name.clone();
-        let event = self.connector.advance(now, Some(&name), actions);
+        let event = self.connector.advance(now, Some(&self.name), actions);
         self.on_connector_event(now, event, actions);
     }
 
