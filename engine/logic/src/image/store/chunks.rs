@@ -236,7 +236,8 @@ impl ChunkStore {
 
     /// Starts the waiting writes, and the file actions and overwrites that are due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        self.start_waiting(cx);
+        // Waiting for another turn would leave the drive idle while this core is busy.
+        while self.start_waiting(cx) && !self.waiting.is_empty() {}
         while let Some(step) = self.drives.take_action() {
             cx.out.push(match step {
                 FileAction::Create(file) => Effect::FileCreate { file, reserve_bytes: self.drives.reserve_bytes() },
@@ -395,7 +396,8 @@ impl ChunkStore {
         unplaceable.into_iter().map(|chunk| chunk.id).collect()
     }
 
-    fn start_waiting(&mut self, cx: &mut Context<'_>) {
+    /// Writes the large chunks, and the next small ones together. Returns whether all that it chose of those had space.
+    fn start_waiting(&mut self, cx: &mut Context<'_>) -> bool {
         let mut waiting = std::mem::take(&mut self.waiting);
         let mut small = Vec::new();
         let mut blocks = 0;
@@ -416,6 +418,7 @@ impl ChunkStore {
             }
             !is_next
         });
+        let chosen = small.len();
         // If there is no space for all of them in a row, there may be some for fewer.
         while !small.is_empty() && !self.start(cx, &small) {
             for chunk in small.split_off(small.len() / 2).into_iter().rev() {
@@ -423,6 +426,7 @@ impl ChunkStore {
             }
         }
         self.waiting = waiting;
+        chosen > 0 && small.len() == chosen
     }
 
     /// Writes chunks next to each other. Returns false if no open file has space.
