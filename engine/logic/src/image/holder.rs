@@ -849,19 +849,14 @@ impl HolderStage {
 
     /// Applies a claim. Returns false if that is left to the image's rows or its `StoredObject`.
     fn claim_bundled(&mut self, claim: Claim) -> bool {
-        match self.bundled.slot(ObjectId { image: claim.image, fingerprint: claim.fingerprint }) {
-            Some(slot)
-                if !claim.is_new_copy && !self.was_corrupt(claim.image) && self.chunks.drives.is_healthy(&slot) =>
-            {
-                self.bundled.remove(claim.image);
-                self.packed.insert(&slot, claim.index);
-                true
-            }
-            _ => {
-                self.unbundle(claim.image);
-                false
-            }
+        let object = ObjectId { image: claim.image, fingerprint: claim.fingerprint };
+        let is_plain = !claim.is_new_copy && !self.was_corrupt(claim.image);
+        let slot = self.bundled.take_slot_if(object, |slot| is_plain && self.chunks.drives.is_healthy(slot));
+        match slot {
+            Some(slot) => self.packed.insert(&slot, claim.index),
+            None => self.unbundle(claim.image),
         }
+        slot.is_some()
     }
 
     /// Ends the short way of an image, if it is on it.

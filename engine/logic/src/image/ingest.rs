@@ -243,10 +243,13 @@ impl IngestStage {
         {
             cx.lanes.on_advanced(holder.address, upload.started_at);
         }
-        for object in objects {
-            if !self.bundles.on_stored(cx, holder, *object) {
-                self.batcher.on_complete(holder, *object, cx.view.copies);
+        let mut left = objects;
+        while let Some(&first) = left.first() {
+            let bundled = self.bundles.on_stored(cx, holder, left);
+            if bundled == 0 {
+                self.batcher.on_complete(holder, first, cx.view.copies);
             }
+            left = &left[bundled.max(1)..];
         }
     }
 

@@ -8,6 +8,7 @@
 //! everything that handles all undecided objects.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use proto::ids::{CoreAddress, Fingerprint, ImageId, ObjectId};
 use proto::time::Timestamp;
@@ -71,9 +72,12 @@ impl BundledObjects {
         self.0.get(&object.image)?.slot.filter(|slot| slot.object == object)
     }
 
-    /// Forgets an image that has become a packed row.
-    pub fn remove(&mut self, image: ImageId) {
-        self.0.remove(&image);
+    /// Forgets an object that is whole and returns its slot, if that may become a packed row.
+    pub fn take_slot_if(&mut self, object: ObjectId, may_pack: impl FnOnce(&Slot) -> bool) -> Option<Slot> {
+        let Entry::Occupied(entry) = self.0.entry(object.image) else { return None };
+        let slot = entry.get().slot.filter(|slot| slot.object == object && may_pack(slot))?;
+        entry.remove();
+        Some(slot)
     }
 
     /// Takes an image off the short way, if it is on it.

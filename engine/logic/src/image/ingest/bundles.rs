@@ -92,22 +92,33 @@ impl Bundles {
         self.by_request.insert(first, bundle);
     }
 
-    /// Notes that a core has an image. Returns false if no bundle has that id.
-    pub fn on_stored(&mut self, cx: &mut Context<'_>, holder: Holder, object: ObjectId) -> bool {
-        let Some(request) = self.request_of(object.image) else { return false };
-        let (bundle, position) = self.find(request).expect("each image has its bundle");
+    /// Notes that a core has the first of these images, and the next ones as far as they follow it in its bundle.
+    /// Returns how many that are; 0 if no bundle has the first one's id.
+    pub fn on_stored(&mut self, cx: &mut Context<'_>, holder: Holder, objects: &[ObjectId]) -> usize {
+        let Some(request) = self.request_of(objects[0].image) else { return 0 };
+        let (bundle, first) = self.find(request).expect("each image has its bundle");
         let all = bundle.all();
+        let images = bundle.bundle.images.iter().enumerate().skip(first);
+        let is_next = |((position, image), object): &((usize, &BundledImage), &ObjectId)| {
+            image.object() == **object && !bundle.accepted.contains(*position)
+        };
+        let count = images.zip(objects).take_while(is_next).count();
         let replica = bundle.replicas.iter_mut().find(|replica| replica.address == holder.address);
-        let Some(replica) = replica.filter(|_| bundle.bundle.images[position].object() == object) else { return true };
+        // A report of other bytes, or from another core, counts for nothing.
+        let Some(replica) = replica.filter(|_| count > 0) else { return 1 };
         if replica.incarnation != holder.incarnation {
             replica.incarnation = holder.incarnation;
             replica.stored = Positions::default();
         }
-        if replica.stored.insert(position) && replica.stored == all {
+        let had_all = replica.stored == all;
+        for position in first..first + count {
+            replica.stored.insert(position);
+        }
+        if !had_all && replica.stored == all {
             cx.lanes.on_advanced(holder.address, bundle.started_at);
             self.is_due = true;
         }
-        true
+        count
     }
 
     /// Asks for the bundles that have their copies. Those of one connection keep their order, since the leader takes a
@@ -256,11 +267,8 @@ impl Positions {
         self.0 >> position & 1 == 1
     }
 
-    /// Returns whether it is new.
-    fn insert(&mut self, position: usize) -> bool {
-        let is_new = !self.contains(position);
+    fn insert(&mut self, position: usize) {
         self.0 |= 1 << position;
-        is_new
     }
 }
 

@@ -70,11 +70,14 @@ impl ChunkCache {
         caching: Caching,
         released: &mut Vec<BufId>,
     ) {
-        self.remove_one(object, offset, released);
         if caching == Caching::Never {
+            self.remove_one(object, offset, released);
             return released.push(body.buf);
         }
-        self.chunks.insert((object, offset), CachedChunk { age: self.next_age, body, caching });
+        if let Some(replaced) = self.chunks.insert((object, offset), CachedChunk { age: self.next_age, body, caching })
+        {
+            released.push(self.uncount(replaced));
+        }
         self.ages.insert(self.next_age, (object, offset, now));
         self.next_age += 1;
         self.count(&body);
