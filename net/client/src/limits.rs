@@ -87,6 +87,8 @@ pub(crate) const BUNDLE_UNDIVIDED_IMAGES_MAX: usize = 32;
 pub(crate) const BUNDLE_LINGER: Duration = Duration::from_millis(5);
 /// How long the successors of accepted images are awaited.
 pub(crate) const BUNDLE_REFILL: Duration = Duration::from_millis(1);
+/// An image up to this size need not wake a sender that awaits it. Larger ones may fill a bundle by their bytes.
+pub(crate) const QUIET_IMAGE_BYTES_MAX: u64 = 7 << 10;
 /// Sessions for idempotency keys that a sender opens at a time, unless its window is wider.
 pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.

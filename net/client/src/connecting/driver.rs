@@ -7,7 +7,7 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -107,7 +107,8 @@ impl<C: Send + 'static> ConnectionDriver<C> {
     pub(crate) fn command_sender(&mut self) -> io::Result<CommandSender<C>> {
         if self.runtime == Runtime::Threads {
             let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-            self.sender.wakeup = Some(Arc::new(Wakeup { event, is_armed: AtomicBool::new(false) }));
+            self.sender.wakeup =
+                Some(Arc::new(Wakeup { event, is_armed: AtomicBool::new(false), quiet: AtomicUsize::new(0) }));
         }
         Ok(self.sender.clone())
     }
@@ -128,6 +129,14 @@ impl<C: Send + 'static> ConnectionDriver<C> {
     /// Bytes of bodies received so far, whole or not.
     pub(crate) fn body_bytes(&self) -> u64 {
         self.body_bytes
+    }
+
+    /// So many commands of `send_quietly` will not wake a thread in `listen`, which must have a near `wake_at` then.
+    /// Each wake-up would take the CPU from another thread, only to find that a bundle is not full yet.
+    pub(crate) fn sleep_through(&self, commands: usize) {
+        if let Some(wakeup) = &self.sender.wakeup {
+            wakeup.quiet.swap(commands, Ordering::AcqRel);
+        }
     }
 
     /// The next message. Waits until `wake_at` (on the clock of `now`) or `until` at most.
@@ -374,6 +383,16 @@ impl<C> CommandSender<C> {
         self.post(DriverMessage::Command(command))
     }
 
+    /// As `send`, for a command that the driver may sleep through: see `ConnectionDriver::sleep_through`.
+    pub(crate) fn send_quietly(&self, command: C) -> bool {
+        let Some(wakeup) = &self.wakeup else { return self.send(command) };
+        let is_sent = self.sender.send(DriverMessage::Command(command)).is_ok();
+        if wakeup.quiet.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_err() {
+            wakeup.wake();
+        }
+        is_sent
+    }
+
     fn post(&self, messages: DriverMessage<C>) -> bool {
         let is_sent = self.sender.send(messages).is_ok();
         if let Some(wakeup) = &self.wakeup {
@@ -402,6 +421,8 @@ struct Wakeup {
     event: OwnedFd,
     /// Both sides swap it, so that the driver sees every command that did not wake it.
     is_armed: AtomicBool,
+    /// How many more quiet commands do not wake the driver. It swaps this for the same reason.
+    quiet: AtomicUsize,
 }
 
 impl Wakeup {
@@ -444,5 +465,19 @@ mod tests {
         }
         drop(io);
         assert!(!command_sender.send(3));
+    }
+
+    #[test]
+    fn driver_sleeps_only_through_the_quiet_commands_that_it_expects() {
+        let mut io = ConnectionDriver::new(Runtime::Threads, None);
+        let command_sender = io.command_sender().unwrap();
+        let has_rung = || rustix::io::read(&command_sender.wakeup.as_ref().unwrap().event, &mut [0; 8]).is_ok();
+        for last in [CommandSender::send_quietly, CommandSender::send] {
+            io.sleep_through(2);
+            assert!(futures_lite::future::block_on(io.listen(Some(Timestamp::ZERO), None)).is_none());
+            assert!(command_sender.send_quietly(1) && command_sender.send_quietly(2) && !has_rung());
+            assert!(last(&command_sender, 3) && has_rung());
+            assert_eq!(std::iter::from_fn(|| io.listen_now()).count(), 3);
+        }
     }
 }

@@ -45,6 +45,11 @@ pub(super) enum Departure {
     Bundle(usize),
     /// Not yet, unless further images come or earlier ones finish.
     LingerUntil(Timestamp),
+    /// As `LingerUntil`, while the successors of accepted images come. The bundle lacks so many.
+    Refill {
+        until: Timestamp,
+        lacking: usize,
+    },
 }
 
 /// The images that were accepted a moment ago, and have no successor yet.
@@ -92,7 +97,7 @@ pub(super) fn departure(
     // A worker's result follows its outputs alone.
     let expected = if first.input.is_none() { refill.expected(now).min(window_left).min(BUNDLE_IMAGES_MAX) } else { 0 };
     if !is_full && (1..expected).contains(&size.images) && expected >= BUNDLE_CONCURRENT_IMAGES_MIN && now < until {
-        Departure::LingerUntil(until.min(refill.until))
+        Departure::Refill { until: until.min(refill.until), lacking: expected.min(images_max) - size.images }
     } else if size.images == 0 || size.images + in_flight < BUNDLE_CONCURRENT_IMAGES_MIN {
         Departure::Alone
     } else if is_full || size.images >= in_flight.min(BUNDLE_IMAGES_MAX) || now >= until {

@@ -155,6 +155,7 @@ impl SenderDriver {
         self.step(SenderInput::Start).await;
         self.turn().await;
         while self.failure.is_none() {
+            self.io.sleep_through(self.session.images_expected());
             let mut next_input = self.io.listen(self.session.wake_at(), None).await;
             if next_input.is_none() {
                 self.step(SenderInput::Tick).await;

@@ -25,7 +25,7 @@ use crate::connecting::driver::{CommandSender, ConnectionDriver};
 use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::{ClientError, SendError};
-use crate::limits::CHOOSE_AGAIN;
+use crate::limits::{CHOOSE_AGAIN, QUIET_IMAGE_BYTES_MAX};
 use crate::sending::driver::{SenderCommand, SenderDriver, SubmittedImage};
 use crate::sending::events::{ImageJob, KeyedId, SenderSession, too_large};
 pub use crate::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
@@ -295,7 +295,12 @@ impl AsyncSender {
             ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
         let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
         let upload = SubmittedImage { image, begun: Instant::now(), slot: pending.slot.clone(), numbering, starter };
-        self.command(SenderCommand::Submit(job, Box::new(upload)))?;
+        let submit = SenderCommand::Submit(job, Box::new(upload));
+        if answer.is_some() || fingerprint.length > QUIET_IMAGE_BYTES_MAX {
+            self.command(submit)?;
+        } else if !self.commander.send_quietly(submit) {
+            return Err(self.shared.end_error().into());
+        }
         if let Some(answer) = answer {
             answer.await.map_err(|_| self.shared.end_error())??;
         }

@@ -89,6 +89,8 @@ pub struct SenderSession {
     takes_bundles: bool,
     /// Set while the first waiting image waits for others to join its bundle.
     linger_until: Option<Timestamp>,
+    /// While successors of accepted images are awaited: how many that bundle lacks.
+    lacking: usize,
     refill: Refill,
     /// Images accepted on this connection.
     accepted_here: u64,
@@ -150,6 +152,7 @@ impl SenderSession {
             image_bytes_max: u64::MAX,
             takes_bundles: false,
             linger_until: None,
+            lacking: 0,
             refill: Refill::default(),
             accepted_here: 0,
             accepted_at: Timestamp::ZERO,
@@ -219,6 +222,12 @@ impl SenderSession {
             SenderPhase::Idle | SenderPhase::Failed => None,
             _ => Some(self.tick_at.min(self.connector.wake_at()).min(self.linger_until.unwrap_or(Timestamp::MAX))),
         }
+    }
+
+    /// How many small images may be submitted before the session has something to do. If that is any, `wake_at` is at
+    /// most `BUNDLE_REFILL` away.
+    pub(crate) fn images_expected(&self) -> usize {
+        self.lacking.saturating_sub(1)
     }
 
     /// Largest image that the cluster accepts; `u64::MAX` until a node has told it.
@@ -729,6 +738,7 @@ impl SenderSession {
     /// Sends what credit and window allow: the oldest image first, then new ones.
     fn pump(&mut self, now: Timestamp, may_begin: bool, actions: &mut Actions) {
         self.linger_until = None;
+        self.lacking = 0;
         let (Some(connection), Some(session)) = (self.connector.up().map(|up| up.connection), self.session()) else {
             return;
         };
@@ -780,6 +790,11 @@ impl SenderSession {
             Departure::Bundle(count) => self.begin_bundle(now, connection, session, count, actions),
             Departure::LingerUntil(until) => {
                 self.linger_until = Some(until);
+                false
+            }
+            Departure::Refill { until, lacking } => {
+                self.linger_until = Some(until);
+                self.lacking = lacking;
                 false
             }
         }
