@@ -463,3 +463,20 @@ fn image_of_a_later_bundle_does_not_fill_the_gap_in_a_write() {
     });
     assert_eq!(buffers, Some(vec![BufId(3); 15]));
 }
+
+#[test]
+fn one_turn_starts_as_many_writes_as_have_ended() {
+    let mut core = with_space();
+    for buf in 1..=5 {
+        core.store_bundle(buf, &[64 << 10; 15], 0);
+    }
+    let take_writes = |core: &mut Core| {
+        let ticket = |effect| if let Effect::ChunkWrite { ticket, .. } = effect { Some(ticket) } else { None };
+        Vec::from_iter(core.effects.drain(..).filter_map(ticket))
+    };
+    for ticket in take_writes(&mut core) {
+        core.shard.step(core.now, Input::ChunkWritten { ticket }, &mut core.effects);
+    }
+    core.shard.step(core.now, Input::Turn, &mut core.effects);
+    assert_eq!(take_writes(&mut core).len(), 2);
+}
