@@ -146,6 +146,16 @@ fn a_command_that_is_repeated_with_its_key_sends_each_image_once() {
 }
 
 #[test]
+fn reason_of_several_refusals_is_given_once() {
+    let cluster = with_gallery();
+    let images = ["a", "b", "c"].map(|name| cluster.folder().join(name).to_str().unwrap().to_owned());
+    images.iter().for_each(|image| fs::write(image, "small").unwrap());
+    let ran = helio(&cluster.address(1).client, &["send", &images[0], &images[1], &images[2], "--to", "galery"]);
+    let counts = ["is not registered", "for the same reason"].map(|part| ran.stderr.matches(part).count());
+    assert_eq!((ran.code, counts), (3, [1, 2]), "{ran:?}");
+}
+
+#[test]
 fn an_image_that_was_refused_never_arrives() {
     let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();

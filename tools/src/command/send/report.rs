@@ -30,7 +30,7 @@ pub struct SendReport<'a> {
     accepted_bytes: u64,
     failed: usize,
     first: Option<Cause>,
-    /// The reason of the last failure, without its numbers.
+    /// The reason of the last failure.
     last_reason: String,
 }
 
@@ -105,7 +105,7 @@ impl SendReport<'_> {
         self.first.get_or_insert(failure.cause);
         self.is_unreachable |= failure.cause == Cause::Unreachable;
         self.skipped(subject, failure);
-        self.last_reason = without_numbers(&failure.text);
+        self.last_reason.clone_from(&failure.text);
     }
 
     /// As `failed`, without counting it.
@@ -114,7 +114,12 @@ impl SendReport<'_> {
             let code = failure.cause as u8;
             say!("{}", with_name(json!({ "accepted": false, "error": failure.text, "exit_code": code}), subject));
         }
-        if failure.cause == Cause::NoSpace && without_numbers(&failure.text) == self.last_reason {
+        let is_repeated = match failure.cause {
+            Cause::NoSpace => without_numbers(&failure.text) == without_numbers(&self.last_reason),
+            Cause::Refused => failure.text == self.last_reason,
+            _ => false,
+        };
+        if is_repeated {
             return self.warn(subject, "not accepted, for the same reason");
         }
         // The text may begin with the image's name or path already.
