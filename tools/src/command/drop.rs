@@ -125,9 +125,20 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
         say!("{}", json!({ "name": name, "images": images, "bytes": bytes, "upto": upto.0, "retained": retained }));
     } else {
         say!("{name}: {} deleted, up to place {upto}", amount(images, bytes));
+        note_erased(&mut client, &inbox);
         note_retained(name, retained);
     }
     Ok(())
+}
+
+/// Says how many of the deleted images were only the places of erased ones.
+fn note_erased(client: &mut Client, before: &InboxStatus) {
+    if before.erased > 0
+        && let Ok(after) = client.inbox(&before.name)
+        && after.erased < before.erased
+    {
+        note!("{}: that includes {} erased before.", before.name, counted(before.erased - after.erased, "image"));
+    }
 }
 
 /// Fails unless the key may take images out of the inbox. The cluster would say so only when there is one to delete.

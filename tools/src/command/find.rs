@@ -127,13 +127,18 @@ fn list(source: &mut dyn SearchSource, arguments: &FindArguments) -> Result<(), 
     let head = &HEAD[skipped..];
     let mut table = Table::new(head);
     let mut images = 0;
+    let mut erased = 0;
     let mut bytes = 0;
     while Some(images) != arguments.limit
         && !is_output_closed()
         && let Some(image) = source.next()?
     {
         images += 1;
-        bytes += image.fingerprint.length;
+        if image.is_erased {
+            erased += 1;
+        } else {
+            bytes += image.fingerprint.length;
+        }
         if arguments.json {
             for at in &image.receivers {
                 say!("{}", json_of(source, &image, at));
@@ -151,7 +156,9 @@ fn list(source: &mut dyn SearchSource, arguments: &FindArguments) -> Result<(), 
         say!("{}", table.render());
     }
     if !arguments.json {
-        say!("{} found, {}", counted(images, "image"), counted(bytes, "byte"));
+        let more =
+            if erased > 0 { format!(", and the {} of erased ones", counted(erased, "place")) } else { String::new() };
+        say!("{} found, {}{more}", counted(images - erased, "image"), counted(bytes, "byte"));
     }
     Ok(())
 }

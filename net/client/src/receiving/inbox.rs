@@ -11,6 +11,7 @@ use futures_lite::future::block_on;
 use heliograph_macros::blocking;
 use proto::client::{ClientReply, ImageHead};
 use proto::description::Details;
+use proto::history::ERASED_TYPE;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::limits::IMAGE_BYTES_MAX_DEFAULT;
 use seal::{Inside, Keys, OpenError};
@@ -533,7 +534,10 @@ impl AsyncInbox {
                 target.finished = Some(*writing.head);
             }
             (InboxEvent::Damaged { head }, Some(target)) => {
-                tracing::warn!(image = %head.image, seq = %head.seq, "this image was erased, or no node has its bytes");
+                // An erasure is somebody's order, and no fault.
+                if head.details.content_type() != Some(ERASED_TYPE) {
+                    tracing::warn!(image = %head.image, seq = %head.seq, "no node has the bytes of this image any more");
+                }
                 target.sink.damaged(&head).map_err(|error| (head.seq, error))?;
                 target.finished = Some(*head);
             }

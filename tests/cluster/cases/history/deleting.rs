@@ -88,6 +88,16 @@ fn erasing_needs_consent_reaches_every_forward_and_names_what_remains() {
 }
 
 #[test]
+fn places_of_erased_images_count_as_neither_found_nor_lost() {
+    let user = User::new();
+    user.helio("send a b c a b --to gallery; helio erase gallery 2 --yes; helio erase gallery 4 --yes").ok();
+    user.hears("find gallery", &["3 images found", "the 2 places of erased ones"]);
+    user.hears("drop gallery 2 --yes", &["2 images", "that includes 1 image erased before"]);
+    let received = user.helio("inbox gallery --out gallery --wait 0").ok();
+    assert!(received.stdout.contains("was erased") && !received.stderr.contains("WARN"), "{received:?}");
+}
+
+#[test]
 fn erasing_by_filter_names_crops_or_takes_them_and_the_trail_has_the_order() {
     let user = User::new();
     user.helio("register crops; helio send a b --label customer=acme --to pool,gallery; helio send c --to pool").ok();
