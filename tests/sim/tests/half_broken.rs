@@ -1,7 +1,8 @@
 //! Overload, and faults of the network that never end.
 
-use sim::scenario::Run;
+use sim::scenario::{Run, RunLimits};
 use sim::schedules::half_broken::Defect;
+use sim::shrink::try_run;
 use sim::world::WorldPlan;
 
 fn run(seed: u64) -> Run {
@@ -31,6 +32,15 @@ fn node_that_starts_behind_a_slow_port_is_avoided() {
 #[test]
 fn node_whose_slow_port_first_raises_the_round_trip_is_avoided() {
     at_follower_and_leader(Defect::SlowAfterDelay);
+}
+
+/// With this seed, the slow leader refuses an image in mid-upload, and is marked while its sender reconnects.
+#[test]
+fn interrupted_upload_does_not_return_to_a_slow_node() {
+    let all = RunLimits { unequal: true, volumes: true, pools: true, visitors: true, ..RunLimits::FULL };
+    if let Err(failure) = try_run(10_810_288, RunLimits { history: true, bundles: true, ..all }) {
+        panic!("{}", failure.text);
+    }
 }
 
 #[test]

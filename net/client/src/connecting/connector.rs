@@ -550,7 +550,7 @@ impl NodeConnector {
         self.timeouts.on_connected(now);
         if let Some((there, core)) = self.interrupted_upload.take().filter(|(there, _)| *there != address) {
             self.close(actions);
-            self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::None));
+            self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::Due));
             self.state = ConnectorState::Down { retry_at: now };
             return ConnectorEvent::Nothing;
         }
@@ -583,7 +583,7 @@ impl NodeConnector {
         ConnectorEvent::Established(welcome)
     }
 
-    /// Handles a reply during the readiness check of a failback.
+    /// Handles a reply during the readiness check of a node to which the connection returns.
     fn on_checked<E>(
         &mut self,
         now: Timestamp,
@@ -604,6 +604,7 @@ impl NodeConnector {
                 ConnectorEvent::Nothing
             }
             _ => {
+                self.interrupted_upload = None;
                 self.fail_over(now, actions);
                 ConnectorEvent::Nothing
             }
@@ -827,7 +828,9 @@ impl NodeConnector {
         {
             let address = up.address.clone();
             let core = up.core;
-            self.next_attempt = Some((address.clone(), CoreSelector::Core(core), ReadinessCheck::None));
+            // The node may be why the upload was slow, and it keeps whoever connects after it was marked as slow.
+            let check = if self.has_other(now) { ReadinessCheck::Due } else { ReadinessCheck::None };
+            self.next_attempt = Some((address.clone(), CoreSelector::Core(core), check));
             self.interrupted_upload = Some((address, core));
         }
         if let Some(address) = self.address() {
