@@ -464,6 +464,24 @@ pub enum ClientRequest {
         /// CRC-32 of the body.
         crc32: u32,
     },
+    /// Has this core measure a part of its machine. Answered by `SelfTested`.
+    #[wire(kind = 0x0132)]
+    SelfTest {
+        /// Echoed in the reply.
+        request: RequestId,
+        #[wire(parts(part, peer))]
+        part: crate::selftest::SelfTestPart,
+        /// At most `SELF_TEST_MS_MAX`.
+        duration_ms: u32,
+    },
+    /// Bytes by which a node measures the path to this one; the body of the frame. `Done` says that they have arrived.
+    #[wire(kind = 0x0133, body)]
+    Filler {
+        /// Echoed in the reply.
+        request: RequestId,
+        /// CRC-32 of the body.
+        crc32: u32,
+    },
     /// Sets the least rate at which each node fetches new copies and repairs. Answered by `Done`.
     #[wire(kind = 0x012d)]
     RepairRate {
@@ -938,6 +956,13 @@ pub enum ClientReply {
         /// Images that have lost all holders, but are not marked as damaged yet: a new copy may have been made in time.
         /// On the first page of stranded ones: the copies that the core still tries to repair.
         unconfirmed: u64,
+    },
+    /// Answers `SelfTest`.
+    #[wire(kind = 0x022b)]
+    SelfTested {
+        /// From the request.
+        request: RequestId,
+        speeds: Box<crate::selftest::Speeds>,
     },
     /// Answers `Activity`.
     #[wire(kind = 0x0228)]

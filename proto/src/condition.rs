@@ -6,6 +6,7 @@ use crate::capacity::MemoryUsage;
 use crate::copies::HolderSet;
 use crate::discards::Discards;
 use crate::ids::NodeId;
+use crate::load::NodeLoad;
 use crate::refusal::Refusal;
 
 /// Items of `NodeCondition::shortages`, and of `NodeCondition::missing_files`.
@@ -88,6 +89,8 @@ pub struct NodeCondition {
     pub is_catching_up: bool,
     /// Its clock, in milliseconds since 1970; 0 if it does not say.
     pub wall_ms: u64,
+    /// How busy it is; `None` from a node that does not measure that.
+    pub load: Option<Box<NodeLoad>>,
 }
 
 /// What is left to repair, and how fast that goes.

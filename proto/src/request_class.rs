@@ -110,7 +110,9 @@ impl ClientRequest {
             Self::Missing { request, is_stranded, .. } => {
                 (Some(request), if *is_stranded { Local } else { Query(Committed) }, Right::Administer)
             }
-            Self::TakeBack { request, .. } => (Some(request), Transfer, Right::Administer),
+            Self::TakeBack { request, .. } | Self::SelfTest { request, .. } | Self::Filler { request, .. } => {
+                (Some(request), Transfer, Right::Administer)
+            }
             // Core 0 answers these with what the key may see.
             Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLeader), Right::Any),
             Self::Inboxes { request, .. } | Self::Received { request, .. } => {

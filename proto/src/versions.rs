@@ -16,6 +16,8 @@ impl Version {
     /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves. A member that
     /// was down then may still be recorded with an older version.
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
+    /// Nodes measure their drives, cores and paths on request.
+    pub const SELF_TEST: Version = Version(14);
     /// Routes ignore the letter case of labels.
     pub const CASELESS_ROUTES: Version = Version(14);
     /// Images are forwarded out of an outbox.

@@ -12,14 +12,15 @@ use flatbuffers::{
 use crate::check::CheckError;
 use crate::description::DetailsError;
 use crate::frame::{FrameHeader, FrameKind};
-use crate::limits::NODES_MAX;
+use crate::limits::{CORES_MAX, DRIVES_MAX, NODES_MAX};
+use crate::load::PEER_LOADS_MAX;
 use crate::refusal::Refusal;
 
 /// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is
 /// allowed.
 const TABLE_DEPTH_MAX: usize = 7;
-/// The message with the most tables is a ring: one for each member.
-const TABLES_MAX: usize = NODES_MAX + 8;
+/// The message with the most tables is a status: one for each member, and two for each core, drive and path.
+const TABLES_MAX: usize = NODES_MAX + 8 + 2 * (CORES_MAX + DRIVES_MAX + PEER_LOADS_MAX + 2);
 
 /// A table of any type.
 pub(crate) type Root = Offset<UnionWIPOffset>;

@@ -299,7 +299,7 @@ fn written_file(path: &Path) -> io::Result<File> {
 }
 
 #[allow(unsafe_code)]
-fn write_durable(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+pub(crate) fn write_durable(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     let slice = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
     let offset = libc::off_t::try_from(offset).map_err(io::Error::other)?;
     // SAFETY: `slice` describes `bytes`, which outlives the call and is only read by it; the descriptor is open.
@@ -341,7 +341,7 @@ fn timed_transfers(
 }
 
 /// Zeroed memory, aligned for O_DIRECT.
-struct AlignedBytes {
+pub(crate) struct AlignedBytes {
     blocks: Vec<AlignedBlock>,
 }
 
@@ -350,19 +350,19 @@ struct AlignedBytes {
 struct AlignedBlock([u8; BLOCK_BYTES]);
 
 impl AlignedBytes {
-    fn new(bytes: usize) -> AlignedBytes {
+    pub(crate) fn new(bytes: usize) -> AlignedBytes {
         assert!(bytes.is_multiple_of(BLOCK_BYTES), "{bytes} bytes are not whole blocks");
         AlignedBytes { blocks: vec![AlignedBlock([0; BLOCK_BYTES]); bytes / BLOCK_BYTES] }
     }
 
     #[allow(unsafe_code)]
-    fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         // SAFETY: a block is exactly its bytes (as large as its alignment, so without padding), and all are set.
         unsafe { std::slice::from_raw_parts(self.blocks.as_ptr().cast(), self.blocks.len() * BLOCK_BYTES) }
     }
 
     #[allow(unsafe_code)]
-    fn bytes_mut(&mut self) -> &mut [u8] {
+    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
         // SAFETY: as above, and `self` is borrowed for writing.
         unsafe { std::slice::from_raw_parts_mut(self.blocks.as_mut_ptr().cast(), self.blocks.len() * BLOCK_BYTES) }
     }

@@ -21,6 +21,7 @@ pub mod chunk_scan;
 pub mod descriptors;
 pub mod dir;
 mod direct_io;
+pub mod drive_speed;
 pub mod drives;
 pub mod error;
 pub mod file_reads;

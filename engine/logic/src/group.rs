@@ -174,6 +174,11 @@ impl Group {
         self.running().map(|running| &running.manager)
     }
 
+    /// The latest round trips to the nodes that this one pings.
+    pub fn round_trips(&self) -> Vec<(NodeId, std::time::Duration)> {
+        self.running().map(|running| running.reachability.round_trips()).unwrap_or_default()
+    }
+
     /// The replicated state, once there is any.
     pub fn state(&self) -> Option<&State> {
         self.running().map(|running| &running.state).filter(|state| !state.ring().members().is_empty())

@@ -35,6 +35,7 @@ use crate::io::lag::LagMeter;
 use crate::io::lanes::{Lanes, Suspicion};
 use crate::io::limits::{REPORT_INTERVAL, YIELD_IMAGES_MIN};
 use crate::io::mutant::Mutant;
+use crate::io::queues::QueueSample;
 use crate::io::replies::Rejection;
 use crate::io::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
 use crate::io::start::{
@@ -158,6 +159,21 @@ impl Shard {
     /// The leader that this core knows; node 0 if none.
     pub fn leader(&self) -> NodeId {
         self.view.leader
+    }
+
+    /// What this core has done since its start.
+    pub fn counts(&self) -> &NodeCounters {
+        &self.counts
+    }
+
+    /// Where images wait now.
+    pub fn queues(&self) -> QueueSample {
+        let mut sample = QueueSample { receivers: self.stages.delivery.sample(), ..self.stages.ingest.sample() };
+        if let Some(group) = &self.stages.group {
+            sample.backlog = group.state().map(|state| state.images().waiting());
+            sample.round_trips = group.round_trips();
+        }
+        sample
     }
 
     /// What this core holds. For the simulator, which checks every bound.
@@ -500,6 +516,14 @@ impl ShardStages {
                         cx.fail(conn, request, refusal, &text);
                     }
                 }
+            }
+            ClientRequest::SelfTest { request, part, duration_ms } => {
+                let duration = Duration::from_millis(duration_ms.into());
+                cx.out.push(Effect::SelfTest { conn, request, caller: self.clients.caller(conn), part, duration });
+            }
+            ClientRequest::Filler { request, .. } => {
+                cx.release(body.expect("the shell gives a filler its body").buf);
+                cx.reply(conn, ClientReply::Done { request, index: LogIndex(0) });
             }
             ClientRequest::CountRefusals { refusal, times } => {
                 self.clients.refusals.add(cx.now.mono, refusal, times.into())

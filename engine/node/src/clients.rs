@@ -158,6 +158,7 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let upload = UploadBuffers::new(&core, conn, caller, share, &send_queue);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
     let registered = RegisteredClient::new(&core, conn, &send_queue, assignment);
+    let _metered = core.meter.add_client(conn, connection.raw(), reader.gauge());
     let proxyable = match forwarded {
         None => Some(ProxyClient { stream: connection.raw(), caller, version }),
         Some(_) => None,
@@ -267,6 +268,9 @@ async fn read(
             send_queue.close();
             return future::pending().await;
         }
+        if matches!(message, ClientRequest::Begin(_) | ClientRequest::Bundle(_)) {
+            core.meter.on_arrival(conn);
+        }
         if let ClientRequest::Peek { .. } = &message {
             // One chunk at a time, so that a client which does not read cannot fill the memory.
             send_queue.drained_below(1).await;
@@ -301,7 +305,13 @@ async fn decode_request(
         (ClientRequest::Hello { .. }, _) => {
             return Err(Violation { refusal: Refusal::NotMember, text: "a second hello".to_owned() });
         }
-        (ClientRequest::Chunk(_) | ClientRequest::Bundle(_) | ClientRequest::TakeBack { .. }, Some(mut body)) => {
+        (
+            ClientRequest::Chunk(_)
+            | ClientRequest::Bundle(_)
+            | ClientRequest::TakeBack { .. }
+            | ClientRequest::Filler { .. },
+            Some(mut body),
+        ) => {
             upload.on_complete(&mut body.buffer).await;
             let ReceivedBody { buffer: ClientBuffer { chunk, share }, length, crc32, crc64, credit } = body;
             Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, SenderCredit { credit, share }))

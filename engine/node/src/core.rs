@@ -14,6 +14,8 @@ pub(crate) mod file_creations;
 pub(crate) mod forwarded_identity;
 pub(crate) mod inputs;
 pub(crate) mod membership;
+pub(crate) mod meter;
+pub(crate) mod node_meter;
 pub(crate) mod overflow;
 pub(crate) mod queue;
 pub(crate) mod read_faults;
@@ -55,6 +57,7 @@ use self::file_creations::FileCreations;
 use self::forwarded_identity::ForwardedIdentity;
 use self::inputs::InputQueue;
 use self::membership::CoreMembership;
+use self::meter::CoreMeter;
 use self::overflow::OverflowQueues;
 use self::queue::TaskQueue;
 use self::read_faults::ReadFaults;
@@ -121,6 +124,13 @@ pub(crate) enum SnapshotChange {
     Ballast { bytes: u64 },
 }
 
+/// What the self-test must know of the node, and whether this core runs one.
+pub(crate) struct SelfTestSettings {
+    pub(crate) reserve_bytes: u64,
+    pub(crate) drives_only: bool,
+    pub(crate) is_running: Cell<bool>,
+}
+
 /// The parts of one core, which all its tasks share.
 pub(crate) struct Core {
     pub(crate) me: CoreAddress,
@@ -131,6 +141,8 @@ pub(crate) struct Core {
     pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
     pub(crate) discarded: DiscardCounter,
+    pub(crate) meter: CoreMeter,
+    pub(crate) self_tests: SelfTestSettings,
     pub(crate) shutdown: NodeShutdown,
     pub(crate) inputs: Rc<InputQueue>,
     pub(crate) buffers: Buffers,

@@ -6,6 +6,7 @@
 use std::fs;
 use std::io;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use disk::machine::{MachineIssue, Severity};
 use rustix::io::Errno;
@@ -78,9 +79,12 @@ pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
 
 /// Offers the CPU of a polling loop to other threads, again and again. The kernel finishes a durable write in a worker
 /// on the CPU that began it, and that worker would otherwise wait for the scheduler's next tick: 4 ms for each write.
-pub(crate) async fn yield_cpu() {
+/// `on_poll` learns how long the other tasks took each time.
+pub(crate) async fn yield_cpu(on_poll: impl Fn(Duration)) {
     loop {
+        let began = Instant::now();
         yield_to_io().await;
+        on_poll(began.elapsed());
         thread::yield_now();
     }
 }

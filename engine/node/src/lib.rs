@@ -10,6 +10,7 @@
 //! setup      checks a start, and finds the cluster that a node joins
 //! recovery   reads a data directory, also for `helio log`
 //! peers      connections of other nodes, and the route of a message
+//! selftest   measures drives, cores and paths for an administrator
 //! clients    connections of clients
 //! relays     sends images to other clusters
 //! storage    carries out disk operations
@@ -34,6 +35,7 @@ mod peers;
 mod recovery;
 mod relays;
 mod run;
+mod selftest;
 mod setup;
 mod stop;
 mod storage;

@@ -120,6 +120,14 @@ pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);
 pub const SUM_PIECE_BYTES: usize = 256 << 10;
 /// Blocks of small chunks that are read with one request. They are copied and summed without a pause.
 pub const READ_RUN_BLOCKS: u32 = 128;
+/// Time between two readings of a node's load.
+pub const LOAD_INTERVAL: Duration = Duration::from_millis(500);
+/// The recent load covers this many intervals.
+pub const RECENT_LOAD_INTERVALS: usize = 10;
+/// The time in which a busy sender replaces an accepted image, apart from the round trip.
+pub const PROMPT_ARRIVAL: Duration = Duration::from_millis(3);
+/// A poll of a polling core that takes this long has found work.
+pub const BUSY_POLL: Duration = Duration::from_micros(30);
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);
 const _: () = assert!(CLIENT_BUFFER_BYTES >= UPLOAD_CREDIT_BYTES + DMA_BUFFER_BYTES as u64);
 const _: () = assert!(LANE_BUFFER_BYTES > LANE_CREDIT_BYTES);

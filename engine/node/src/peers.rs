@@ -99,6 +99,8 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
         Lane::Store => incoming.with_keepalive(move || inputs.push(Input::StoreBacklogMoving { from: at })),
         Lane::Fetch => incoming.with_keepalive(move || inputs.push(Input::PeerKeepalive { at, lane: Lane::Fetch })),
     };
+    let _metered =
+        (hello.lane != Lane::Control).then(|| core.meter.add_peer(incoming.number(), at.node, incoming.gauge()));
     let serving = async {
         let (end, stats) = incoming.run(pool, async |message| on_message(&core, message, only_bootstrap).await).await;
         if let ConnectionEnd::Read(error) = &end

@@ -35,6 +35,7 @@ use crate::clients::handover::Handover;
 use crate::config::{FlushChoice, NodeConfig, NodeSizes, resolve};
 use crate::core::clock::CoreClock;
 use crate::core::file_creations::FileCreations;
+use crate::core::node_meter::NodeMeter;
 use crate::core::read_faults::ReadFaults;
 use crate::core::shares::ConnectionCounts;
 use crate::core::shutdown::NodeShutdown;
@@ -305,6 +306,7 @@ fn start_cores(
     // Only now, since it changes the times by which a copy is detected.
     disk::allocation::allocate_log(dir.view());
     let read_faults = ReadFaults::default();
+    let meter = NodeMeter::new(cores, dir.view());
     let new_files = FileCreations::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
     let client_counts = ConnectionCounts::new(connections_per_client(config, connections.clients));
@@ -337,6 +339,7 @@ fn start_cores(
             writes: writes.clone(),
             new_files: new_files.clone(),
             read_faults: read_faults.clone(),
+            meter: meter.clone(),
             shutdown: shutdown.clone(),
             mesh: endpoint,
             boot_id,

@@ -22,6 +22,7 @@ use proto::limits::SECTOR_BYTES;
 
 use crate::core::buffers::BufferPurpose;
 use crate::core::file_creations::FileCreation;
+use crate::core::meter::DiskWork;
 use crate::core::{Core, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL};
 
@@ -45,6 +46,7 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
         let drive = &own.drives[&id];
         let _write = own.writes.begin(id);
         let _operation = drive.writing.begin();
+        let _metered = own.meter.begin(DiskWork::Write(id, extent.blocks));
         match own.chunks.write(extent, parts).await {
             // A failed flush for another write may have lost this one.
             Ok(()) if own.writes.is_retired(id) => {}
@@ -201,6 +203,7 @@ pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<Segme
     let own = core.clone();
     core.spawn_operation("log flush", async move {
         let _write = own.writes.begin(DriveId(0));
+        let _metered = own.meter.begin(DiskWork::LogFlush);
         match own.group_files().log.flush_and_drop(writes, drop_from).await {
             Ok(()) => own.inputs.push(Input::LogFlushed { ticket }),
             Err(error) => fatal(&own, "make the log durable", &error),

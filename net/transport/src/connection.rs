@@ -73,9 +73,9 @@ impl TcpConnection {
         &self.stream
     }
 
-    /// From now on, what new readers receive counts as coming from another node.
-    pub(crate) fn mark_from_node(&mut self) {
-        self.stream.is_from_node = true;
+    /// From now on, its bytes and those of new readers count as traffic with another node.
+    pub(crate) fn mark_as_peer(&mut self) {
+        self.stream.is_peer = true;
     }
 
     /// Counts this connection against a listener's limit.

@@ -153,7 +153,8 @@ pub(crate) async fn open(
     expected: Option<&ExpectedPeer>,
     packets: PacketSize,
 ) -> Result<DialedConnection, DialError> {
-    let connection = connect_with(address, CONNECT_TIMEOUT, expected, packets).await?;
+    let mut connection = connect_with(address, CONNECT_TIMEOUT, expected, packets).await?;
+    connection.mark_as_peer();
     let address = connection.peer();
     let mut reader = connection.reader(FrameLimits::HANDSHAKE);
     let mut bytes = Vec::new();

@@ -20,6 +20,7 @@ use crate::limits::SendQueueLimits;
 use crate::listener::AcceptedConnection;
 use crate::reader::{BufferSource, FrameReader, ReadError, ReadStats, ReceivedBody};
 use crate::send_queue::SendQueue;
+use crate::timed_reader::ReaderGauge;
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +76,7 @@ impl IncomingPeer {
         let number = accepted.number;
         let hello = decode_peer_hello(&accepted.header, &accepted.meta)?;
         let mut connection = accepted.into_connection()?;
-        connection.mark_from_node();
+        connection.mark_as_peer();
         let answer = check(&hello);
         let mut bytes = Vec::new();
         encode_peer_welcome(&mut Encoder::new(), &answer, &mut bytes);
@@ -117,6 +118,11 @@ impl IncomingPeer {
             on_keepalive();
         });
         IncomingPeer { reader, ..self }
+    }
+
+    /// See `FrameReader::gauge`.
+    pub fn gauge(&self) -> ReaderGauge {
+        self.reader.gauge()
     }
 
     /// Body bytes received and not yet freed.

@@ -49,6 +49,7 @@ pub use reader::{BufferSource, FrameReader, FreshBuffers, ReadError, ReadStats, 
 pub use send_queue::{OutBody, SendQueue, SendQueueError};
 pub use socket_pairs::{PairAcceptor, PairDialer};
 pub use tasks::{Notify, TaskSet, catch_panic, with_timeout, yield_to_io};
+pub use timed_reader::ReaderGauge;
 pub use timers::sleep;
 pub use traffic::SocketTraffic;
 pub use yield_budget::YieldBudget;

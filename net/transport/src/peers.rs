@@ -236,13 +236,15 @@ impl Peers {
     /// connection of the listener that accepted the client. `None` if that is full, or the node cannot be reached.
     pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<TcpConnection> {
         let slot = client.take_slot()?;
+        Some(self.connect(node, timeout).await?.with_slot(slot))
+    }
+
+    /// Opens a raw connection, without a lane, to the peer port of `node`. `None` if it cannot be reached.
+    pub async fn connect(&self, node: NodeId, timeout: Duration) -> Option<TcpConnection> {
         let address = self.inner.address_of(node)?;
         let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));
         let connected = connect_with(&address, timeout, expected.as_ref(), self.inner.packets_for(node)).await;
-        connected
-            .inspect_err(|error| self.inner.on_failed_at(node, &address, error))
-            .ok()
-            .map(|opened| opened.with_slot(slot))
+        connected.inspect_err(|error| self.inner.on_failed_at(node, &address, error)).ok()
     }
 
     /// Queues a message, with its body if it has one, and dials if there is no connection. After `Full`,

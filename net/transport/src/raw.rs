@@ -1,4 +1,4 @@
-//! The unframed bytes of a connection, for proxying them to another one.
+//! A connection below its frames: its bytes, for proxying them to another one, and what the kernel knows of it.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -12,6 +12,7 @@ use crate::tasks::with_timeout;
 use crate::yield_budget::YieldBudget;
 
 /// A second handle of a connection. Whoever reads or writes with it must be the only one to do so.
+#[derive(Clone)]
 pub struct RawStream {
     pub(crate) stream: SharedStream,
     pub(crate) slots: Option<Arc<ConnectionLimit>>,
@@ -36,6 +37,21 @@ impl RawStream {
             yield_budget.add(read);
             yield_budget.yield_if_due(1).await;
         }
+    }
+
+    /// Whether what was written waits for the network, rather than for the other end's program.
+    pub fn is_congested(&self) -> bool {
+        self.stream.state().is_some_and(|state| state.is_congested)
+    }
+
+    /// The shortest round trip that the kernel has seen; zero for a socket pair.
+    pub fn round_trip_min(&self) -> Duration {
+        self.stream.state().map_or(Duration::ZERO, |state| state.round_trip_min)
+    }
+
+    /// Has the kernel drop what is unsent when the connection is closed.
+    pub fn reset_on_close(&self) {
+        self.stream.reset_on_close();
     }
 
     /// Counts one more connection at the listener that accepted this one. `None` if that is full.

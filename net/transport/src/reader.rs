@@ -24,7 +24,7 @@ use crate::credit::{CreditGuard, CreditMeter};
 use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
 pub use crate::read_error::ReadError;
 use crate::stream::SharedStream;
-use crate::timed_reader::TimedReader;
+use crate::timed_reader::{ReaderGauge, TimedReader};
 
 /// Provides the buffers into which bodies are received.
 pub trait BufferSource {
@@ -144,6 +144,11 @@ impl FrameReader {
     pub fn with_keepalive(mut self, on_keepalive: impl Fn(u64) + 'static) -> FrameReader {
         self.input.on_keepalive = Some(Box::new(on_keepalive));
         self
+    }
+
+    /// Shows whether this reader waits for the network.
+    pub fn gauge(&self) -> ReaderGauge {
+        self.input.gauge.clone()
     }
 
     /// What was read so far.

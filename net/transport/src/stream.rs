@@ -29,7 +29,8 @@ pub(crate) struct SharedStream {
     tcp: Rc<RefCell<TcpStream>>,
     secure: Option<Rc<RefCell<TlsState>>>,
     received: Cell<u64>, // bytes that this clone took from the socket
-    pub(crate) is_from_node: bool,
+    /// Whether the other end is a node.
+    pub(crate) is_peer: bool,
 }
 
 /// The TLS state of an encrypted connection.
@@ -51,7 +52,7 @@ impl SharedStream {
             tcp: Rc::new(RefCell::new(TcpStream::from(socket))),
             secure,
             received: Cell::new(0),
-            is_from_node: false,
+            is_peer: false,
         })
     }
 
@@ -74,7 +75,7 @@ impl SharedStream {
     fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         let received = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into))?;
         self.received.set(self.received.get() + received as u64);
-        traffic::count_received(received, self.is_from_node);
+        traffic::count_received(received, self.is_peer);
         Poll::Ready(Ok(received))
     }
 
@@ -92,7 +93,7 @@ impl SharedStream {
     pub(crate) fn poll_write(&self, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let Some(secure) = &self.secure else {
             let sent = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_write_vectored(context, slices))?;
-            traffic::count_sent(sent);
+            traffic::count_sent(sent, self.is_peer);
             return Poll::Ready(Ok(sent));
         };
         let TlsState { tls, taken, unblocked } = &mut *secure.borrow_mut();
@@ -112,7 +113,7 @@ impl SharedStream {
             };
             *unblocked = unblocked.saturating_add(sent);
             tls.on_sent(sent);
-            traffic::count_sent(sent);
+            traffic::count_sent(sent, self.is_peer);
         }
         Poll::Ready(Ok(std::mem::take(taken)))
     }

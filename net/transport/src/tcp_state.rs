@@ -8,12 +8,18 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
+/// Fewer packets may only wait for a delayed acknowledgement.
+const QUEUED_PACKETS_MIN: u32 = 4;
+
 /// The fields of `TCP_INFO` that show whether the peer acknowledges data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TcpState {
     pub backlog: TcpBacklog,
     pub since_acknowledged: Duration,
     pub round_trip: Duration,
+    pub round_trip_min: Duration,
+    /// Whether bytes wait in this kernel for the network, or in a queue on the way.
+    pub is_congested: bool,
     /// The payload of a full packet.
     pub segment_bytes: u32,
 }
@@ -49,8 +55,11 @@ impl TcpState {
         } else {
             TcpBacklog::None
         };
+        let is_delayed = info.tcpi_unacked >= QUEUED_PACKETS_MIN && info.tcpi_rtt / 2 > info.tcpi_min_rtt;
         Ok(TcpState {
             backlog,
+            is_congested: (has_unsent || is_delayed) && matches!(backlog, TcpBacklog::Network { .. }),
+            round_trip_min: Duration::from_micros(info.tcpi_min_rtt.min(info.tcpi_rtt).into()),
             since_acknowledged: Duration::from_millis(info.tcpi_last_ack_recv.into()),
             round_trip: Duration::from_micros(info.tcpi_rtt.into()),
             segment_bytes: info.tcpi_snd_mss,

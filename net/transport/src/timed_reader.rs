@@ -4,7 +4,9 @@
 //! `READER_KEEPALIVE_INTERVAL` whether bytes have arrived: any byte is progress, and causes a keepalive. A network that
 //! is fast enough lets the reader wait between frames, and never gets that far.
 
+use std::cell::Cell;
 use std::future::poll_fn;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -23,8 +25,21 @@ pub(crate) struct TimedReader {
     pub(crate) on_keepalive: Option<Box<dyn Fn(u64)>>,
     /// The first byte of a frame has arrived.
     pub(crate) is_inside_frame: bool,
+    pub(crate) gauge: ReaderGauge,
     check: Option<ProgressCheck>,
     yield_budget: YieldBudget,
+}
+
+/// Shows whether a reader waits for the rest of a frame. One that always does gets bytes as fast as the path brings
+/// them.
+#[derive(Clone, Debug, Default)]
+pub struct ReaderGauge(Rc<Cell<bool>>);
+
+impl ReaderGauge {
+    /// Whether it waits now.
+    pub fn is_waiting(&self) -> bool {
+        self.0.get()
+    }
 }
 
 /// The next check of a reader that waits inside frames.
@@ -41,6 +56,7 @@ impl TimedReader {
             timeout: FRAME_TIMEOUT,
             on_keepalive: None,
             is_inside_frame: false,
+            gauge: ReaderGauge::default(),
             check: None,
             yield_budget: YieldBudget::default(),
         }
@@ -60,6 +76,7 @@ impl TimedReader {
             Poll::Ready(0) => Poll::Ready(Err(ReadError::Closed)),
             Poll::Ready(read) => {
                 self.is_inside_frame = true;
+                self.gauge.0.set(false);
                 self.yield_budget.add(read);
                 Poll::Ready(Ok(read))
             }
@@ -76,6 +93,7 @@ impl TimedReader {
             self.check = None;
             return Poll::Pending;
         }
+        self.gauge.0.set(true);
         let interval = READER_KEEPALIVE_INTERVAL.min(self.timeout);
         let received = self.stream.received();
         let next = |idle| ProgressCheck { due: Deadline::after(interval), received, idle };

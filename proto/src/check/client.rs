@@ -16,6 +16,7 @@ use crate::limits::{
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
 use crate::postponed_limits::POSTPONED_PAGE;
+use crate::selftest::{SELF_TEST_MS_MAX, SelfTestPart};
 
 impl ClientRequest {
     /// Validates the message.
@@ -81,7 +82,13 @@ impl ClientRequest {
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
             ClientRequest::Drop { request: _, drop, proof: _ } => internal_name("name", &drop.name),
             ClientRequest::Timelines { request: _, is_whole: _ } | ClientRequest::Audit { .. } => Ok(()),
-            ClientRequest::Missing { .. } => Ok(()),
+            ClientRequest::Missing { .. } | ClientRequest::Filler { .. } => Ok(()),
+            ClientRequest::SelfTest { request: _, part, duration_ms } => {
+                if let SelfTestPart::Path(peer) = part {
+                    node("peer", *peer)?;
+                }
+                range("duration_ms", u64::from(*duration_ms), 1, SELF_TEST_MS_MAX.into())
+            }
             ClientRequest::TakeBack { image: id, fingerprint: bytes, offset, .. } => {
                 image(*id)?;
                 fingerprint(*bytes)?;
@@ -200,6 +207,7 @@ impl ClientReply {
                 dedup_record.iter().try_for_each(crate::dedup::DedupRecord::check)
             }
             ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::SelfTested { speeds, .. } => length("drives", speeds.drives.len(), 0, DRIVES_MAX),
             ClientReply::Activity { page, .. } => page.check(),
             ClientReply::Audit { page, .. } => page.check(),
             ClientReply::Missing { objects, .. } => {
@@ -295,6 +303,11 @@ impl crate::condition::NodeCondition {
         length("holder_sets", self.holder_sets.as_ref().map_or(0, Vec::len), 0, HOLDER_SETS_MAX)?;
         length("shortages", self.shortages.len(), 0, crate::condition::FAULTS_MAX)?;
         length("missing_files", self.missing_files.len(), 0, crate::condition::FAULTS_MAX)?;
+        for load in self.load.iter().flat_map(|load| [&load.total, &load.recent]) {
+            length("load.cores", load.cores.len(), 0, CORES_MAX)?;
+            length("load.drives", load.drives.len(), 0, DRIVES_MAX)?;
+            length("load.peers", load.peers.len(), 0, crate::load::PEER_LOADS_MAX)?;
+        }
         length("sole_copies", self.sole_copies.len(), 0, NODES_MAX)
     }
 }

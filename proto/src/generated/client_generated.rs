@@ -6280,6 +6280,250 @@ impl ::core::fmt::Debug for CountRefusals<'_> {
       ds.finish()
   }
 }
+pub enum SelfTestOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// `part`: 0 the drives, 1 the core, 2 the path to `peer`.
+pub struct SelfTest<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SelfTest<'a> {
+  type Inner = SelfTest<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SelfTest<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PART: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PEER: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DURATION_MS: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SelfTest { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SelfTestArgs
+  ) -> ::flatbuffers::WIPOffset<SelfTest<'bldr>> {
+    let mut builder = SelfTestBuilder::new(_fbb);
+    builder.add_peer(args.peer);
+    builder.add_request(args.request);
+    builder.add_duration_ms(args.duration_ms);
+    builder.add_part(args.part);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SelfTest::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn part(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(SelfTest::VT_PART, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn peer(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SelfTest::VT_PEER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn duration_ms(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(SelfTest::VT_DURATION_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SelfTest<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u8>("part", Self::VT_PART, false)?
+     .visit_field::<u64>("peer", Self::VT_PEER, false)?
+     .visit_field::<u32>("duration_ms", Self::VT_DURATION_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SelfTestArgs {
+    pub request: u64,
+    pub part: u8,
+    pub peer: u64,
+    pub duration_ms: u32,
+}
+impl<'a> Default for SelfTestArgs {
+  #[inline]
+  fn default() -> Self {
+    SelfTestArgs {
+      request: 0,
+      part: 0,
+      peer: 0,
+      duration_ms: 0,
+    }
+  }
+}
+
+pub struct SelfTestBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SelfTestBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(SelfTest::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_part(&mut self, part: u8) {
+    self.fbb_.push_slot::<u8>(SelfTest::VT_PART, part, 0);
+  }
+  #[inline]
+  pub fn add_peer(&mut self, peer: u64) {
+    self.fbb_.push_slot::<u64>(SelfTest::VT_PEER, peer, 0);
+  }
+  #[inline]
+  pub fn add_duration_ms(&mut self, duration_ms: u32) {
+    self.fbb_.push_slot::<u32>(SelfTest::VT_DURATION_MS, duration_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SelfTestBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SelfTestBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SelfTest<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SelfTest<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SelfTest");
+      ds.field("request", &self.request());
+      ds.field("part", &self.part());
+      ds.field("peer", &self.peer());
+      ds.field("duration_ms", &self.duration_ms());
+      ds.finish()
+  }
+}
+pub enum FillerOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Filler<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Filler<'a> {
+  type Inner = Filler<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Filler<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Filler { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FillerArgs
+  ) -> ::flatbuffers::WIPOffset<Filler<'bldr>> {
+    let mut builder = FillerBuilder::new(_fbb);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Filler::VT_REQUEST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Filler<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FillerArgs {
+    pub request: u64,
+}
+impl<'a> Default for FillerArgs {
+  #[inline]
+  fn default() -> Self {
+    FillerArgs {
+      request: 0,
+    }
+  }
+}
+
+pub struct FillerBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FillerBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Filler::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FillerBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FillerBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Filler<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Filler<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Filler");
+      ds.field("request", &self.request());
+      ds.finish()
+  }
+}
 pub enum RepairRateOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -11074,6 +11318,1121 @@ impl ::core::fmt::Debug for Repair<'_> {
       ds.finish()
   }
 }
+pub enum CoreLoadOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct CoreLoad<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for CoreLoad<'a> {
+  type Inner = CoreLoad<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> CoreLoad<'a> {
+  pub const VT_RUNNING_US: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RUNNABLE_US: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    CoreLoad { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CoreLoadArgs
+  ) -> ::flatbuffers::WIPOffset<CoreLoad<'bldr>> {
+    let mut builder = CoreLoadBuilder::new(_fbb);
+    builder.add_runnable_us(args.runnable_us);
+    builder.add_running_us(args.running_us);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn running_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CoreLoad::VT_RUNNING_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn runnable_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CoreLoad::VT_RUNNABLE_US, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for CoreLoad<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("running_us", Self::VT_RUNNING_US, false)?
+     .visit_field::<u64>("runnable_us", Self::VT_RUNNABLE_US, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CoreLoadArgs {
+    pub running_us: u64,
+    pub runnable_us: u64,
+}
+impl<'a> Default for CoreLoadArgs {
+  #[inline]
+  fn default() -> Self {
+    CoreLoadArgs {
+      running_us: 0,
+      runnable_us: 0,
+    }
+  }
+}
+
+pub struct CoreLoadBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CoreLoadBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_running_us(&mut self, running_us: u64) {
+    self.fbb_.push_slot::<u64>(CoreLoad::VT_RUNNING_US, running_us, 0);
+  }
+  #[inline]
+  pub fn add_runnable_us(&mut self, runnable_us: u64) {
+    self.fbb_.push_slot::<u64>(CoreLoad::VT_RUNNABLE_US, runnable_us, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CoreLoadBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CoreLoadBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<CoreLoad<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for CoreLoad<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("CoreLoad");
+      ds.field("running_us", &self.running_us());
+      ds.field("runnable_us", &self.runnable_us());
+      ds.finish()
+  }
+}
+pub enum DriveLoadOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct DriveLoad<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for DriveLoad<'a> {
+  type Inner = DriveLoad<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> DriveLoad<'a> {
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_BUSY_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_WRITES: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WRITE_BYTES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_WRITE_US: ::flatbuffers::VOffsetT = 12;
+  pub const VT_READS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_READ_BYTES: ::flatbuffers::VOffsetT = 16;
+  pub const VT_READ_US: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    DriveLoad { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DriveLoadArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<DriveLoad<'bldr>> {
+    let mut builder = DriveLoadBuilder::new(_fbb);
+    builder.add_read_us(args.read_us);
+    builder.add_read_bytes(args.read_bytes);
+    builder.add_reads(args.reads);
+    builder.add_write_us(args.write_us);
+    builder.add_write_bytes(args.write_bytes);
+    builder.add_writes(args.writes);
+    builder.add_busy_us(args.busy_us);
+    if let Some(x) = args.path { builder.add_path(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(DriveLoad::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn busy_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_BUSY_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn writes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_WRITES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn write_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_WRITE_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn write_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_WRITE_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reads(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_READS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn read_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_READ_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn read_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveLoad::VT_READ_US, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for DriveLoad<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<u64>("busy_us", Self::VT_BUSY_US, false)?
+     .visit_field::<u64>("writes", Self::VT_WRITES, false)?
+     .visit_field::<u64>("write_bytes", Self::VT_WRITE_BYTES, false)?
+     .visit_field::<u64>("write_us", Self::VT_WRITE_US, false)?
+     .visit_field::<u64>("reads", Self::VT_READS, false)?
+     .visit_field::<u64>("read_bytes", Self::VT_READ_BYTES, false)?
+     .visit_field::<u64>("read_us", Self::VT_READ_US, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DriveLoadArgs<'a> {
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub busy_us: u64,
+    pub writes: u64,
+    pub write_bytes: u64,
+    pub write_us: u64,
+    pub reads: u64,
+    pub read_bytes: u64,
+    pub read_us: u64,
+}
+impl<'a> Default for DriveLoadArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DriveLoadArgs {
+      path: None, // required field
+      busy_us: 0,
+      writes: 0,
+      write_bytes: 0,
+      write_us: 0,
+      reads: 0,
+      read_bytes: 0,
+      read_us: 0,
+    }
+  }
+}
+
+pub struct DriveLoadBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DriveLoadBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(DriveLoad::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_busy_us(&mut self, busy_us: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_BUSY_US, busy_us, 0);
+  }
+  #[inline]
+  pub fn add_writes(&mut self, writes: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_WRITES, writes, 0);
+  }
+  #[inline]
+  pub fn add_write_bytes(&mut self, write_bytes: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_WRITE_BYTES, write_bytes, 0);
+  }
+  #[inline]
+  pub fn add_write_us(&mut self, write_us: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_WRITE_US, write_us, 0);
+  }
+  #[inline]
+  pub fn add_reads(&mut self, reads: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_READS, reads, 0);
+  }
+  #[inline]
+  pub fn add_read_bytes(&mut self, read_bytes: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_READ_BYTES, read_bytes, 0);
+  }
+  #[inline]
+  pub fn add_read_us(&mut self, read_us: u64) {
+    self.fbb_.push_slot::<u64>(DriveLoad::VT_READ_US, read_us, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DriveLoadBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DriveLoadBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<DriveLoad<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, DriveLoad::VT_PATH,"path");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for DriveLoad<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("DriveLoad");
+      ds.field("path", &self.path());
+      ds.field("busy_us", &self.busy_us());
+      ds.field("writes", &self.writes());
+      ds.field("write_bytes", &self.write_bytes());
+      ds.field("write_us", &self.write_us());
+      ds.field("reads", &self.reads());
+      ds.field("read_bytes", &self.read_bytes());
+      ds.field("read_us", &self.read_us());
+      ds.finish()
+  }
+}
+pub enum PeerLoadOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PeerLoad<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PeerLoad<'a> {
+  type Inner = PeerLoad<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PeerLoad<'a> {
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECEIVING_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ROUND_TRIPS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_QUEUEING_US: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PeerLoad { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PeerLoadArgs
+  ) -> ::flatbuffers::WIPOffset<PeerLoad<'bldr>> {
+    let mut builder = PeerLoadBuilder::new(_fbb);
+    builder.add_queueing_us(args.queueing_us);
+    builder.add_round_trips(args.round_trips);
+    builder.add_receiving_us(args.receiving_us);
+    builder.add_node(args.node);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PeerLoad::VT_NODE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn receiving_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PeerLoad::VT_RECEIVING_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn round_trips(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PeerLoad::VT_ROUND_TRIPS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn queueing_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PeerLoad::VT_QUEUEING_US, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PeerLoad<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .visit_field::<u64>("receiving_us", Self::VT_RECEIVING_US, false)?
+     .visit_field::<u64>("round_trips", Self::VT_ROUND_TRIPS, false)?
+     .visit_field::<u64>("queueing_us", Self::VT_QUEUEING_US, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PeerLoadArgs {
+    pub node: u64,
+    pub receiving_us: u64,
+    pub round_trips: u64,
+    pub queueing_us: u64,
+}
+impl<'a> Default for PeerLoadArgs {
+  #[inline]
+  fn default() -> Self {
+    PeerLoadArgs {
+      node: 0,
+      receiving_us: 0,
+      round_trips: 0,
+      queueing_us: 0,
+    }
+  }
+}
+
+pub struct PeerLoadBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerLoadBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(PeerLoad::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn add_receiving_us(&mut self, receiving_us: u64) {
+    self.fbb_.push_slot::<u64>(PeerLoad::VT_RECEIVING_US, receiving_us, 0);
+  }
+  #[inline]
+  pub fn add_round_trips(&mut self, round_trips: u64) {
+    self.fbb_.push_slot::<u64>(PeerLoad::VT_ROUND_TRIPS, round_trips, 0);
+  }
+  #[inline]
+  pub fn add_queueing_us(&mut self, queueing_us: u64) {
+    self.fbb_.push_slot::<u64>(PeerLoad::VT_QUEUEING_US, queueing_us, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PeerLoadBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PeerLoadBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PeerLoad<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PeerLoad<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PeerLoad");
+      ds.field("node", &self.node());
+      ds.field("receiving_us", &self.receiving_us());
+      ds.field("round_trips", &self.round_trips());
+      ds.field("queueing_us", &self.queueing_us());
+      ds.finish()
+  }
+}
+pub enum LoadCountersOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct LoadCounters<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for LoadCounters<'a> {
+  type Inner = LoadCounters<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> LoadCounters<'a> {
+  pub const VT_ELAPSED_US: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CPU_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CORES: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DRIVES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_PEERS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_LOG_FLUSHES: ::flatbuffers::VOffsetT = 14;
+  pub const VT_LOG_FLUSH_US: ::flatbuffers::VOffsetT = 16;
+  pub const VT_BYTES_FROM_CLIENTS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_BYTES_TO_CLIENTS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_BYTES_FROM_NODES: ::flatbuffers::VOffsetT = 22;
+  pub const VT_BYTES_TO_NODES: ::flatbuffers::VOffsetT = 24;
+  pub const VT_FROM_SENDER_US: ::flatbuffers::VOffsetT = 26;
+  pub const VT_TO_RECEIVER_US: ::flatbuffers::VOffsetT = 28;
+  pub const VT_RECEIVER_FULL_US: ::flatbuffers::VOffsetT = 30;
+  pub const VT_ACCEPTED_IMAGES: ::flatbuffers::VOffsetT = 32;
+  pub const VT_ACCEPTED_BYTES: ::flatbuffers::VOffsetT = 34;
+  pub const VT_ACCEPTANCE_US: ::flatbuffers::VOffsetT = 36;
+  pub const VT_DELIVERED_IMAGES: ::flatbuffers::VOffsetT = 38;
+  pub const VT_UPLOADING_US: ::flatbuffers::VOffsetT = 40;
+  pub const VT_STORING_US: ::flatbuffers::VOffsetT = 42;
+  pub const VT_COMMITTING_US: ::flatbuffers::VOffsetT = 44;
+  pub const VT_ARRIVALS: ::flatbuffers::VOffsetT = 46;
+  pub const VT_PROMPT_ARRIVALS: ::flatbuffers::VOffsetT = 48;
+  pub const VT_TURNAROUND_US: ::flatbuffers::VOffsetT = 50;
+  pub const VT_BACKLOG_RISE: ::flatbuffers::VOffsetT = 52;
+  pub const VT_BACKLOG_FALL: ::flatbuffers::VOffsetT = 54;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    LoadCounters { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LoadCountersArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<LoadCounters<'bldr>> {
+    let mut builder = LoadCountersBuilder::new(_fbb);
+    builder.add_backlog_fall(args.backlog_fall);
+    builder.add_backlog_rise(args.backlog_rise);
+    builder.add_turnaround_us(args.turnaround_us);
+    builder.add_prompt_arrivals(args.prompt_arrivals);
+    builder.add_arrivals(args.arrivals);
+    builder.add_committing_us(args.committing_us);
+    builder.add_storing_us(args.storing_us);
+    builder.add_uploading_us(args.uploading_us);
+    builder.add_delivered_images(args.delivered_images);
+    builder.add_acceptance_us(args.acceptance_us);
+    builder.add_accepted_bytes(args.accepted_bytes);
+    builder.add_accepted_images(args.accepted_images);
+    builder.add_receiver_full_us(args.receiver_full_us);
+    builder.add_to_receiver_us(args.to_receiver_us);
+    builder.add_from_sender_us(args.from_sender_us);
+    builder.add_bytes_to_nodes(args.bytes_to_nodes);
+    builder.add_bytes_from_nodes(args.bytes_from_nodes);
+    builder.add_bytes_to_clients(args.bytes_to_clients);
+    builder.add_bytes_from_clients(args.bytes_from_clients);
+    builder.add_log_flush_us(args.log_flush_us);
+    builder.add_log_flushes(args.log_flushes);
+    builder.add_cpu_us(args.cpu_us);
+    builder.add_elapsed_us(args.elapsed_us);
+    if let Some(x) = args.peers { builder.add_peers(x); }
+    if let Some(x) = args.drives { builder.add_drives(x); }
+    if let Some(x) = args.cores { builder.add_cores(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn elapsed_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_ELAPSED_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn cpu_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_CPU_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn cores(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<CoreLoad<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<CoreLoad>>>>(LoadCounters::VT_CORES, None).unwrap()}
+  }
+  #[inline]
+  pub fn drives(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveLoad<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveLoad>>>>(LoadCounters::VT_DRIVES, None).unwrap()}
+  }
+  #[inline]
+  pub fn peers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PeerLoad<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PeerLoad>>>>(LoadCounters::VT_PEERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn log_flushes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_LOG_FLUSHES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn log_flush_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_LOG_FLUSH_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_from_clients(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BYTES_FROM_CLIENTS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_to_clients(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BYTES_TO_CLIENTS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_from_nodes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BYTES_FROM_NODES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_to_nodes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BYTES_TO_NODES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn from_sender_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_FROM_SENDER_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn to_receiver_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_TO_RECEIVER_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn receiver_full_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_RECEIVER_FULL_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn accepted_images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_ACCEPTED_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn accepted_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_ACCEPTED_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn acceptance_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_ACCEPTANCE_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn delivered_images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_DELIVERED_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn uploading_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_UPLOADING_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn storing_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_STORING_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn committing_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_COMMITTING_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn arrivals(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_ARRIVALS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn prompt_arrivals(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_PROMPT_ARRIVALS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn turnaround_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_TURNAROUND_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn backlog_rise(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BACKLOG_RISE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn backlog_fall(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LoadCounters::VT_BACKLOG_FALL, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for LoadCounters<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("elapsed_us", Self::VT_ELAPSED_US, false)?
+     .visit_field::<u64>("cpu_us", Self::VT_CPU_US, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<CoreLoad>>>>("cores", Self::VT_CORES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<DriveLoad>>>>("drives", Self::VT_DRIVES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<PeerLoad>>>>("peers", Self::VT_PEERS, true)?
+     .visit_field::<u64>("log_flushes", Self::VT_LOG_FLUSHES, false)?
+     .visit_field::<u64>("log_flush_us", Self::VT_LOG_FLUSH_US, false)?
+     .visit_field::<u64>("bytes_from_clients", Self::VT_BYTES_FROM_CLIENTS, false)?
+     .visit_field::<u64>("bytes_to_clients", Self::VT_BYTES_TO_CLIENTS, false)?
+     .visit_field::<u64>("bytes_from_nodes", Self::VT_BYTES_FROM_NODES, false)?
+     .visit_field::<u64>("bytes_to_nodes", Self::VT_BYTES_TO_NODES, false)?
+     .visit_field::<u64>("from_sender_us", Self::VT_FROM_SENDER_US, false)?
+     .visit_field::<u64>("to_receiver_us", Self::VT_TO_RECEIVER_US, false)?
+     .visit_field::<u64>("receiver_full_us", Self::VT_RECEIVER_FULL_US, false)?
+     .visit_field::<u64>("accepted_images", Self::VT_ACCEPTED_IMAGES, false)?
+     .visit_field::<u64>("accepted_bytes", Self::VT_ACCEPTED_BYTES, false)?
+     .visit_field::<u64>("acceptance_us", Self::VT_ACCEPTANCE_US, false)?
+     .visit_field::<u64>("delivered_images", Self::VT_DELIVERED_IMAGES, false)?
+     .visit_field::<u64>("uploading_us", Self::VT_UPLOADING_US, false)?
+     .visit_field::<u64>("storing_us", Self::VT_STORING_US, false)?
+     .visit_field::<u64>("committing_us", Self::VT_COMMITTING_US, false)?
+     .visit_field::<u64>("arrivals", Self::VT_ARRIVALS, false)?
+     .visit_field::<u64>("prompt_arrivals", Self::VT_PROMPT_ARRIVALS, false)?
+     .visit_field::<u64>("turnaround_us", Self::VT_TURNAROUND_US, false)?
+     .visit_field::<u64>("backlog_rise", Self::VT_BACKLOG_RISE, false)?
+     .visit_field::<u64>("backlog_fall", Self::VT_BACKLOG_FALL, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LoadCountersArgs<'a> {
+    pub elapsed_us: u64,
+    pub cpu_us: u64,
+    pub cores: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<CoreLoad<'a>>>>>,
+    pub drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveLoad<'a>>>>>,
+    pub peers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PeerLoad<'a>>>>>,
+    pub log_flushes: u64,
+    pub log_flush_us: u64,
+    pub bytes_from_clients: u64,
+    pub bytes_to_clients: u64,
+    pub bytes_from_nodes: u64,
+    pub bytes_to_nodes: u64,
+    pub from_sender_us: u64,
+    pub to_receiver_us: u64,
+    pub receiver_full_us: u64,
+    pub accepted_images: u64,
+    pub accepted_bytes: u64,
+    pub acceptance_us: u64,
+    pub delivered_images: u64,
+    pub uploading_us: u64,
+    pub storing_us: u64,
+    pub committing_us: u64,
+    pub arrivals: u64,
+    pub prompt_arrivals: u64,
+    pub turnaround_us: u64,
+    pub backlog_rise: u64,
+    pub backlog_fall: u64,
+}
+impl<'a> Default for LoadCountersArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LoadCountersArgs {
+      elapsed_us: 0,
+      cpu_us: 0,
+      cores: None, // required field
+      drives: None, // required field
+      peers: None, // required field
+      log_flushes: 0,
+      log_flush_us: 0,
+      bytes_from_clients: 0,
+      bytes_to_clients: 0,
+      bytes_from_nodes: 0,
+      bytes_to_nodes: 0,
+      from_sender_us: 0,
+      to_receiver_us: 0,
+      receiver_full_us: 0,
+      accepted_images: 0,
+      accepted_bytes: 0,
+      acceptance_us: 0,
+      delivered_images: 0,
+      uploading_us: 0,
+      storing_us: 0,
+      committing_us: 0,
+      arrivals: 0,
+      prompt_arrivals: 0,
+      turnaround_us: 0,
+      backlog_rise: 0,
+      backlog_fall: 0,
+    }
+  }
+}
+
+pub struct LoadCountersBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LoadCountersBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_elapsed_us(&mut self, elapsed_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_ELAPSED_US, elapsed_us, 0);
+  }
+  #[inline]
+  pub fn add_cpu_us(&mut self, cpu_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_CPU_US, cpu_us, 0);
+  }
+  #[inline]
+  pub fn add_cores(&mut self, cores: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<CoreLoad<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(LoadCounters::VT_CORES, cores);
+  }
+  #[inline]
+  pub fn add_drives(&mut self, drives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<DriveLoad<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(LoadCounters::VT_DRIVES, drives);
+  }
+  #[inline]
+  pub fn add_peers(&mut self, peers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<PeerLoad<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(LoadCounters::VT_PEERS, peers);
+  }
+  #[inline]
+  pub fn add_log_flushes(&mut self, log_flushes: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_LOG_FLUSHES, log_flushes, 0);
+  }
+  #[inline]
+  pub fn add_log_flush_us(&mut self, log_flush_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_LOG_FLUSH_US, log_flush_us, 0);
+  }
+  #[inline]
+  pub fn add_bytes_from_clients(&mut self, bytes_from_clients: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BYTES_FROM_CLIENTS, bytes_from_clients, 0);
+  }
+  #[inline]
+  pub fn add_bytes_to_clients(&mut self, bytes_to_clients: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BYTES_TO_CLIENTS, bytes_to_clients, 0);
+  }
+  #[inline]
+  pub fn add_bytes_from_nodes(&mut self, bytes_from_nodes: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BYTES_FROM_NODES, bytes_from_nodes, 0);
+  }
+  #[inline]
+  pub fn add_bytes_to_nodes(&mut self, bytes_to_nodes: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BYTES_TO_NODES, bytes_to_nodes, 0);
+  }
+  #[inline]
+  pub fn add_from_sender_us(&mut self, from_sender_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_FROM_SENDER_US, from_sender_us, 0);
+  }
+  #[inline]
+  pub fn add_to_receiver_us(&mut self, to_receiver_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_TO_RECEIVER_US, to_receiver_us, 0);
+  }
+  #[inline]
+  pub fn add_receiver_full_us(&mut self, receiver_full_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_RECEIVER_FULL_US, receiver_full_us, 0);
+  }
+  #[inline]
+  pub fn add_accepted_images(&mut self, accepted_images: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_ACCEPTED_IMAGES, accepted_images, 0);
+  }
+  #[inline]
+  pub fn add_accepted_bytes(&mut self, accepted_bytes: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_ACCEPTED_BYTES, accepted_bytes, 0);
+  }
+  #[inline]
+  pub fn add_acceptance_us(&mut self, acceptance_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_ACCEPTANCE_US, acceptance_us, 0);
+  }
+  #[inline]
+  pub fn add_delivered_images(&mut self, delivered_images: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_DELIVERED_IMAGES, delivered_images, 0);
+  }
+  #[inline]
+  pub fn add_uploading_us(&mut self, uploading_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_UPLOADING_US, uploading_us, 0);
+  }
+  #[inline]
+  pub fn add_storing_us(&mut self, storing_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_STORING_US, storing_us, 0);
+  }
+  #[inline]
+  pub fn add_committing_us(&mut self, committing_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_COMMITTING_US, committing_us, 0);
+  }
+  #[inline]
+  pub fn add_arrivals(&mut self, arrivals: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_ARRIVALS, arrivals, 0);
+  }
+  #[inline]
+  pub fn add_prompt_arrivals(&mut self, prompt_arrivals: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_PROMPT_ARRIVALS, prompt_arrivals, 0);
+  }
+  #[inline]
+  pub fn add_turnaround_us(&mut self, turnaround_us: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_TURNAROUND_US, turnaround_us, 0);
+  }
+  #[inline]
+  pub fn add_backlog_rise(&mut self, backlog_rise: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BACKLOG_RISE, backlog_rise, 0);
+  }
+  #[inline]
+  pub fn add_backlog_fall(&mut self, backlog_fall: u64) {
+    self.fbb_.push_slot::<u64>(LoadCounters::VT_BACKLOG_FALL, backlog_fall, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LoadCountersBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LoadCountersBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<LoadCounters<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, LoadCounters::VT_CORES,"cores");
+    self.fbb_.required(o, LoadCounters::VT_DRIVES,"drives");
+    self.fbb_.required(o, LoadCounters::VT_PEERS,"peers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for LoadCounters<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("LoadCounters");
+      ds.field("elapsed_us", &self.elapsed_us());
+      ds.field("cpu_us", &self.cpu_us());
+      ds.field("cores", &self.cores());
+      ds.field("drives", &self.drives());
+      ds.field("peers", &self.peers());
+      ds.field("log_flushes", &self.log_flushes());
+      ds.field("log_flush_us", &self.log_flush_us());
+      ds.field("bytes_from_clients", &self.bytes_from_clients());
+      ds.field("bytes_to_clients", &self.bytes_to_clients());
+      ds.field("bytes_from_nodes", &self.bytes_from_nodes());
+      ds.field("bytes_to_nodes", &self.bytes_to_nodes());
+      ds.field("from_sender_us", &self.from_sender_us());
+      ds.field("to_receiver_us", &self.to_receiver_us());
+      ds.field("receiver_full_us", &self.receiver_full_us());
+      ds.field("accepted_images", &self.accepted_images());
+      ds.field("accepted_bytes", &self.accepted_bytes());
+      ds.field("acceptance_us", &self.acceptance_us());
+      ds.field("delivered_images", &self.delivered_images());
+      ds.field("uploading_us", &self.uploading_us());
+      ds.field("storing_us", &self.storing_us());
+      ds.field("committing_us", &self.committing_us());
+      ds.field("arrivals", &self.arrivals());
+      ds.field("prompt_arrivals", &self.prompt_arrivals());
+      ds.field("turnaround_us", &self.turnaround_us());
+      ds.field("backlog_rise", &self.backlog_rise());
+      ds.field("backlog_fall", &self.backlog_fall());
+      ds.finish()
+  }
+}
+pub enum LoadOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Load<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Load<'a> {
+  type Inner = Load<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Load<'a> {
+  pub const VT_TOTAL: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECENT: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Load { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LoadArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Load<'bldr>> {
+    let mut builder = LoadBuilder::new(_fbb);
+    if let Some(x) = args.recent { builder.add_recent(x); }
+    if let Some(x) = args.total { builder.add_total(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn total(&self) -> LoadCounters<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<LoadCounters>>(Load::VT_TOTAL, None).unwrap()}
+  }
+  #[inline]
+  pub fn recent(&self) -> LoadCounters<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<LoadCounters>>(Load::VT_RECENT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Load<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<LoadCounters>>("total", Self::VT_TOTAL, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<LoadCounters>>("recent", Self::VT_RECENT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LoadArgs<'a> {
+    pub total: Option<::flatbuffers::WIPOffset<LoadCounters<'a>>>,
+    pub recent: Option<::flatbuffers::WIPOffset<LoadCounters<'a>>>,
+}
+impl<'a> Default for LoadArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LoadArgs {
+      total: None, // required field
+      recent: None, // required field
+    }
+  }
+}
+
+pub struct LoadBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LoadBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_total(&mut self, total: ::flatbuffers::WIPOffset<LoadCounters<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<LoadCounters>>(Load::VT_TOTAL, total);
+  }
+  #[inline]
+  pub fn add_recent(&mut self, recent: ::flatbuffers::WIPOffset<LoadCounters<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<LoadCounters>>(Load::VT_RECENT, recent);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LoadBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LoadBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Load<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Load::VT_TOTAL,"total");
+    self.fbb_.required(o, Load::VT_RECENT,"recent");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Load<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Load");
+      ds.field("total", &self.total());
+      ds.field("recent", &self.recent());
+      ds.finish()
+  }
+}
 pub enum ConditionOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -11120,6 +12479,7 @@ impl<'a> Condition<'a> {
   pub const VT_FLAPPING: ::flatbuffers::VOffsetT = 58;
   pub const VT_CATCHING_UP: ::flatbuffers::VOffsetT = 60;
   pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 62;
+  pub const VT_LOAD: ::flatbuffers::VOffsetT = 64;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11140,6 +12500,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.load { builder.add_load(x); }
     if let Some(x) = args.small_packets { builder.add_small_packets(x); }
     if let Some(x) = args.stalled_by { builder.add_stalled_by(x); }
     if let Some(x) = args.refused_lately { builder.add_refused_lately(x); }
@@ -11375,6 +12736,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Condition::VT_WALL_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn load(&self) -> Option<Load<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Load>>(Condition::VT_LOAD, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -11413,6 +12781,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<bool>("flapping", Self::VT_FLAPPING, false)?
      .visit_field::<bool>("catching_up", Self::VT_CATCHING_UP, false)?
      .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Load>>("load", Self::VT_LOAD, false)?
      .finish();
     Ok(())
   }
@@ -11448,6 +12817,7 @@ pub struct ConditionArgs<'a> {
     pub flapping: bool,
     pub catching_up: bool,
     pub wall_ms: u64,
+    pub load: Option<::flatbuffers::WIPOffset<Load<'a>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -11483,6 +12853,7 @@ impl<'a> Default for ConditionArgs<'a> {
       flapping: false,
       catching_up: false,
       wall_ms: 0,
+      load: None,
     }
   }
 }
@@ -11613,6 +12984,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Condition::VT_WALL_MS, wall_ms, 0);
   }
   #[inline]
+  pub fn add_load(&mut self, load: ::flatbuffers::WIPOffset<Load<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Load>>(Condition::VT_LOAD, load);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -11664,6 +13039,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("flapping", &self.flapping());
       ds.field("catching_up", &self.catching_up());
       ds.field("wall_ms", &self.wall_ms());
+      ds.field("load", &self.load());
       ds.finish()
   }
 }
@@ -11795,6 +13171,625 @@ impl ::core::fmt::Debug for Status<'_> {
       ds.field("request", &self.request());
       ds.field("status", &self.status());
       ds.field("condition", &self.condition());
+      ds.finish()
+  }
+}
+pub enum DriveSpeedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct DriveSpeed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for DriveSpeed<'a> {
+  type Inner = DriveSpeed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> DriveSpeed<'a> {
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_P50_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_P99_US: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    DriveSpeed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DriveSpeedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<DriveSpeed<'bldr>> {
+    let mut builder = DriveSpeedBuilder::new(_fbb);
+    if let Some(x) = args.bytes_per_second { builder.add_bytes_per_second(x); }
+    builder.add_p99_us(args.p99_us);
+    builder.add_p50_us(args.p50_us);
+    if let Some(x) = args.path { builder.add_path(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(DriveSpeed::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn p50_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveSpeed::VT_P50_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn p99_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveSpeed::VT_P99_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_per_second(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveSpeed::VT_BYTES_PER_SECOND, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for DriveSpeed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<u64>("p50_us", Self::VT_P50_US, false)?
+     .visit_field::<u64>("p99_us", Self::VT_P99_US, false)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DriveSpeedArgs<'a> {
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub p50_us: u64,
+    pub p99_us: u64,
+    pub bytes_per_second: Option<u64>,
+}
+impl<'a> Default for DriveSpeedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DriveSpeedArgs {
+      path: None, // required field
+      p50_us: 0,
+      p99_us: 0,
+      bytes_per_second: None,
+    }
+  }
+}
+
+pub struct DriveSpeedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DriveSpeedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(DriveSpeed::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_p50_us(&mut self, p50_us: u64) {
+    self.fbb_.push_slot::<u64>(DriveSpeed::VT_P50_US, p50_us, 0);
+  }
+  #[inline]
+  pub fn add_p99_us(&mut self, p99_us: u64) {
+    self.fbb_.push_slot::<u64>(DriveSpeed::VT_P99_US, p99_us, 0);
+  }
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot_always::<u64>(DriveSpeed::VT_BYTES_PER_SECOND, bytes_per_second);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DriveSpeedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DriveSpeedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<DriveSpeed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, DriveSpeed::VT_PATH,"path");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for DriveSpeed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("DriveSpeed");
+      ds.field("path", &self.path());
+      ds.field("p50_us", &self.p50_us());
+      ds.field("p99_us", &self.p99_us());
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.finish()
+  }
+}
+pub enum CoreSpeedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct CoreSpeed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for CoreSpeed<'a> {
+  type Inner = CoreSpeed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> CoreSpeed<'a> {
+  pub const VT_CIPHER_BYTES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHECKSUM_BYTES: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    CoreSpeed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CoreSpeedArgs
+  ) -> ::flatbuffers::WIPOffset<CoreSpeed<'bldr>> {
+    let mut builder = CoreSpeedBuilder::new(_fbb);
+    builder.add_checksum_bytes(args.checksum_bytes);
+    builder.add_cipher_bytes(args.cipher_bytes);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn cipher_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CoreSpeed::VT_CIPHER_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn checksum_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CoreSpeed::VT_CHECKSUM_BYTES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for CoreSpeed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("cipher_bytes", Self::VT_CIPHER_BYTES, false)?
+     .visit_field::<u64>("checksum_bytes", Self::VT_CHECKSUM_BYTES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CoreSpeedArgs {
+    pub cipher_bytes: u64,
+    pub checksum_bytes: u64,
+}
+impl<'a> Default for CoreSpeedArgs {
+  #[inline]
+  fn default() -> Self {
+    CoreSpeedArgs {
+      cipher_bytes: 0,
+      checksum_bytes: 0,
+    }
+  }
+}
+
+pub struct CoreSpeedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CoreSpeedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_cipher_bytes(&mut self, cipher_bytes: u64) {
+    self.fbb_.push_slot::<u64>(CoreSpeed::VT_CIPHER_BYTES, cipher_bytes, 0);
+  }
+  #[inline]
+  pub fn add_checksum_bytes(&mut self, checksum_bytes: u64) {
+    self.fbb_.push_slot::<u64>(CoreSpeed::VT_CHECKSUM_BYTES, checksum_bytes, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CoreSpeedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CoreSpeedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<CoreSpeed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for CoreSpeed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("CoreSpeed");
+      ds.field("cipher_bytes", &self.cipher_bytes());
+      ds.field("checksum_bytes", &self.checksum_bytes());
+      ds.finish()
+  }
+}
+pub enum PathSpeedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PathSpeed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PathSpeed<'a> {
+  type Inner = PathSpeed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PathSpeed<'a> {
+  pub const VT_ROUND_TRIP_US: ::flatbuffers::VOffsetT = 4;
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PathSpeed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PathSpeedArgs
+  ) -> ::flatbuffers::WIPOffset<PathSpeed<'bldr>> {
+    let mut builder = PathSpeedBuilder::new(_fbb);
+    builder.add_bytes_per_second(args.bytes_per_second);
+    builder.add_round_trip_us(args.round_trip_us);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn round_trip_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PathSpeed::VT_ROUND_TRIP_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_per_second(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PathSpeed::VT_BYTES_PER_SECOND, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PathSpeed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("round_trip_us", Self::VT_ROUND_TRIP_US, false)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PathSpeedArgs {
+    pub round_trip_us: u64,
+    pub bytes_per_second: u64,
+}
+impl<'a> Default for PathSpeedArgs {
+  #[inline]
+  fn default() -> Self {
+    PathSpeedArgs {
+      round_trip_us: 0,
+      bytes_per_second: 0,
+    }
+  }
+}
+
+pub struct PathSpeedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PathSpeedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_round_trip_us(&mut self, round_trip_us: u64) {
+    self.fbb_.push_slot::<u64>(PathSpeed::VT_ROUND_TRIP_US, round_trip_us, 0);
+  }
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot::<u64>(PathSpeed::VT_BYTES_PER_SECOND, bytes_per_second, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PathSpeedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PathSpeedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PathSpeed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PathSpeed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PathSpeed");
+      ds.field("round_trip_us", &self.round_trip_us());
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.finish()
+  }
+}
+pub enum SpeedsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Speeds<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Speeds<'a> {
+  type Inner = Speeds<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Speeds<'a> {
+  pub const VT_DRIVES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CORE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Speeds { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SpeedsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Speeds<'bldr>> {
+    let mut builder = SpeedsBuilder::new(_fbb);
+    if let Some(x) = args.path { builder.add_path(x); }
+    if let Some(x) = args.core { builder.add_core(x); }
+    if let Some(x) = args.drives { builder.add_drives(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn drives(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveSpeed<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveSpeed>>>>(Speeds::VT_DRIVES, None).unwrap()}
+  }
+  #[inline]
+  pub fn core(&self) -> Option<CoreSpeed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<CoreSpeed>>(Speeds::VT_CORE, None)}
+  }
+  #[inline]
+  pub fn path(&self) -> Option<PathSpeed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<PathSpeed>>(Speeds::VT_PATH, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Speeds<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<DriveSpeed>>>>("drives", Self::VT_DRIVES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<CoreSpeed>>("core", Self::VT_CORE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<PathSpeed>>("path", Self::VT_PATH, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SpeedsArgs<'a> {
+    pub drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveSpeed<'a>>>>>,
+    pub core: Option<::flatbuffers::WIPOffset<CoreSpeed<'a>>>,
+    pub path: Option<::flatbuffers::WIPOffset<PathSpeed<'a>>>,
+}
+impl<'a> Default for SpeedsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SpeedsArgs {
+      drives: None, // required field
+      core: None,
+      path: None,
+    }
+  }
+}
+
+pub struct SpeedsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SpeedsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_drives(&mut self, drives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<DriveSpeed<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Speeds::VT_DRIVES, drives);
+  }
+  #[inline]
+  pub fn add_core(&mut self, core: ::flatbuffers::WIPOffset<CoreSpeed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<CoreSpeed>>(Speeds::VT_CORE, core);
+  }
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<PathSpeed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<PathSpeed>>(Speeds::VT_PATH, path);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SpeedsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SpeedsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Speeds<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Speeds::VT_DRIVES,"drives");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Speeds<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Speeds");
+      ds.field("drives", &self.drives());
+      ds.field("core", &self.core());
+      ds.field("path", &self.path());
+      ds.finish()
+  }
+}
+pub enum SelfTestedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct SelfTested<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SelfTested<'a> {
+  type Inner = SelfTested<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SelfTested<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SPEEDS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SelfTested { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SelfTestedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<SelfTested<'bldr>> {
+    let mut builder = SelfTestedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.speeds { builder.add_speeds(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SelfTested::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn speeds(&self) -> Speeds<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Speeds>>(SelfTested::VT_SPEEDS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SelfTested<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Speeds>>("speeds", Self::VT_SPEEDS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SelfTestedArgs<'a> {
+    pub request: u64,
+    pub speeds: Option<::flatbuffers::WIPOffset<Speeds<'a>>>,
+}
+impl<'a> Default for SelfTestedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SelfTestedArgs {
+      request: 0,
+      speeds: None, // required field
+    }
+  }
+}
+
+pub struct SelfTestedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SelfTestedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(SelfTested::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_speeds(&mut self, speeds: ::flatbuffers::WIPOffset<Speeds<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Speeds>>(SelfTested::VT_SPEEDS, speeds);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SelfTestedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SelfTestedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SelfTested<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, SelfTested::VT_SPEEDS,"speeds");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SelfTested<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SelfTested");
+      ds.field("request", &self.request());
+      ds.field("speeds", &self.speeds());
       ds.finish()
   }
 }

@@ -15,6 +15,7 @@ use crate::inboxes::WaitingPage;
 use crate::links::Origin;
 use crate::peer::RaftEntry;
 use crate::ring::{Member, Ring};
+use crate::selftest::SelfTestPart;
 use crate::versions::Version;
 
 type Text = Offset<&'static str>;
@@ -34,6 +35,18 @@ stored! {
         |found: Vector<'_, u64>| Ok(std::array::from_fn(|at| if at < found.len() { found.get(at) } else { 0 }));
     CoreSelector: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
         |found: (Option<u16>, Option<&str>)| take_target(found.0, found.1);
+    SelfTestPart: |part, _| -> (u8, u64) {
+        match part {
+            SelfTestPart::Drives => (0, 0),
+            SelfTestPart::Core => (1, 0),
+            SelfTestPart::Path(peer) => (2, peer.0),
+        }
+    }, |found: (u8, u64)| match found {
+        (0, _) => Ok(SelfTestPart::Drives),
+        (1, _) => Ok(SelfTestPart::Core),
+        (2, peer) => Ok(SelfTestPart::Path(NodeId(peer))),
+        (code, _) => Err(DecodeError::CodeUnknown { field: "part", code: code.into() }),
+    };
     Ring: |ring, encoder| -> Offset<ids::Ring<'static>> { put_ring(ring, encoder) },
         |found: ids::Ring<'_>| take_ring(found);
     ClusterChange: |change, encoder| -> Offset<ids::ClusterChange<'static>> { put_change(change, encoder) },

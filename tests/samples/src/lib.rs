@@ -27,6 +27,7 @@ mod bundles;
 mod copies;
 mod health;
 mod history;
+mod load;
 mod pages;
 mod pools;
 mod routes;
@@ -168,6 +169,7 @@ impl Message {
         matches!(
             self,
             Message::Request(ClientRequest::Chunk(_) | ClientRequest::Bundle(_) | ClientRequest::TakeBack { .. })
+                | Message::Request(ClientRequest::Filler { .. })
                 | Message::Reply(ClientReply::Chunk { .. } | ClientReply::Peeked { .. })
                 | Message::Peer(PeerMessage::Store { .. } | PeerMessage::StoreBundle(_) | PeerMessage::Fetched { .. })
         )
@@ -423,6 +425,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     .chain(history::later_requests(REQUEST))
     .chain(audit::requests(REQUEST))
     .chain(copies::requests(REQUEST))
+    .chain(load::requests(REQUEST))
     .chain([ClientRequest::Activity { request: REQUEST, name: "detect".into(), first: INBOX }])
     .chain([bundle(), bundle_of_results()].map(ClientRequest::Bundle))
     .collect()
@@ -587,6 +590,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         timelines::replies(REQUEST),
         vec![audit::reply(REQUEST)],
         copies::replies(REQUEST),
+        load::replies(REQUEST),
         vec![
             ClientReply::Activity { request: REQUEST, page: activity::page() },
             ClientReply::Routes { request: REQUEST, page: routes::page() },

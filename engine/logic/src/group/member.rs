@@ -259,7 +259,7 @@ impl GroupMember {
             }
             PeerMessage::Pong { reached, peak, nodes_peak } => {
                 self.lag_reporter.network_port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
-                if reachability.on_pong(from.node, &reached) && !Mutant::CutLeaderStays.is_planted() {
+                if reachability.on_pong(from.node, &reached, cx.now.mono) && !Mutant::CutLeaderStays.is_planted() {
                     manager.transfer_to(from.node);
                 }
             }

@@ -94,6 +94,11 @@ impl IntentBatcher {
         self.storing.get(&image).is_some_and(|batched| batched.holders.iter().all(|holder| holder.address.node != node))
     }
 
+    /// How many images wait for their copies.
+    pub fn storing(&self) -> u64 {
+        self.storing.len() as u64
+    }
+
     /// Queues the sent images again, since a new leader does not know their holders.
     pub fn on_leader_change(&mut self, cx: &Context<'_>) {
         self.complete.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));

@@ -277,6 +277,11 @@ impl ClientStage {
         self.conns.get(&conn)?.grant.clone()
     }
 
+    /// Who has opened a connection that is still open.
+    pub fn caller(&self, conn: ConnId) -> Caller {
+        self.conns[&conn].caller
+    }
+
     /// Whether a connection has the key of a node.
     pub fn is_node(&self, conn: ConnId) -> bool {
         self.conns.get(&conn).is_some_and(|client| matches!(client.caller, Caller::Node(_)))

@@ -38,6 +38,7 @@ use crate::io::limits::{
     READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
 };
 use crate::io::mutant::Mutant;
+use crate::io::queues::{ReceiverSample, SAMPLED_RECEIVERS_MAX};
 use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 use crate::io::stalls::StallDetector;
 
@@ -455,6 +456,22 @@ impl DeliveryStage {
         if self.is_ack_pending && cx.view.has_leader {
             self.stalls.observe(DeliveryWait::Acks, 0);
         }
+    }
+
+    /// The receivers that have images to come.
+    pub fn sample(&self) -> Vec<ReceiverSample> {
+        let share = self.share();
+        let is_full = |session: &ReceiverSession, next: &InboxEntry| {
+            let chunk = chunk_length(next.fingerprint.length, session.sent_end);
+            !session.is_in_window(next) || session.sent_bytes + chunk > session.permitted(share)
+        };
+        let busy =
+            self.sessions.iter().filter(|(_, session)| session.pulled > session.acked && !is_outbox(&session.name));
+        let sample = |(&conn, session): (&ConnId, &ReceiverSession)| ReceiverSample {
+            conn,
+            is_full: session.entries.front().is_some_and(|next| is_full(session, next)),
+        };
+        busy.take(SAMPLED_RECEIVERS_MAX).map(sample).collect()
     }
 
     /// How many deliveries make no progress.

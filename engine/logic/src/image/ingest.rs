@@ -58,6 +58,7 @@ use crate::io::limits::{
     REPORT_INTERVAL, STALL_TIMEOUT, TICK, UPLOADS_PER_CLIENT_MAX,
 };
 use crate::io::mutant::{Mutant, sized};
+use crate::io::queues::QueueSample;
 use crate::io::replies::Rejection;
 use crate::io::requests::RequestOutcome;
 use crate::io::stalls::StallDetector;
@@ -391,6 +392,31 @@ impl IngestStage {
     /// The number of images under way.
     pub fn count(&self) -> u64 {
         self.images() as u64
+    }
+
+    /// How many images wait in each stage.
+    pub fn sample(&self) -> QueueSample {
+        let mut sample = QueueSample::default();
+        let mut batched = 0;
+        let mut batched_uploading = 0;
+        for upload in self.uploads.values() {
+            if !upload.is_sent() {
+                sample.uploading += 1;
+                batched_uploading += u64::from(upload.is_batched());
+            } else if upload.is_batched() {
+                batched += 1;
+            } else {
+                sample.storing += 1;
+            }
+        }
+        let batched_storing = self.batcher.storing().saturating_sub(batched_uploading).min(batched);
+        sample.storing += batched_storing;
+        sample.committing += batched - batched_storing;
+        for bundle in self.bundles.iter() {
+            let stage = if bundle.asked_at.is_some() { &mut sample.committing } else { &mut sample.storing };
+            *stage += bundle.undecided_count();
+        }
+        sample
     }
 
     /// The number of bundles for which the leader was asked, or was not asked yet.

@@ -134,6 +134,8 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             | ClientRequest::Audit { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
+            | ClientRequest::SelfTest { .. }
+            | ClientRequest::Filler { .. }
             | ClientRequest::RepairRate { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,

@@ -40,6 +40,7 @@ use proto::pages::PageRef;
 use proto::peer::{Lane, PeerMessage};
 use proto::refusal::Refusal;
 use proto::request_class::Freshness;
+use proto::selftest::SelfTestPart;
 use proto::time::{Timestamp, WallTime};
 
 use crate::io::advice::{IgnoredOption, Remedy};
@@ -276,7 +277,7 @@ pub enum Input {
         conn: ConnId,
         /// What it says.
         message: ClientRequest,
-        /// The bytes of `ClientRequest::Chunk` or `TakeBack`.
+        /// The bytes of `ClientRequest::Chunk`, `TakeBack` or `Filler`.
         body: Option<Body>,
     },
     /// A client's bundle, after `Input::split_bundle`.
@@ -632,6 +633,19 @@ pub enum Effect {
     /// A hint: others wait for the effects so far, and longer work follows. So the core handles its I/O before the next
     /// input. It counts only as the last effect of a step.
     Yield,
+    /// Measures a part of the machine for an administrator, and replies to the request. Nothing comes back to logic.
+    SelfTest {
+        /// Where the reply goes.
+        conn: ConnId,
+        /// For the reply.
+        request: proto::ids::RequestId,
+        /// Who asks. Other nodes judge the test of a path by this identity.
+        caller: Caller,
+        /// What to measure.
+        part: SelfTestPart,
+        /// For how long.
+        duration: Duration,
+    },
     /// Tests which packet sizes reach a node, on separate connections, to detect a path MTU black hole.
     TestPackets {
         /// The node.

@@ -11,6 +11,7 @@
 //! | `replies` | where the reply to a request goes, and why a request is refused |
 //! | `lanes` | whether a late answer is queued or lost, and which nodes are avoided |
 //! | `lag`, `traffic` | how long this core is held up by its disks and by pauses; what it carries over the network |
+//! | `queues` | where images wait at one moment |
 //! | `stalls`, `discards` | which work makes no progress; counts the messages that are not acted on |
 //! | `free_space` | the free space of a node, from that of its cores |
 //! | `bookmark` | how far the scrub has come, for the next start |
@@ -33,6 +34,7 @@ pub mod limits;
 pub mod mutant;
 pub(crate) mod page;
 pub mod profile;
+pub mod queues;
 pub(crate) mod read_retry;
 pub mod replies;
 pub(crate) mod requests;

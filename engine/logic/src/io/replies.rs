@@ -22,7 +22,8 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    pub(crate) fn new(refusal: Refusal, text: impl Into<String>) -> Rejection {
+    /// A refusal with this text.
+    pub fn new(refusal: Refusal, text: impl Into<String>) -> Rejection {
         Rejection { refusal, text: text.into() }
     }
 }

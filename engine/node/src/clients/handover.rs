@@ -15,7 +15,7 @@ use std::net::TcpStream;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use transport::{AcceptedConnection, sleep};
+use transport::{AcceptedConnection, SocketTraffic, sleep};
 
 use logic::io::events::Input;
 use logic::io::limits::REPORT_INTERVAL;
@@ -43,6 +43,7 @@ pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) 
         sleep(REPORT_INTERVAL / 2).await;
         let (received, sent) = traffic();
         if received + sent > 0 {
+            core.meter.on_traffic(SocketTraffic { received, sent, ..SocketTraffic::default() });
             core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes: 0, sent }));
         }
     }

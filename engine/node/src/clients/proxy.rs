@@ -151,7 +151,8 @@ impl Proxy {
                     ClientRequest::Begin(_)
                     | ClientRequest::Chunk(_)
                     | ClientRequest::Bundle(_)
-                    | ClientRequest::TakeBack { .. },
+                    | ClientRequest::TakeBack { .. }
+                    | ClientRequest::Filler { .. },
                 )
                 | Err(_) => {
                     return;

@@ -16,6 +16,7 @@ use crate::error::{Advice, NodeError};
 use crate::peers::route;
 use crate::recovery::remedy;
 use crate::relays;
+use crate::selftest;
 use crate::storage::{self, drives};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
@@ -42,7 +43,8 @@ pub(crate) fn execute(core: &Rc<Core>, effects: &mut Vec<Effect>) {
 /// Carries out one effect. Chunk reads are only collected in `reads`, so that adjacent ones can share a request.
 fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
-        Effect::ClientSend { conn, message, body } => {
+        Effect::ClientSend { conn, mut message, body } => {
+            core.meter.on_reply(conn, &mut message);
             let is_queued = if RelayRegistry::is_relay(conn) {
                 core.relays.send(conn, message, body.map(|body| route::out_body(core, body, BufferPurpose::Serve)))
             } else {
@@ -73,6 +75,9 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         }
         Effect::Yield => {} // The shard's loop has seen it.
         Effect::TestPackets { node } => core.peers.probe_mtu(node),
+        Effect::SelfTest { conn, request, caller, part, duration } => {
+            selftest::begin(core, selftest::Order { conn, request, caller, part, duration });
+        }
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
         Effect::Overwrite { extents, reserve_bytes } => storage::overwrite(core, extents, reserve_bytes),
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),

@@ -74,6 +74,9 @@ fn turn(
         if count % CLOCK_INPUTS == 0 {
             now = core.clock.now();
         }
+        if matches!(input, Input::Tick) {
+            core.meter.on_tick(&shard.queues(), shard.counts());
+        }
         shard.step(now, input.split_bundle(|whole, lengths| core.buffers.split(whole, lengths)), effects);
         yields = matches!(effects.last(), Some(Effect::Yield));
         let is_over = yields || now.mono >= deadline;
@@ -126,7 +129,9 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
         if std::mem::replace(&mut reported, discards) != discards {
             core.inputs.push(Input::Discarded(discards));
         }
-        let SocketTraffic { received, from_nodes, sent } = SocketTraffic::take();
+        let traffic = SocketTraffic::take();
+        core.meter.on_traffic(traffic);
+        let SocketTraffic { received, from_nodes, sent, .. } = traffic;
         if received + sent > 0 {
             core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes, sent }));
         }

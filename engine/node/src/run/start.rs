@@ -42,6 +42,8 @@ use crate::core::drives::CoreDrive;
 use crate::core::file_creations::FileCreations;
 use crate::core::inputs::InputQueue;
 use crate::core::membership::CoreMembership;
+use crate::core::meter::CoreMeter;
+use crate::core::node_meter::NodeMeter;
 use crate::core::overflow::OverflowQueues;
 use crate::core::queue::TaskQueue;
 use crate::core::read_faults::ReadFaults;
@@ -51,7 +53,7 @@ use crate::core::shares::{ClientShares, ConnectionCounts};
 use crate::core::shutdown::NodeShutdown;
 use crate::core::slow_chunks::SlowChunks;
 use crate::core::write_watchdog::WriteWatchdog;
-use crate::core::{Core, GroupFiles, MeshItem};
+use crate::core::{Core, GroupFiles, MeshItem, SelfTestSettings};
 use crate::cpus;
 use crate::error::NodeError;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, OPERATIONS_DRAIN_TIMEOUT, REPLY_DRAIN_TIMEOUT};
@@ -78,6 +80,7 @@ pub(crate) struct CoreStart {
     pub(crate) writes: WriteWatchdog,
     pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
+    pub(crate) meter: Arc<NodeMeter>,
     pub(crate) shutdown: NodeShutdown,
     pub(crate) mesh: MeshEndpoint<MeshItem>,
     /// A random number, drawn at the start of the process.
@@ -124,6 +127,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         writes,
         new_files,
         read_faults,
+        meter,
         shutdown,
         mesh,
         boot_id,
@@ -174,6 +178,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let peers = Peers::new(identity, keys.clone(), peer_events(inputs.clone(), overflow.clone(), reached.clone()));
     let upload_bytes = CLIENT_BUFFER_BYTES * u64::from(client_percent) / 100;
     let shares = ClientShares::new(connections, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
+    let polls = cpus.is_some_and(|(own, _)| own.polls);
     let core = Rc::new(Core {
         me,
         cores: config.cores,
@@ -183,6 +188,12 @@ pub(crate) async fn run_core(start: CoreStart) {
         new_files,
         read_faults,
         discarded,
+        meter: CoreMeter::new(meter, me.core, polls),
+        self_tests: SelfTestSettings {
+            reserve_bytes: config.reserve_bytes,
+            drives_only: config.drives_only,
+            is_running: Cell::new(false),
+        },
         shutdown,
         inputs,
         buffers: Buffers::new(),
@@ -212,8 +223,9 @@ pub(crate) async fn run_core(start: CoreStart) {
         core.set_peer_address(member.node, &member.peer_address);
     }
     spawn_background_tasks(&core, files.small);
-    if cpus.is_some_and(|(own, _)| own.polls) {
-        core.spawn_background("giving way", cpus::yield_cpu());
+    if polls {
+        let own = core.clone();
+        core.spawn_background("giving way", cpus::yield_cpu(move |took| own.meter.on_poll(took)));
     }
     if me.core == CoreId(0) {
         core.spawn_background("machine", machine_watch::watch(core.clone(), key_file));

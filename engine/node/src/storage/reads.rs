@@ -14,6 +14,7 @@ use proto::checksum::ChunkChecksums;
 
 use crate::core::Core;
 use crate::core::buffers::FilledBuffer;
+use crate::core::meter::DiskWork;
 use crate::core::read_watchdog::{ChunkRead, ReadId, ReadTarget};
 use crate::limits::{DRIVE_HANG_TIMEOUT, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
 
@@ -25,7 +26,9 @@ pub(crate) fn chunks(core: &Rc<Core>, reads: &[ChunkRead]) {
         let extents: Vec<Extent> = run.iter().map(|read| read.extent).collect();
         let own = core.clone();
         core.spawn_operation("chunk read", async move {
+            let metered = own.meter.begin(DiskWork::Read(drive, extents.iter().map(|extent| extent.blocks).sum()));
             let results = own.chunks.read_run(&extents).await;
+            drop(metered);
             let Some(ReadTarget::Chunks(run)) = end(&own, drive, id) else { return };
             for (ChunkRead { ticket, extent, length }, read) in run.into_iter().zip(results) {
                 let result = match read {

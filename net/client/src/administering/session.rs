@@ -439,7 +439,8 @@ impl RequestSession {
             ClientReply::Grants { request, page, restrictions } => {
                 self.on_answer(request, RpcReply::Keys(page, restrictions), actions)
             }
-            ClientReply::Missing { .. } => {} // Only `TakeBackClient` asks, on a connection of its own.
+            // These are asked for on connections of their own.
+            ClientReply::Missing { .. } | ClientReply::SelfTested { .. } => {}
             ClientReply::Activity { request, page } => self.on_answer(request, RpcReply::Activity(page), actions),
             ClientReply::Audit { request, page } => self.on_answer(request, RpcReply::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {

@@ -432,6 +432,8 @@ impl FakeConnection {
             | ClientRequest::Activity { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
+            | ClientRequest::SelfTest { .. }
+            | ClientRequest::Filler { .. }
             | ClientRequest::RepairRate { .. }
             | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }

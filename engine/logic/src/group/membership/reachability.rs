@@ -50,12 +50,21 @@ struct PingState {
     has_answered: bool,
     suspect_rounds: u8,
     better: u8,
+    /// When the oldest round was sent that it has not answered.
+    pinged_at: Option<Timestamp>,
+    round_trip: Option<Duration>,
 }
 
 impl Reachability {
     /// The members that do not answer.
     pub fn unreached(&self) -> &Arc<BTreeSet<NodeId>> {
         &self.unreached
+    }
+
+    /// The latest round trip to each node that answers.
+    pub fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+        let answering = self.probes.iter().filter(|(_, probe)| probe.missed < MISSED_MIN);
+        answering.filter_map(|(node, probe)| Some((*node, probe.round_trip?))).collect()
     }
 
     /// Starts pinging a node, because something from or for it is late.
@@ -97,6 +106,7 @@ impl Reachability {
         }
         for probe in self.probes.values_mut() {
             probe.missed = probe.missed.saturating_add(1);
+            probe.pinged_at.get_or_insert(cx.now.mono);
             probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
         }
         if leads(cx) && !self.unreached.is_empty() {
@@ -137,9 +147,13 @@ impl Reachability {
     }
 
     /// Handles a pong. Returns whether its sender should lead, because it reaches more nodes.
-    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId]) -> bool {
+    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId], now: Timestamp) -> bool {
+        let is_back = self.unreached.contains(&from);
         self.on_answer(from);
         let Some(probe) = self.probes.get_mut(&from) else { return false };
+        if let Some(pinged_at) = probe.pinged_at.take() {
+            probe.round_trip = if is_back { None } else { Some(now - pinged_at) };
+        }
         let is_better = reached.iter().any(|node| self.unreached.contains(node));
         probe.better = if is_better { probe.better.saturating_add(1) } else { 0 };
         probe.better >= BETTER_MIN

@@ -228,6 +228,10 @@ impl IngestBundle {
         self.undecided().map(|(_, image)| image.fingerprint.length).sum()
     }
 
+    pub fn undecided_count(&self) -> u64 {
+        self.bundle.images.len() as u64 - u64::from(self.accepted.0.count_ones())
+    }
+
     pub fn is_finished(&self) -> bool {
         self.accepted == self.all()
     }

@@ -470,6 +470,11 @@ impl IngestUpload {
         self.received_end == self.begin.fingerprint.length
     }
 
+    /// Whether its holders report here.
+    pub fn is_batched(&self) -> bool {
+        self.is_batched
+    }
+
     /// Whether it waits for bytes of the client.
     pub fn is_senders_turn(&self) -> bool {
         !self.is_resuming() && !self.is_sent()
