@@ -3,6 +3,7 @@
 //! All of it follows from what the nodes say about themselves, without a clock or a socket. A copy or a vote that is in
 //! doubt does not count. Every key may read the result, so it names no inbox.
 
+mod bottleneck;
 mod fault_tolerance;
 mod issue;
 mod observations;
@@ -14,6 +15,7 @@ mod wording;
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 
+pub use self::bottleneck::Bottleneck;
 pub use self::fault_tolerance::FaultTolerance;
 #[doc(hidden)]
 pub use self::fault_tolerance::StopBlocker;
@@ -25,6 +27,8 @@ pub use self::refusal_counts::RefusalCount;
 pub use self::removal::fewer_copies_without;
 #[doc(hidden)]
 pub use self::verdict::AUTHORITY_DAYS;
+#[doc(hidden)]
+pub use self::wording::{rate_text, time_text};
 
 /// The verdict on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub struct Health {
     /// Why requests were refused lately, the most frequent reason first. It has no part in `state`: any client can
     /// cause it, and must not hold up those who wait for a healthy cluster.
     pub refused: Vec<RefusalCount>,
+    /// What has limited the rate in the last seconds, if images have queued. It has no part in `state` either.
+    pub bottleneck: Option<Bottleneck>,
 }
 
 impl Health {
@@ -57,6 +63,7 @@ impl Health {
             troubles: issues,
             survives: FaultTolerance::from_observations(observations),
             refused: RefusalCount::collect(observations),
+            bottleneck: if state == HealthState::Stopped { None } else { observations.bottleneck() },
         }
     }
 }

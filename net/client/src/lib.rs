@@ -123,7 +123,7 @@ pub use self::{
     administering::keys::{KnownKey, SignInKey},
     administering::label_conflicts::Overturned,
     administering::links::find_link,
-    administering::one_node::{give_up_unreadable, report_refusals, timelines_of},
+    administering::one_node::{give_up_unreadable, report_refusals, self_test, timelines_of},
     administering::postponed_limits::{LimitsPreview, PostponedLimits},
     administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample},
     administering::take_back::TakeBackClient,

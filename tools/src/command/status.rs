@@ -29,8 +29,8 @@ The main columns are:
   share    its share of the receivers
   room     free space for images; an image of this size always fits
 
-The last lines say what the cluster would survive, and whether it is healthy. The exit code is 0 if a majority of \
-the voters answered. Before you stop a node, ask `helio cluster can-stop`.
+The last lines say what limits the rate if images queue, what the cluster would survive, and whether it is healthy. \
+The exit code is 0 if a majority of the voters answered. Before you stop a node, ask `helio cluster can-stop`.
 
 Examples:
   helio status
@@ -208,6 +208,9 @@ fn print_verdict(health: &Health) {
     }
     for issue in health.troubles.iter().skip(1).rev().filter(|issue| !is_remarked(issue)) {
         say!("{}; {}", issue.reason(), issue.remedy());
+    }
+    if let Some(bottleneck) = &health.bottleneck {
+        say!("{}; {}", bottleneck.reason(), bottleneck.remedy());
     }
     say!("the cluster {}", health.survives);
     say!("{}{}", health.state.word(), worst.unwrap_or_default());

@@ -4,6 +4,7 @@
 mod gauges;
 mod health;
 mod inboxes;
+mod load;
 mod pools;
 mod routes;
 
@@ -122,6 +123,7 @@ impl Collector for Scrape {
         state(&mut page, &self.status)?;
         health::verdict(&mut page, &self.health, self.is_partial)?;
         health::faults(&mut page, &self.condition)?;
+        self.condition.load.iter().try_for_each(|own| load::encode(&mut page, &own.total))?;
         self.repair(&mut page)?;
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
@@ -265,6 +267,10 @@ pub fn sample_page() -> String {
     let mut condition = NodeCondition::default();
     condition.memory = Some(Default::default());
     condition.repair = Some(Default::default());
+    let mut load = proto::load::NodeLoad::default();
+    load.total.cores.push(Default::default());
+    load.total.drives.push(Default::default());
+    condition.load = Some(Box::new(load));
     let mut health = Health::from_reports(&[]);
     health.survives.zone = Some(true);
     let mut route = heliograph::RouteStatus::default();

@@ -5,14 +5,17 @@ use std::time::{Duration, Instant};
 use futures_lite::future::block_on;
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use proto::condition::NodeCondition;
-use proto::ids::{ClusterId, NodeId, RequestId};
+use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::refusal::Refusal;
+use proto::selftest::{SelfTestPart, Speeds};
 use proto::timelines::Timelines;
 
 use crate::connecting::connection::{Connection, Dialer};
 use crate::connecting::credentials::KeySource;
+use crate::connecting::options::Options;
 use crate::connecting::runtime::Runtime;
 use crate::error::ClientError;
+use crate::limits::CONNECT_MAX;
 
 /// All that a node says about itself. [`crate::health`] judges it.
 #[derive(Debug)]
@@ -106,6 +109,26 @@ pub fn give_up_unreadable(
     let mut node_connection = block_on(NodeConnection::open(Runtime::Threads, address, key, cluster, timeout))?;
     let request = ClientRequest::GiveUp { request: RequestId(1), node };
     block_on(node_connection.ask(&request, |reply| matches!(reply, ClientReply::Done { .. }).then_some(())))
+}
+
+/// Has one core of the node at `address` measure a part of its machine for `duration`.
+pub fn self_test(
+    address: &str,
+    core: CoreId,
+    options: &Options,
+    part: SelfTestPart,
+    duration: Duration,
+) -> Result<Speeds, ClientError> {
+    let timeout = options.deadline.unwrap_or(CONNECT_MAX) + duration;
+    let target = CoreSelector::Core(core);
+    let opening =
+        NodeConnection::open_at(Runtime::Threads, address, target, options.key.as_ref(), options.cluster, timeout);
+    let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
+    let request = ClientRequest::SelfTest { request: RequestId(1), part, duration_ms };
+    block_on(block_on(opening)?.ask(&request, |reply| match reply {
+        ClientReply::SelfTested { speeds, .. } => Some(*speeds),
+        _ => None,
+    }))
 }
 
 pub(super) struct NodeConnection<'a> {

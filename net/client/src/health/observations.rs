@@ -8,6 +8,8 @@ use proto::condition::NodeCondition;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Member;
 
+use super::bottleneck::Bottleneck;
+
 /// A node with less free space counts as full.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 /// Log entries by which a node may lag. The nodes of a busy cluster do not answer at the same moment.
@@ -75,6 +77,13 @@ impl<'a> Observations<'a> {
     /// The cluster's budget for memory and its use, if it has one.
     pub fn memory(&self) -> Option<MemoryUsage> {
         self.newest_condition()?.memory
+    }
+
+    /// `None` also if the load of a member that is up is unknown, since that may be the cause.
+    pub(super) fn bottleneck(&self) -> Option<Bottleneck> {
+        let recent = |member: &Member| Some((member.node, &self.condition(member.node)?.load.as_ref()?.recent));
+        let loads: Vec<_> = self.members().filter(|member| member.up).map(recent).collect::<Option<_>>()?;
+        Bottleneck::find(&loads, self.newest?.leader)
     }
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {

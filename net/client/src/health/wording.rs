@@ -1,4 +1,6 @@
-//! Formats counts and lists of nodes for health messages.
+//! Formats counts, rates, times and lists of nodes for health messages.
+
+use std::time::Duration;
 
 use proto::ids::NodeId;
 
@@ -12,6 +14,27 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
         digits.insert(place, ',');
     }
     format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// "850 kB/s", "12.5 MB/s", "125 MB/s".
+pub fn rate_text(bytes_per_second: u64) -> String {
+    let megabytes = bytes_per_second as f64 / 1e6;
+    match bytes_per_second {
+        ..1_000_000 => format!("{} kB/s", bytes_per_second / 1000),
+        1_000_000..100_000_000 => format!("{megabytes:.1} MB/s"),
+        _ => format!("{megabytes:.0} MB/s"),
+    }
+}
+
+/// "0.25 ms", "1.5 ms", "40 ms", "1.2 s".
+pub fn time_text(time: Duration) -> String {
+    let millis = time.as_secs_f64() * 1e3;
+    match time.as_millis() {
+        0 => format!("{millis:.2} ms"),
+        1..10 => format!("{millis:.1} ms"),
+        10..1000 => format!("{millis:.0} ms"),
+        _ => format!("{:.1} s", time.as_secs_f64()),
+    }
 }
 
 /// "n1 n2".

@@ -18,6 +18,7 @@ use heliograph::{Histories, Options};
 use proto::refusal::Refusal;
 use serde_json::{Value, json};
 
+use super::load::json_of_bottleneck;
 use super::survey::{STATUS_TIMEOUT, Survey, collect_quickly};
 use crate::inboxes::history;
 
@@ -44,6 +45,7 @@ pub fn json_of(survey: &Survey, histories: Option<&Histories>) -> Value {
         "state": health.state.word(),
         "troubles": health.troubles.iter().map(json_of_issue).collect::<Vec<_>>(),
         "refused": health.refused.iter().map(json_of_refused).collect::<Vec<_>>(),
+        "bottleneck": health.bottleneck.as_ref().map(json_of_bottleneck),
         "survives": { "nodes": health.survives.nodes, "zone": health.survives.zone, "text": health.survives.to_string() },
     });
     let found = survey.findings();

@@ -2,5 +2,6 @@
 
 pub mod expiry;
 pub mod health;
+pub mod load;
 pub mod repair;
 pub mod survey;

@@ -25,6 +25,7 @@ use proto::versions::Version;
 use serde_json::{Value, json};
 
 use super::expiry::{days_until, first_expiry_ms, valid_until_ms};
+use super::load::json_of_load;
 use super::repair::RepairEstimate;
 use crate::error::{Error, ErrorKind, SilentNode, StatusError, one_line};
 use crate::text::utc_time::now_ms;
@@ -394,6 +395,8 @@ impl Survey {
         });
         let Some((address, status)) = self.nodes.get(&node) else { return value };
         value["condition"] = self.conditions.get(&node).map(condition_json).into();
+        let load = self.conditions.get(&node).and_then(|condition| condition.load.as_ref());
+        value["load"] = load.map(|load| json_of_load(&load.recent)).into();
         let more = json!({
             "address": address,
             "key_expires_ms": self.keys.get(&node),

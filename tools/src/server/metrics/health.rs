@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use admin::status::health::snake_case;
-use heliograph::health::{Health, HealthState};
+use heliograph::health::{Bottleneck, Health, HealthState};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::condition::NodeCondition;
@@ -39,6 +39,13 @@ pub fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bo
     }
     if is_partial {
         return Ok(());
+    }
+    let help = "1 for the kind of thing that limits the cluster's rate while images queue: core, leader, drive, port, \
+             network, receiver, senders or unknown. `helio status` says where. Absent with more than nine members.";
+    let mut kinds = page.encode_descriptor("bottleneck", help, None, MetricType::Gauge)?;
+    for kind in Bottleneck::KINDS {
+        let is_found = health.bottleneck.as_ref().is_some_and(|found| found.kind() == kind);
+        kinds.encode_family(&[("kind", kind)])?.encode_gauge(&i64::from(is_found))?;
     }
     gauge(
         page,
