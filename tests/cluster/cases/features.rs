@@ -7,6 +7,7 @@ mod basics;
 mod crashes;
 mod hosts;
 mod inboxes;
+mod load;
 mod pools;
 mod reference;
 mod routes;

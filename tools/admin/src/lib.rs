@@ -18,6 +18,7 @@ pub mod refill;
 pub mod replay;
 pub mod routing;
 pub mod secret_file;
+pub mod selftest;
 pub mod settings;
 pub mod status;
 pub mod text;

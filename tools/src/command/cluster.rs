@@ -2,6 +2,7 @@
 
 mod arguments;
 mod maintenance;
+mod selftest;
 #[cfg(feature = "engine")]
 mod take_back;
 
@@ -61,6 +62,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
         #[cfg(feature = "engine")]
         ClusterCommand::TakeBack { directories, nodes } => take_back::run(nodes, directories),
+        ClusterCommand::SelfTest(arguments) => selftest::run(arguments),
         ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }
 }

@@ -4,6 +4,7 @@ use admin::access::connect::Nodes;
 use admin::inboxes::rules;
 use admin::settings::SettingFlags;
 use clap::{ArgGroup, Args, Subcommand};
+use proto::selftest::SELF_TEST_MS_MAX;
 
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
@@ -42,6 +43,8 @@ Examples:
         #[arg(long)]
         json: bool,
     },
+    /// Measure the nodes' drives, network and cores, and show the rate to expect
+    SelfTest(SelfTestArguments),
     /// Check whether a node can be stopped safely
     #[command(after_help = "\
 The exit code is 0 if the other nodes have a majority, a readable copy of each of the node's images, and space for \
@@ -180,6 +183,42 @@ Manual: docs/operate/upgrading.md")]
         #[command(flatten)]
         nodes: Nodes,
     },
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The nodes measure the durable writes of each drive, the bandwidth and round trip of each pair, and the cipher and \
+checksums of each core. With more than nine nodes, each is paired with eight others. Three nodes take about 15 s.
+
+The test reads and changes no image. It borrows 64 MiB on each drive, and needs an administrator's key. If the cluster \
+has a registered name, the command asks first. The exit code is 1 if a part could not be measured.
+
+Examples:
+  helio cluster self-test
+  helio cluster self-test --seconds 10 --yes --json
+
+Manual: docs/operate/benchmarking.md")]
+pub struct SelfTestArguments {
+    /// How long the drives, and each direction of a pair, are measured: 0.1 to 10 seconds.
+    #[arg(long = "seconds", value_name = "SECONDS", default_value = "2", value_parser = parse_test_duration)]
+    pub duration_ms: u64,
+    /// Do not ask, even if the cluster is in use.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+fn parse_test_duration(text: &str) -> Result<u64, String> {
+    let millis = proto::units::duration(text, proto::units::SECONDS)?.as_millis();
+    if (100..=SELF_TEST_MS_MAX.into()).contains(&millis) {
+        Ok(millis as u64)
+    } else {
+        Err("use 0.1 to 10 seconds".to_owned())
+    }
 }
 
 #[derive(Args, Debug)]
