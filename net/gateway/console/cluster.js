@@ -4,6 +4,7 @@ import { attention } from "./attention.js";
 import { charts } from "./charts.js";
 import { inboxTable } from "./inboxes.js";
 import { mayRead } from "./keys.js";
+import { loadPanel } from "./load.js";
 import { bytes, count, el } from "./parts.js";
 import { report } from "./pulse.js";
 import { listInboxes } from "./receivers.js";
@@ -59,6 +60,7 @@ function members(state) {
   return [
     el("h2", {}, "Nodes"),
     table(["Node", "State", "Role", "Address"], ["Share", "Images", "Stored", "Room"], state.nodes.map(row)),
+    ...loadPanel(state),
     ...(links.length ? [el("h2", {}, "Links to other clusters"), el("ul", {}, ...links.map(link))] : []),
   ];
 }

@@ -35,7 +35,7 @@ macro_rules! files {
 const FILES: &[(&str, &str, &[u8])] = files! {
     STYLE => ["style.css"];
     SCRIPT => ["main.js", "parts.js", "widgets.js", "keys.js", "sign-in.js"];
-    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js", "attention.js", "routes.js", "workers.js"];
+    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "load.js", "inboxes.js", "attention.js", "routes.js", "workers.js"];
     SCRIPT => ["gallery.js", "filter.js", "selection.js", "roll.js", "tiles.js", "pictures.js", "picks.js"];
     SCRIPT => ["matches.js", "originals.js"];
     SCRIPT => ["viewer.js", "facts.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
